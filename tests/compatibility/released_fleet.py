@@ -11,8 +11,10 @@ from tests.support.command_line import Person, Workers
 from tests.support.old_release import OldRelease
 
 HERE = Path(__file__).parent
-FOLDERS = [HERE / commit for commit in ("73ce17e", "bf01797", "3abfe96")]
-"""The first release comes first."""
+FOLDERS = [HERE / commit for commit in ("73ce17e", "bf01797", "3abfe96", "839e3d8")]
+"""One folder per release, oldest first, each named after its commit."""
+ENTRIES_FOLDER = HERE / "839e3d8-entries"
+"""A second fleet of 0.4.0, with dict entries, a rollback and 8-digit revisions."""
 PUSH_FIELDS = ("by", "epoch", "for_s", "reason", "unset", "values")
 
 

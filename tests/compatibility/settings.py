@@ -28,3 +28,7 @@ class SttSettings(Settings):
     @field_serializer("api_key", when_used="unless-none")
     def reveal(self, secret: SecretStr) -> str:
         return secret.get_secret_value()
+
+
+class SttSettingsWithQuotas(SttSettings):
+    quotas: dict[str, int] = {"staff": 20}

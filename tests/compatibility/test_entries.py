@@ -1,14 +1,18 @@
-"""Entries with any name, such as `quotas.living-room`, beside earlier releases, which know only whole dicts."""
+"""Entries with any name, such as `quotas.living-room`, beside earlier releases. Before 0.4.0, dicts were atomic."""
 
 from collections.abc import Iterator
 
 import pytest
 
 from tars_settings import Live
-from tests.compatibility.released_fleet import ReleasedFleet
+from tests.compatibility.released_fleet import FOLDERS, ReleasedFleet
 from tests.compatibility.settings import ShopSettings
 from tests.compatibility.test_mixed_fleet import each_release
 from tests.support.old_release import OldRelease, OldWorker
+
+each_release_before_entries = pytest.mark.parametrize(
+    ("old", "fleet"), [(folder.name, folder) for folder in FOLDERS[:3]], indirect=True, ids=["0.1.0", "0.2.0", "0.3.0"]
+)
 
 
 @pytest.fixture
@@ -38,7 +42,7 @@ def test_workers_of_both_releases_have_equal_dicts(
         assert new_worker.current.quotas == old_worker.settings["quotas"] == quotas
 
 
-@each_release
+@each_release_before_entries
 def test_default_entries_are_not_lost(
     fleet: ReleasedFleet, old_worker: OldWorker, new_worker: Live[ShopSettings]
 ) -> None:
@@ -49,7 +53,7 @@ def test_default_entries_are_not_lost(
     assert new_worker.current.limits == old_worker.settings["limits"] == {"staff": 5, "living-room": 1}
 
 
-@each_release
+@each_release_before_entries
 def test_earlier_operators_lose_no_entry(old: OldRelease, fleet: ReleasedFleet, new_worker: Live[ShopSettings]) -> None:
     fleet.ann.type("push", "shop", "quotas.living-room=1", "quotas.kitchen=2")
     old.type(fleet.ann, "push", "shop", 'quotas={"kitchen":3,"dining-room":4}')
@@ -61,7 +65,7 @@ def test_earlier_operators_lose_no_entry(old: OldRelease, fleet: ReleasedFleet, 
     assert new_worker.current.quotas == {"kitchen": 7}
 
 
-@each_release
+@each_release_before_entries
 def test_an_earlier_worker_without_an_entry_is_named(
     old: OldRelease, fleet: ReleasedFleet, new_worker: Live[ShopSettings]
 ) -> None:

@@ -56,7 +56,9 @@ def test_pushes_in_turn_lose_nothing_and_undo_nothing(
     Person.type(fleet.ann, "unset", "stt-worker", "api_key")
     after = before | {"language": "fr", "words": ["tars"], "audio": {"gain": 4, "device": "default"}, "api_key": None}
     assert new_worker.current.model_dump() == old_worker.settings == after
-    assert [push["epoch"] for push in fleet.ann.read("history", "stt-worker")] == [8, 7, 6, 5, 4, 3, 2, 1]
+    epochs = [push["epoch"] for push in fleet.ann.read("history", "stt-worker")]
+    assert epochs[4:] == [push["epoch"] for push in fleet.expected["history"]]
+    assert epochs == sorted(set(epochs), reverse=True)
 
 
 @each_release

@@ -79,8 +79,8 @@ def test_operators_of_both_releases_can_push_a_decimal_to_workers_of_both(old: O
     assert not is_ambiguous(parse_schema(old_schema.encode()).find("price"), Decimal("2.50"))
 
 
-@pytest.mark.parametrize("old", ["3abfe96"], indirect=True)
-def test_an_operator_can_return_to_0_3_0_and_has_one_log_of_all_pushes(
+@pytest.mark.parametrize("old", ["3abfe96", "839e3d8"], indirect=True)
+def test_an_operator_can_downgrade_and_keeps_one_log_of_all_pushes(
     old: OldRelease, broker: Mosquitto, tmp_path: Path
 ) -> None:
     ann = Person("ann", tmp_path)

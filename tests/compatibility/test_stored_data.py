@@ -5,27 +5,38 @@ from unittest.mock import patch
 
 import pytest
 
-from tests.compatibility.released_fleet import FOLDERS, ReleasedFleet, read_fleet
-from tests.compatibility.settings import SttSettings
+from tests.compatibility.released_fleet import ENTRIES_FOLDER, FOLDERS, ReleasedFleet, read_fleet
+from tests.compatibility.settings import SttSettings, SttSettingsWithQuotas
 from tests.support.command_line import Person
 
-pytestmark = pytest.mark.parametrize("fleet", FOLDERS, indirect=True, ids=lambda folder: folder.name)
+each_fleet = pytest.mark.parametrize("fleet", [*FOLDERS, ENTRIES_FOLDER], indirect=True, ids=lambda folder: folder.name)
+
+
+@pytest.fixture
+def model(fleet: ReleasedFleet) -> type[SttSettings]:
+    """The settings class of the recorded worker."""
+    return SttSettingsWithQuotas if "quotas" in fleet.expected["worker"] else SttSettings
 
 
 @pytest.mark.parametrize("lost_file", ["replica.db", "stt-worker.cache"])
-def test_without_a_broker_a_worker_has_its_settings_from_either_file(fleet: ReleasedFleet, lost_file: str) -> None:
+@each_fleet
+def test_without_a_broker_a_worker_has_its_settings_from_either_file(
+    fleet: ReleasedFleet, model: type[SttSettings], lost_file: str
+) -> None:
     """One has the messages of the broker, the other the last known good values."""
     fleet.broker.kill()
     next(fleet.directory.glob(f"worker-kitchen/**/{lost_file}")).unlink()
     with patch.dict(os.environ, fleet.workers.environment("kitchen")):
-        assert SttSettings().model_dump() == fleet.expected["worker"]
+        assert model().model_dump() == fleet.expected["worker"]
 
 
+@each_fleet
 def test_commands_show_the_whole_stored_fleet(fleet: ReleasedFleet) -> None:
     for person in (fleet.ann, fleet.ben):
         assert fleet.expected | read_fleet(Person, person) == fleet.expected
 
 
+@pytest.mark.parametrize("fleet", FOLDERS, indirect=True, ids=lambda folder: folder.name)
 def test_an_operator_still_has_all_pushes_to_all_services(fleet: ReleasedFleet) -> None:
     """Since 0.3.0, the operator's computer also has those that the broker has no more."""
     pushes = fleet.ann.read("history", "_all")
@@ -33,8 +44,11 @@ def test_an_operator_still_has_all_pushes_to_all_services(fleet: ReleasedFleet) 
     assert all(push["values"] for push in pushes)
 
 
-def test_a_worker_joins_the_stored_fleet_and_follows_its_writers(fleet: ReleasedFleet) -> None:
-    kitchen = fleet.workers.join("kitchen", SttSettings)
+@each_fleet
+def test_a_worker_joins_the_stored_fleet_and_follows_its_writers(
+    fleet: ReleasedFleet, model: type[SttSettings]
+) -> None:
+    kitchen = fleet.workers.join("kitchen", model)
     # Only a worker that has joined uses temporary values.
     settings = fleet.expected["worker"] | {"vad_threshold": fleet.expected["list"]["vad_threshold"]}
     assert kitchen.current.model_dump() == settings
@@ -43,17 +57,19 @@ def test_a_worker_joins_the_stored_fleet_and_follows_its_writers(fleet: Released
         assert kitchen.current.model_dump() == settings | {"language": language}
 
 
-def test_an_export_restores_an_empty_broker(fleet: ReleasedFleet) -> None:
+@each_fleet
+def test_an_export_restores_an_empty_broker(fleet: ReleasedFleet, model: type[SttSettings]) -> None:
     fleet.broker.restart(empty=True)
     carol = Person("carol", fleet.directory, fleet.variables)  # has never seen this fleet
     carol.read("import", fleet.directory / "export.jsonl")
-    fleet.workers.join("attic", SttSettings)  # publishes the defaults, which are not part of an export
+    fleet.workers.join("attic", model)  # publishes the defaults, which are not part of an export
     assert fleet.expected | read_fleet(Person, carol) == fleet.expected
 
 
-def test_an_operator_restores_an_empty_broker(fleet: ReleasedFleet) -> None:
+@each_fleet
+def test_an_operator_restores_an_empty_broker(fleet: ReleasedFleet, model: type[SttSettings]) -> None:
     fleet.broker.restart(empty=True)
     fleet.ann.read("list")
-    fleet.workers.join("attic", SttSettings)
+    fleet.workers.join("attic", model)
     carol = Person("carol", fleet.directory, fleet.variables)
     assert fleet.expected | read_fleet(Person, carol) == fleet.expected
