@@ -7,7 +7,14 @@ from typing import TypeVar
 from tars_settings.connection.delegate import Delegate
 from tars_settings.errors import BrokerError
 from tars_settings.live.worker import log_absence, new_client
-from tars_settings.settings.model import Settings, config_of, log_refused, read_local_values, service_name
+from tars_settings.settings.model import (
+    Settings,
+    config_of,
+    log_refused,
+    read_sources,
+    require_fleet_source,
+    service_name,
+)
 from tars_settings.settings.snapshot import build_snapshot
 from tars_settings.settings.stored_values import load_last_known_good
 from tars_settings.settings.testing_state import objects
@@ -23,11 +30,12 @@ def fetch(model: type[S], timeout_s: float = 5.0) -> S:
     If the broker cannot be reached in time, log a warning and return the values that are stored on this host. Temporary
     values are ignored, because this process would not notice their end.
     """
-    config, service = config_of(model), service_name(model)
+    service, local = service_name(model), read_sources(model)
+    config = config_of(model, local)
     if not config.follows_fleet:
         log_absence(model, config)
         return model()
-    local = read_local_values(model)
+    require_fleet_source(model, local)
     client = new_client(config, service)
     reader = Delegate()
     reader.continues_after_fork = False  # This thread waits for the result, and a forked child does not have it.

@@ -45,7 +45,7 @@ class JoinedClass(Generic[S]):
     """
 
     def __init__(self, model: type[S], on_update: Callable[[S], object], follower: S | None = None) -> None:
-        self.config, self.service = config_of(model), service_name(model)
+        self.service = service_name(model)
         self.snapshot: Snapshot[S] | None = None
         """The newest settings, and what became of the fleet's values. None before the first update."""
         self.schema_hash = ""
@@ -62,6 +62,7 @@ class JoinedClass(Generic[S]):
         self._arguments: Mapping[str, Any] = getattr(follower, "__arguments__", {})
         """Those with which the program has made its own object."""
         self._local = read_local_values(model, self._arguments)
+        self.config = config_of(model, self._local)
         self._on_update = on_update
         self._lock = threading.Lock()
         self._source: Source = lambda _: load_assignments(self.config, self.service)

@@ -3,7 +3,7 @@
 import os
 import re
 import socket
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from io import StringIO
@@ -16,8 +16,6 @@ from tars_settings.protocol.names import is_name, scopes_above, to_name
 from tars_settings.storage.text_file import decode_text, read_text_file
 
 if TYPE_CHECKING:
-    from pydantic_settings import BaseSettings
-
     from tars_settings.protocol.crypto import FleetKey, Signer
 
 PREFIX = "TARS_SETTINGS_"
@@ -71,12 +69,17 @@ class FleetConfig:
         return scopes_above(f"{service}@{self.instance}", self.groups)
 
 
-def load_config(files: Iterable[Path] = (), encoding: str = "utf-8") -> FleetConfig:
-    """Read the variables from the environment, then from dotenv files: those of a Settings class, or an operator's.
+def load_config(files: Iterable[Path] = ()) -> FleetConfig:
+    """Read an operator's dotenv files, and return the result of `resolve_config`."""
+    return resolve_config(_read_files(files))
+
+
+def resolve_config(dotenv_variables: Mapping[str, str | None]) -> FleetConfig:
+    """Return the fleet that the environment and dotenv variables specify. The environment takes precedence.
 
     Raises ConfigurationError if a value or a key file cannot be used.
     """
-    variables = _read_files(files, encoding)
+    variables = {name: value for name in NAMES if (value := dotenv_variables.get(PREFIX + name))}
     # `docker run --env-file` passes quotation marks on.
     variables |= {name: value for name in NAMES if (value := os.environ.get(PREFIX + name, "").strip(_QUOTES))}
     if not os.environ.get(PREFIX + "BROKER", "unset").strip(_QUOTES):  # So unit tests leave the fleet of a dotenv file.
@@ -183,11 +186,11 @@ def parse_key(name: str, text: str | None, parse: Callable[[str], T]) -> T | Non
         raise ConfigurationError(f"{source}: {error}") from None
 
 
-def _read_files(files: Iterable[Path], encoding: str) -> dict[str, str]:
-    """Return our variables in dotenv files. Later files override earlier ones, as in pydantic-settings."""
-    variables: dict[str, str] = {}
+def _read_files(files: Iterable[Path]) -> dict[str, str | None]:
+    """Return at least our variables in dotenv files. Later files override earlier ones, as in pydantic-settings."""
+    variables: dict[str, str | None] = {}
     for path in files:
-        text = read_text_file(path, encoding)
+        text = read_text_file(path)
         if PREFIX not in text:
             continue
         lines = text.splitlines()
@@ -197,16 +200,5 @@ def _read_files(files: Iterable[Path], encoding: str) -> dict[str, str]:
             text = "\n".join(line for line in lines if PREFIX in line)
         from dotenv import dotenv_values  # not needed without a .env file
 
-        values = dotenv_values(stream=StringIO(text))
-        variables |= {name: value for name in NAMES if (value := values.get(PREFIX + name))}
+        variables |= dotenv_values(stream=StringIO(text))
     return variables
-
-
-def env_files(model: "type[BaseSettings]") -> Iterator[Path]:
-    """Yield the existing dotenv files of a class, in the order in which they are read."""
-    files = model.model_config.get("env_file")
-    for file in [files] if isinstance(files, str | os.PathLike) else files or ():
-        path = Path(file).expanduser()
-        depth = 0 if path.is_absolute() else model.model_config.get("env_file_depth", 0)
-        candidates = [path, *(parent / path for parent in list(Path.cwd().parents)[:depth])]
-        yield from [candidate for candidate in candidates if os.path.isfile(candidate)][:1]

@@ -7,7 +7,6 @@ from datetime import UTC, datetime
 from functools import partial
 from itertools import groupby
 from operator import attrgetter
-from pathlib import Path
 from typing import Any
 
 from dotenv import dotenv_values
@@ -17,8 +16,8 @@ from tars_settings.limits import LATEST_UNIX_S
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment, find_origins, look_up, merge, origins_at
 from tars_settings.protocol.names import keys_above
-from tars_settings.settings.config import env_files
 from tars_settings.settings.fields import Field, find_key, is_secret, path_to, variables
+from tars_settings.settings.local_files import LocalFiles
 from tars_settings.settings.model import FleetSettingsSource, Settings
 from tars_settings.settings.provenance import Provenance
 from tars_settings.text import author
@@ -120,7 +119,7 @@ def _find_origins(settings: Settings, key: str, path: list[Field]) -> Iterator[O
             value = _look_up(values, [field.inputs for field in path])
             if value is not PydanticUndefined:
                 source = _SOURCES.get(class_name, class_name)
-                yield Origin(source, value, _find_place(type(settings), key, source))
+                yield Origin(source, value, _find_place(type(settings), provenance.local.files, key, source))
     default: Any = PydanticUndefined
     for field in path:
         default = getattr(default, field.name, field.default)
@@ -148,21 +147,34 @@ def _look_up(values: Any, path: Iterable[Sequence[str]]) -> Any:
     return values
 
 
-def _find_place(model: type[Settings], key: str, source: str) -> str:
+def _find_place(model: type[Settings], files: LocalFiles, key: str, source: str) -> str:
     """Return the variable or file that sets a key. A variable can also contain a whole nested model as JSON."""
     names = [name for upper_key in keys_above(key) for name in variables(model, upper_key)]
     if source == "environment":
         return _match(model, names, os.environ)
     if source == "dotenv file":
-        encoding = model.model_config.get("env_file_encoding") or "utf-8"
-        found = [(path, _match(model, names, dotenv_values(path, encoding=encoding))) for path in env_files(model)]
-        return next((f"{name} in {path}" for path, name in reversed(found) if name), "")
+        return _find_dotenv_place(model, files, names)
     if source == "secrets directory":
-        directories = model.model_config.get("secrets_dir") or ()
-        directories = [directories] if isinstance(directories, str | os.PathLike) else directories
-        paths = {path.name: path for directory in directories for path in Path(directory).expanduser().glob("*")}
+        paths = {path.name: path for directory in files.secrets_dirs for path in directory.glob("*")}
         return str(paths.get(_match(model, names, paths), ""))
     return ""
+
+
+def _find_dotenv_place(model: type[Settings], files: LocalFiles, names: Sequence[str]) -> str:
+    """Return the variable and the dotenv file that set one of *names*.
+
+    Opening a named pipe again could block, so a value that no regular file accounts for is attributed to the pipes.
+    """
+    loaded = _match(model, names, files.dotenv_variables)
+    pipes: list[str] = []
+    for path in reversed(list(files.find_env_files())):
+        if not path.is_file():
+            pipes.insert(0, str(path))
+        elif name := _match(model, names, values := dotenv_values(path, encoding=files.env_file_encoding)):
+            if not pipes or values[name] == files.dotenv_variables.get(loaded):
+                return f"{name} in {path}"
+            break
+    return f"{loaded} in {' or '.join(pipes)}" if loaded and pipes else ""
 
 
 def _match(model: type[Settings], names: Iterable[str], available: Iterable[str]) -> str:

@@ -3,7 +3,7 @@
 import logging
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar, Self, TypeVar
 
 import pydantic_settings
 from pydantic import BaseModel, ConfigDict
@@ -13,8 +13,9 @@ from typing_extensions import Unpack
 
 from tars_settings.errors import ConfigurationError, FrozenSettingsError
 from tars_settings.protocol.names import is_name
-from tars_settings.settings.config import PREFIX, FleetConfig, env_files, load_config
+from tars_settings.settings.config import PREFIX, FleetConfig, resolve_config
 from tars_settings.settings.fields import fields_of, settings_classes_in
+from tars_settings.settings.local_files import LOCAL_FILES, LocalFiles, LocalFilesSource, record_local_files
 from tars_settings.settings.provenance import LocalValues, Provenance
 from tars_settings.settings.redact import Redactor
 from tars_settings.settings.testing_state import objects, overrides
@@ -25,6 +26,8 @@ if TYPE_CHECKING:
 
 _OTHER_SOURCES = "<fleet>"
 """The name under which the fleet's source returns what it sees of other sources. No field can have it."""
+
+S = TypeVar("S", bound="Settings")
 
 _log = logging.getLogger("tars_settings")
 
@@ -68,11 +71,13 @@ class _SourceValues(BaseModel):
 
     def __init__(self, /, **values: Any) -> None:
         above, by_source = values.pop(_OTHER_SOURCES, (None, {}))
+        files = values.pop(LOCAL_FILES, None) or LocalFiles()
+        by_source.pop(LocalFilesSource.__name__, None)
         if by_source:
             # The source returned a reference to this dict itself, which would keep it in memory.
             by_source[FleetSettingsSource.__name__] = {}
             above = _with_inner_classes(type(self), above)
-        local = LocalValues(_without_our_variables(type(self), values), above, by_source)
+        local = LocalValues(_without_our_variables(type(self), values), above, by_source, files)
         object.__setattr__(self, "__provenance__", Provenance(local))
 
 
@@ -105,6 +110,12 @@ class Settings(BaseSettings, _SourceValues):
         object.__setattr__(__pydantic_self__, "__arguments__", values)
         objects[id(__pydantic_self__)] = __pydantic_self__
 
+    def __copy__(self) -> Self:
+        return _keep_env_file(self, super().__copy__())
+
+    def __deepcopy__(self, memo: dict[int, Any] | None = None) -> Self:
+        return _keep_env_file(self, super().__deepcopy__(memo))
+
     def __init_subclass__(cls, *, service: str | None = None, **kwargs: Unpack[ConfigDict]) -> None:
         # pydantic passes a class keyword to this method and to the next one.
         super().__init_subclass__(**kwargs)
@@ -112,6 +123,7 @@ class Settings(BaseSettings, _SourceValues):
     @classmethod
     def __pydantic_init_subclass__(cls, *, service: str | None = None, **kwargs: Any) -> None:
         super().__pydantic_init_subclass__(**kwargs)
+        record_local_files(cls)
         if service is not None:
             cls.model_config["service"] = service
         name = cls.model_config.get("service")
@@ -142,6 +154,10 @@ class Settings(BaseSettings, _SourceValues):
             super().__delattr__(name)
 
 
+# Subclasses that do not override the method inherit this wrapper, so their method resolution order is unaffected.
+record_local_files(Settings)
+
+
 def service_name(model: type[Settings]) -> str:
     """Return the service that a class belongs to. Raises ConfigurationError if it names none."""
     service = model.model_config.get("service")
@@ -160,15 +176,33 @@ def read_local_values(model: type[Settings], arguments: Mapping[str, Any] | None
 
     Raises ConfigurationError if the sources of the class do not include the fleet.
     """
+    local = read_sources(model, arguments)
+    require_fleet_source(model, local)
+    return local
+
+
+def read_sources(model: type[Settings], arguments: Mapping[str, Any] | None = None) -> LocalValues:
+    """Like `read_local_values`, but also accept a class whose sources do not include the fleet."""
     settings = model.__new__(model)
     BaseSettings.__init__(settings, **(arguments or {}))
-    local = settings.__provenance__.local
+    return settings.__provenance__.local
+
+
+def require_fleet_source(model: type[Settings], local: LocalValues) -> None:
+    """Raise ConfigurationError if the sources of a class do not include the fleet."""
     if local.above is None:
         raise ConfigurationError(
             f"{model.__name__} cannot follow a fleet: settings_customise_sources must also return "
             "FleetSettingsSource(settings_cls)"
         )
-    return local
+
+
+def _keep_env_file(original: S, copy: S) -> S:
+    """Give a copy the `_env_file*` arguments of its original, so that both join the same fleet."""
+    arguments = getattr(original, "__arguments__", {})
+    kept = {name: value for name, value in arguments.items() if name.startswith("_env_file")}
+    object.__setattr__(copy, "__arguments__", kept)
+    return copy
 
 
 def _refuse_if_live(settings: Settings, name: str, change: str) -> None:
@@ -180,7 +214,7 @@ def _refuse_if_live(settings: Settings, name: str, change: str) -> None:
 def _initialise(settings: Settings) -> Exception | None:
     """Validate the values of all sources. Return the error, if any, without secrets."""
     model, local = type(settings), settings.__provenance__.local
-    config = _stored_fleet_of(model) if local.above is not None else None
+    config = _stored_fleet_of(model, local) if local.above is not None else None
     try:
         if config:
             from tars_settings.settings.stored_values import load_snapshot  # not needed without a fleet
@@ -197,13 +231,12 @@ def _initialise(settings: Settings) -> Exception | None:
     return None
 
 
-def config_of(model: type[Settings]) -> FleetConfig:
-    """Return the fleet of a class that names a service, from the environment and the class's dotenv files.
+def config_of(model: type[Settings], local: LocalValues) -> FleetConfig:
+    """Return the fleet of a class that names a service, from the environment and the dotenv files of *local*.
 
     Raises ConfigurationError if a variable cannot be used, or if the fleet key is one for another service.
     """
-    encoding = model.model_config.get("env_file_encoding") or "utf-8"
-    config, service = load_config(env_files(model), encoding), service_name(model)
+    config, service = resolve_config(local.files.dotenv_variables), service_name(model)
     if config.fleet_key and not config.fleet_key.keys_for(service):
         raise ConfigurationError(
             f"{PREFIX}FLEET_KEY reads only {config.fleet_key.service}, and {model.__name__} belongs to {service}: "
@@ -212,12 +245,12 @@ def config_of(model: type[Settings]) -> FleetConfig:
     return config
 
 
-def _stored_fleet_of(model: type[Settings]) -> FleetConfig | None:
+def _stored_fleet_of(model: type[Settings], local: LocalValues) -> FleetConfig | None:
     """Return the fleet of a class, or None if it has no fleet or if the configuration is wrong."""
     if model.model_config.get("service") is None:
         return None
     try:
-        config = config_of(model)
+        config = config_of(model, local)
     except ConfigurationError as error:
         _warn_once(f"{model.__name__} does not use the values of its fleet: {error}")
         return None

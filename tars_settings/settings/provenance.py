@@ -4,6 +4,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from tars_settings.settings.local_files import LocalFiles
+
 if TYPE_CHECKING:
     from tars_settings.protocol.merge import Assignment
 
@@ -18,6 +20,7 @@ class LocalValues:
     """Those that override the fleet. None if the class does not use `FleetSettingsSource`."""
     by_source: Mapping[str, Mapping[str, Any]] = field(repr=False)
     """The values of each source, by the name of its class; the strongest source first."""
+    files: LocalFiles = field(default_factory=LocalFiles)
 
 
 @dataclass(frozen=True)

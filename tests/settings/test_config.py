@@ -9,7 +9,7 @@ from tars_settings import ConfigurationError, Settings, SettingsConfigDict, join
 from tars_settings.protocol.crypto import FleetKey, Signer
 from tars_settings.protocol.names import is_name
 from tars_settings.settings.config import default_instance, load_config
-from tars_settings.settings.model import config_of
+from tars_settings.settings.model import config_of, read_local_values
 from tars_settings.storage.locks import claim_process_number
 from tars_settings.testing import InMemoryFleet
 
@@ -184,15 +184,15 @@ def test_variables_can_be_in_the_dotenv_files_of_the_class(monkeypatch: pytest.M
     )
     Path(".env.local").write_text("TARS_SETTINGS_INSTANCE=b\nTARS_SETTINGS_PREFIX=b\n")
     monkeypatch.setenv("TARS_SETTINGS_PREFIX", "c")
-    config = config_of(WithFiles)
+    config = config_of(WithFiles, read_local_values(WithFiles))
     assert (config.broker, config.instance, config.prefix) == ("mqtt://kitchen", "b", "c")
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "latin-1"])
-def test_dotenv_files_can_have_any_encoding_and_texts_of_several_lines(tmp_path: Path, encoding: str) -> None:
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_an_operator_file_can_have_any_unicode_encoding_and_multiline_values(tmp_path: Path, encoding: str) -> None:
     file = tmp_path / "operator.env"
     file.write_text("NOTE='Größe\nTARS_SETTINGS_INSTANCE=x'\nTARS_SETTINGS_INSTANCE=kitchen\nB='\n'", encoding)
-    assert load_config([file], "latin-1").instance == "kitchen"
+    assert load_config([file]).instance == "kitchen"
 
 
 @pytest.mark.parametrize("line", ["'{}'", '"{}"', "{} ", "{}\r"])
@@ -209,9 +209,9 @@ def test_a_fleet_key_for_another_service_is_refused(monkeypatch: pytest.MonkeyPa
     with pytest.raises(
         ConfigurationError, match="FLEET_KEY reads only tts-worker, and WithFiles belongs to stt-worker"
     ):
-        config_of(WithFiles)
+        config_of(WithFiles, read_local_values(WithFiles))
 
 
 def test_a_class_without_a_service_has_no_fleet() -> None:
     with pytest.raises(ConfigurationError, match=r'class Settings\(Settings, service="my-worker"\)'):
-        config_of(Settings)
+        config_of(Settings, read_local_values(Settings))

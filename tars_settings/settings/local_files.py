@@ -1,0 +1,92 @@
+"""The dotenv files and secrets directories that pydantic-settings chose for one settings object.
+
+They depend on the class's configuration and on arguments such as `_env_file`. pydantic-settings resolves both, and
+passes the resulting sources only to `settings_customise_sources`. `record_local_files` wraps that method, so the fleet
+is configured from the same read as the fields, even if a class overrides the method.
+"""
+
+import inspect
+import os
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import wraps
+from pathlib import Path
+from typing import Any
+
+from pydantic_settings import BaseSettings, DotEnvSettingsSource, SecretsSettingsSource
+
+LOCAL_FILES = "<files>"
+"""The key of the `LocalFiles` among the merged values of all sources. No field can have this name."""
+_HOOK = "settings_customise_sources"
+
+
+@dataclass(frozen=True)
+class LocalFiles:
+    """The files that a settings object was loaded from, and the content of its dotenv files."""
+
+    dotenv_variables: Mapping[str, str | None] = field(default_factory=dict, repr=False)
+    """The merged variables of all dotenv files. Names are upper case unless the class is case-sensitive."""
+    env_files: tuple[Path, ...] = ()
+    env_file_depth: int = 0
+    env_file_encoding: str = "utf-8"
+    secrets_dirs: tuple[Path, ...] = ()
+
+    def find_env_files(self) -> Iterator[Path]:
+        """Yield the dotenv files and named pipes that exist. Later ones take precedence."""
+        for path in self.env_files:
+            parents = Path.cwd().parents[: self.env_file_depth] if self.env_file_depth > 0 else ()
+            candidates = [path, *(parent / path for parent in parents)]
+            yield from [found for found in candidates if os.path.exists(found) and not os.path.isdir(found)][:1]
+
+
+class LocalFilesSource:
+    """A settings source that passes `LocalFiles` to the object being created."""
+
+    def __init__(self, dotenv: DotEnvSettingsSource, secrets: SecretsSettingsSource) -> None:
+        # Some versions of python-dotenv leave a byte order mark in the first name.
+        variables = {name.removeprefix("\ufeff"): value for name, value in dotenv.env_vars.items()}
+        self._files = LocalFiles(
+            variables if dotenv.case_sensitive else {name.upper(): value for name, value in variables.items()},
+            _to_paths(dotenv.env_file),
+            getattr(dotenv, "env_file_depth", None) or 0,  # Older versions of pydantic-settings lack this option.
+            dotenv.env_file_encoding or "utf-8",
+            _to_paths(secrets.secrets_dir),
+        )
+
+    def __call__(self) -> dict[str, Any]:
+        """Return the files under the key `LOCAL_FILES`."""
+        return {LOCAL_FILES: self._files}
+
+
+def record_local_files(model: type[BaseSettings]) -> None:
+    """Make the `settings_customise_sources` of a class also return a `LocalFilesSource`. Idempotent."""
+    hook = inspect.getattr_static(model, _HOOK)
+    if not isinstance(hook, _RecordingHook):
+        setattr(model, _HOOK, _RecordingHook(hook))
+
+
+class _RecordingHook:
+    """A descriptor that wraps `settings_customise_sources`."""
+
+    def __init__(self, hook: Any) -> None:
+        self._hook = hook
+
+    def __get__(self, instance: object, owner: type) -> Callable[..., tuple[Any, ...]]:
+        hook = self._hook.__get__(instance, owner)
+
+        @wraps(hook)
+        def customise_sources(*arguments: Any, **built: Any) -> tuple[Any, ...]:
+            sources = tuple(hook(*arguments, **built))
+            # pydantic-settings passes the class by position and the sources by name. An override that calls its base
+            # class must get exactly the sources that the base class returns.
+            if not arguments or inspect.getattr_static(arguments[0], _HOOK, None) is not self:
+                return sources
+            dotenv, secrets = built.get("dotenv_settings"), built.get("file_secret_settings")
+            return (*sources, LocalFilesSource(dotenv, secrets)) if dotenv and secrets else sources
+
+        return customise_sources
+
+
+def _to_paths(value: Any) -> tuple[Path, ...]:
+    """Return an option that accepts None, one path or several as a tuple."""
+    return tuple(Path(path).expanduser() for path in ([value] if isinstance(value, str | os.PathLike) else value or ()))
