@@ -11,6 +11,7 @@ from tars_settings.fleet import questions
 from tars_settings.protocol import epochs, repair
 from tests.support.brokers import Mosquitto
 from tests.support.defects import collect_defects
+from tests.support.package_warnings import fail_on_package_warnings
 
 # Each run has the same examples. Other processes can slow an example down.
 hypothesis.settings.register_profile("tests", deadline=None, derandomize=True)
@@ -29,6 +30,7 @@ questions.TIMEOUT_S = 10.0
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "posix: the test needs functions, file modes or programs that Windows lacks")
     config.addinivalue_line("markers", "provokes_defects: the test makes the library log a defect on purpose")
+    fail_on_package_warnings(config)
 
 
 @pytest.hookimpl(wrapper=True, optionalhook=True)

@@ -246,7 +246,9 @@ def _to_base64(data: bytes) -> str:
 
 
 def _from_base64(text: str) -> bytes:
+    """Decode URL-safe or standard Base64, with optional padding. Return no bytes if the text is invalid."""
+    standard = text.replace("-", "+").replace("_", "/")
     try:
-        return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
+        return base64.b64decode(standard + "=" * (-len(text) % 4), validate=True)
     except (binascii.Error, ValueError):
         return b""

@@ -215,3 +215,11 @@ def test_a_fleet_key_for_another_service_is_refused(monkeypatch: pytest.MonkeyPa
 def test_a_class_without_a_service_has_no_fleet() -> None:
     with pytest.raises(ConfigurationError, match=r'class Settings\(Settings, service="my-worker"\)'):
         config_of(Settings, read_local_values(Settings))
+
+
+def test_a_key_can_use_either_base64_alphabet(monkeypatch: pytest.MonkeyPatch) -> None:
+    key = str(Signer(b"\xfb\xff" * 16))
+    assert {"-", "_"} <= set(key)
+    for text in (key, key.replace("-", "+").replace("_", "/")):
+        monkeypatch.setenv("TARS_SETTINGS_WRITER_KEY", text)
+        assert str(load_config().writer_key) == key

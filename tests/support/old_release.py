@@ -73,6 +73,7 @@ class OldRelease:
         """Return options for `subprocess`, with which `import tars_settings` finds the old release."""
         # `python -m` and `python -c` look into the working directory first, and scripts never do.
         variables = {**os.environ, **environment, "PYTHONPATH": str(self.directory)}
+        variables.pop("PYTHONWARNINGS", None)  # Warnings in released code cannot be fixed.
         return {"cwd": self.directory, "env": variables, "text": True}
 
     def _run(self, person: Person, arguments: Iterable[object], exit_code: int, stdin: str) -> tuple[str, str]:
