@@ -100,7 +100,7 @@ GOALS = [
     Goal("Reading ``live.current.x``", measure_reads, 10, "ns", "ns", 1.1, truediv, "a pydantic attribute",
          _ATTRIBUTES),
     Goal("Start without the network", measure_starts, 30, "time", "ms", 20, sub, "pydantic-settings", _MODULES),
-    Goal("A push until a running worker uses it",
+    Goal("Delivery to one worker",
          measure_pushes, 50, "time", "ms", 1.6, truediv, "bare worker", _IN_PYTHON),
     Goal("... processor time, saving included", measure_pushes, 50, "processor", "ms", 4, reason=_DISK),
     Goal("... with 1,000 settings", push_1000, 20, "processor", "ms", 7, reason=_IN_PYTHON),
