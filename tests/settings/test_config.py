@@ -176,6 +176,7 @@ class WithFiles(Settings, service="stt-worker"):
     model_config = SettingsConfigDict(env_file=[".env", ".env.local"], env_file_depth=1)
 
 
+@pytest.mark.skipif("env_file_depth" not in SettingsConfigDict.__annotations__, reason="pydantic-settings is too old")
 def test_variables_can_be_in_the_dotenv_files_of_the_class(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     (tmp_path / "app").mkdir()
     monkeypatch.chdir(tmp_path / "app")
