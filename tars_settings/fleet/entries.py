@@ -67,7 +67,7 @@ def join_entries(
         put(tree, key, value)
     joined = {key: value for key in dicts if (value := look_up(tree, key)) is not UNSET}
     plain = {key: value for key, value in values.items() if not is_entry(key)}
-    return plain | joined, [key for key in removed if not is_entry(key)]
+    return plain | joined, [key for key in removed if not is_entry(key) and key not in joined]
 
 
 def _sort(values: Mapping[str, Any], removed: Iterable[str]) -> Sequence[tuple[str, Any]]:

@@ -12,13 +12,13 @@ from msgspec.structs import asdict, replace
 
 from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.fleet import Fleet, look, look_at
-from tars_settings.fleet.history import TRIAL, TRIAL_MARGIN_S, Changes
+from tars_settings.fleet.history import TRIAL_MARGIN_S, Changes
 from tars_settings.fleet.push import PushResult
 from tars_settings.fleet.view import View
 from tars_settings.fleet.worker import Note, Worker, read_report
-from tars_settings.limits import MAX_REASON_LENGTH
 from tars_settings.protocol.merge import Assignment, PushId
 from tars_settings.protocol.names import KeySet, overlap
+from tars_settings.protocol.reasons import canary_marker
 from tars_settings.text import author
 
 PROGRESS_INTERVAL_S = 1.0
@@ -80,7 +80,7 @@ class Trial:
     def push(self, group: str, duration_s: int) -> PushResult:
         """Let a group use the values for so long, and a little longer. Raises PushError if a value is not used."""
         scope = f"{self._service}@{group}"
-        reason = ": ".join(filter(None, [f"{TRIAL} {self._service}", self._changes.reason]))[:MAX_REASON_LENGTH]
+        reason = canary_marker(self._service).with_note(self._changes.reason)
         changes = replace(self._changes, reason=reason, for_s=duration_s + TRIAL_MARGIN_S)
         self._before = {worker.name: worker for worker in look(self._fleet).workers(scope)} | self._before
 

@@ -5,16 +5,18 @@ of a view belong together. None of them sends anything, waits for the network, o
 """
 
 from collections.abc import Collection, Iterable, Mapping
+from functools import partial
 from itertools import islice
 from typing import Any
 
 from msgspec.structs import replace
 
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.history import Changes, PastPush, plan_rollback
+from tars_settings.fleet.history import Changes, PastPush, is_complete_at, list_assignments
 from tars_settings.fleet.pushes import Pushes
 from tars_settings.fleet.python_value import to_pushed_value
 from tars_settings.fleet.reports import Reports
+from tars_settings.fleet.rollback import RollbackPlanner
 from tars_settings.fleet.scope_report import ScopeReport
 from tars_settings.fleet.setting import Setting, find_settings
 from tars_settings.fleet.setting_names import find_keys, suggest
@@ -154,7 +156,11 @@ class View:
 
     def plan_rollback(self, scope: str, epoch: int | None = None, to: int | None = None) -> Changes:
         """Return what `Fleet.roll_back` would push. Raises PushError if there is nothing to take back."""
-        return plan_rollback(self.pushes.store, scope, epoch, to)
+        store = self.pushes.store
+        past = self.pushes.past_journals(scope, store)
+        assignments = list_assignments(store, scope, past)
+        is_complete = partial(is_complete_at, store, scope, past)
+        return RollbackPlanner(scope, self.history(scope), assignments, is_complete).plan(epoch, to)
 
     # Workers, and what they say
 

@@ -8,7 +8,7 @@ import pytest
 
 from tars_settings import BrokerError, Fleet
 from tars_settings.connection import client
-from tars_settings.fleet.history import changes_to_undo
+from tars_settings.fleet.history import list_assignments
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.journal_writer import REVISION_KEY
 from tests.simulator.fleet import OPS, sign_deltas
@@ -87,10 +87,10 @@ def test_the_history_has_pushes_that_the_log_has_not_saved_yet(
             assert [push.epoch for push in laptop.history("stt-worker")] == list(range(volume, 0, -1))
 
 
-def test_a_push_with_the_number_of_a_revision_can_be_taken_back() -> None:
+def test_a_journal_revision_is_not_part_of_the_push_with_the_same_epoch() -> None:
     topic = TOPICS.journal(SERVICE, OPS.key_id)
     journal = sign_deltas(OPS, Delta(1, 0, values={"a": 1}), Delta(1, 0, removed=(REVISION_KEY,), for_s=1))
-    assert changes_to_undo(new_store(message(topic, [journal])), SERVICE, 1).unset == ("a",)
+    assert [assignment.key for assignment in list_assignments(new_store(message(topic, [journal])), SERVICE)] == ["a"]
 
 
 def test_the_log_is_searched_by_time_person_and_words(ann: Person, join: Callable[..., object]) -> None:
