@@ -116,7 +116,8 @@ def _try_out(
     """Return what the settings would be after a push, and the number that it would have."""
     assignments = list(joined.find_assignments(present.assignments))
     epoch = 1 + max((other.epoch for other in assignments if other.scope == question.scope), default=0)
-    at, values = int(time.time()), question.values
+    # The trial push is the newest, whatever the clocks of the other pushes said.
+    at, values = max([int(time.time()), *(other.at + 1 for other in assignments)]), question.values
     pushed = [
         Assignment(question.scope, key, values.get(key), epoch, writer.id, writer.name, at, is_unset=key not in values)
         for key in sorted((*values, *question.removed))

@@ -6,15 +6,15 @@ those that the program has assigned, and private attributes.
 
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from functools import cached_property
 from typing import Any, TypeVar
 
 from pydantic import BaseModel
 
-from tars_settings.settings.attempt import are_equal
 from tars_settings.settings.fields import fields_of
 from tars_settings.settings.model import Settings
-from tars_settings.settings.provenance import Provenance
+from tars_settings.settings.object_tree import are_equal, detached
 from tars_settings.settings.snapshot import build_snapshot
 
 S = TypeVar("S", bound=Settings)
@@ -32,21 +32,21 @@ def check_object(settings: object) -> None:
 def remake(settings: S) -> S:
     """Return an object as this one was made, without what the program has assigned since.
 
-    If nobody knows how it was made, or if its values are not valid any more, return the object itself.
+    If nobody knows how it was made, or if its values are not valid any more, return a copy of the object.
     """
-    provenance = getattr(settings, "__provenance__", None)
+    provenance, copy = getattr(settings, "__provenance__", None), detached(settings)
     if provenance is None:  # It is a copy.
-        return settings
+        return copy
+    object.__setattr__(copy, "__provenance__", provenance)
     with suppress(Exception):  # Validators can raise anything, for example because a file has gone.
-        return build_snapshot(type(settings), provenance.local, provenance.assignments, former=settings).settings
-    return settings
+        return build_snapshot(type(settings), provenance.local, provenance.assignments, former=copy).settings
+    return copy
 
 
 def follow(settings: S, before: S, new: S) -> None:
     """Assign what differs between two snapshots."""
     _assign(settings, before, new)
-    provenance = new.__provenance__
-    object.__setattr__(settings, "__provenance__", Provenance(provenance.local, provenance.assignments))
+    object.__setattr__(settings, "__provenance__", replace(new.__provenance__, is_live=False))
 
 
 def _assign(model: Any, before: Any, new: Any) -> None:

@@ -15,15 +15,15 @@ from tars_settings.live.watch import differ
 from tars_settings.mask import mask_passwords
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.status import hash_schema
-from tars_settings.settings.attempt import are_equal
 from tars_settings.settings.fields import fields_of, variables
 from tars_settings.settings.model import Settings, config_of, log_refused, read_local_values, service_name
+from tars_settings.settings.object_tree import are_equal
 from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.redact import Redactor, find_secrets_of
 from tars_settings.settings.renaming import field_key
 from tars_settings.settings.schema import describe, parse_schema
 from tars_settings.settings.schema_builder import encode_schema
-from tars_settings.settings.snapshot import Snapshot, build_snapshot
+from tars_settings.settings.snapshot import Snapshot, build_snapshot, reject_changes
 from tars_settings.settings.stored_values import encode_assignments, load_assignments, load_last_known_good
 
 if TYPE_CHECKING:
@@ -103,7 +103,14 @@ class JoinedClass(Generic[S]):
         with self._lock:
             if self.is_closed or not (is_first or self.snapshot):  # The first settings are about to be made.
                 return
-            self._build(self._local)
+            assignments = self._latest_assignments()
+            try:
+                self._build(self._local, assignments)
+            except Exception as error:
+                if self.snapshot:  # The application still has these settings, so the push must not count as applied.
+                    message = f"unexpected {type(error).__name__} while applying the values: see the worker's log"
+                    self.snapshot = reject_changes(self.snapshot, assignments, message)
+                raise
 
     def reload(self) -> None:
         """Read the environment and the files of the class again. If they are not valid, keep the former values."""
@@ -113,7 +120,7 @@ class JoinedClass(Generic[S]):
                 return
             try:
                 local = read_local_values(self._model, self._arguments)
-                self._build(local)
+                self._build(local, self._latest_assignments())
             except Exception as error:  # Validators can raise anything.
                 lines = error.errors(include_url=False) if isinstance(error, ValidationError) else []
                 reasons = [": ".join(map(str, (*line["loc"], line["msg"]))) for line in lines]
@@ -124,21 +131,29 @@ class JoinedClass(Generic[S]):
                 self._local = local
         self.set_problem("local settings", problem)
 
-    def _build(self, local: LocalValues) -> None:
-        """Replace the settings. This raises an error if the local values are new and not valid."""
-        # The values are read with the lock held, so the last update uses the newest ones.
-        assignments = self.find_assignments(self.snapshot.assignments if self.snapshot else ())
+    def _latest_assignments(self) -> Sequence[Assignment]:
+        """Return the fleet's values. The caller holds the lock, so that the last update uses the latest ones."""
+        return self.find_assignments(self.snapshot.assignments if self.snapshot else ())
+
+    def _build(self, local: LocalValues, assignments: Sequence[Assignment]) -> None:
+        """Replace the settings, or raise an error and change nothing. Invalid new local values are such an error."""
         last_known_good = partial(load_last_known_good, self.config, self.service)
         before = self.snapshot.settings if self.snapshot else None
-        self.snapshot = build_snapshot(self._model, local, assignments, self.snapshot, last_known_good)
-        new, fields = vars(self.snapshot.settings), fields_of(self._model)
-        for name, value in vars(before).items() if before is not None else ():
-            if value is not new[name] and not are_equal(value, new[name]):
-                self._former_secrets.extend(find_secrets_of(fields[name], value, name))
-        if self.follower is not None:
-            follow(self.follower, remake(self.follower) if before is None else before, self.snapshot.settings)
-        self._on_update(self.snapshot.settings)
-        log_refused(self.snapshot.refused)
+        if before is None and self.follower is not None:
+            before = remake(self.follower)
+        snapshot = build_snapshot(self._model, local, assignments, self.snapshot, last_known_good, former=before)
+        if before is not None:
+            self._remember_secrets(before, snapshot.settings)
+            if self.follower is not None:
+                follow(self.follower, before, snapshot.settings)
+        self._on_update(snapshot.settings)
+        self.snapshot = snapshot  # Last, because the worker acknowledges what this says.
+        log_refused(snapshot.refused)
+
+    def _remember_secrets(self, before: S, after: S) -> None:
+        for name, field in fields_of(self._model).items():
+            if name in vars(before) and not are_equal(vars(before)[name], vars(after).get(name)):
+                self._former_secrets.extend(find_secrets_of(field, vars(before)[name], name))
 
     def try_out(self, assignments: Sequence[Assignment], present: Snapshot[S]) -> Snapshot[S]:
         """Return what the settings would be with these values of the fleet. This changes nothing."""

@@ -1,7 +1,7 @@
 """Where the values of a settings object come from."""
 
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
@@ -16,7 +16,7 @@ from tars_settings.limits import LATEST_UNIX_S
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment, find_origins, look_up, merge, origins_at
 from tars_settings.protocol.names import keys_above
-from tars_settings.settings.fields import Field, find_key, is_secret, path_to, variables
+from tars_settings.settings.fields import Field, find_key, input_at, is_secret, path_to, variables
 from tars_settings.settings.local_files import LocalFiles
 from tars_settings.settings.model import FleetSettingsSource, Settings
 from tars_settings.settings.provenance import Provenance
@@ -96,7 +96,7 @@ def explain(settings: Settings, key: str) -> Explanation:
     """
     find_key(type(settings), key)
     path = path_to(type(settings), key)
-    value = _look_up(settings, [[field.name] for field in path])
+    value = input_at(settings, [[field.name] for field in path])
     if value is PydanticUndefined:
         value = None  # The key is below an optional model or in a dict.
     found = list(_find_origins(settings, key, path))
@@ -116,7 +116,7 @@ def _find_origins(settings: Settings, key: str, path: list[Field]) -> Iterator[O
         if class_name == FleetSettingsSource.__name__:
             yield from _find_pushes(provenance.assignments, key)
         elif class_name != "DefaultSettingsSource":
-            value = _look_up(values, [field.inputs for field in path])
+            value = input_at(values, [field.inputs for field in path])
             if value is not PydanticUndefined:
                 source = _SOURCES.get(class_name, class_name)
                 yield Origin(source, value, _find_place(type(settings), provenance.local.files, key, source))
@@ -135,16 +135,6 @@ def _find_pushes(assignments: Iterable[Assignment], key: str) -> Iterator[Origin
             cause = max(causes.values(), key=attrgetter("push"))
             value = look_up(merge(of_scope), key)
             yield Origin("fleet", value, cause.scope, cause.epoch, cause.writer, cause.by, cause.at, cause.reason)
-
-
-def _look_up(values: Any, path: Iterable[Sequence[str]]) -> Any:
-    """Return the value at the end of a path, on which a value can have one of several names at each level."""
-    for names in path:
-        if isinstance(values, Mapping):
-            values = next((values[name] for name in names if name in values), PydanticUndefined)
-        else:
-            values = getattr(values, names[-1], PydanticUndefined)
-    return values
 
 
 def _find_place(model: type[Settings], files: LocalFiles, key: str, source: str) -> str:

@@ -31,3 +31,7 @@ class Provenance:
     assignments: "tuple[Assignment, ...]" = field(default=(), repr=False)
     is_live: bool = False
     """Whether the object belongs to a snapshot, so that its fields cannot be assigned."""
+    requested: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    """What the fleet and the overrides of a test set, as nested dicts by field name."""
+    displaced: Mapping[tuple[str, ...], Any] = field(default_factory=dict, repr=False)
+    """See `CarryOver.displaced`."""

@@ -7,9 +7,9 @@ from typing import Any, TypeVar
 from pydantic import BaseModel, ValidationError
 
 from tars_settings.protocol.merge import Assignment, merge
-from tars_settings.settings.attempt import are_equal
 from tars_settings.settings.fields import find_key
 from tars_settings.settings.model import Settings
+from tars_settings.settings.object_tree import are_equal
 from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.redact import Redactor, error_id
 from tars_settings.settings.snapshot import build_snapshot
