@@ -137,6 +137,33 @@ def test_a_line_that_is_not_clear_is_refused(edit: Callable[..., Any], typed: st
     assert changes == {}
 
 
+@pytest.mark.parametrize(
+    ("lines", "key"),
+    [
+        ("text = one\ntext = two", "text"),
+        ("TEXT = one\ntext = two", "text"),
+        ('volumes = {"a": 1}\nvolumes.a = 2', "volumes.a"),
+    ],
+)
+def test_two_lines_for_one_setting_are_rejected_and_the_text_is_kept(
+    edit: Callable[..., Any], lines: str, key: str
+) -> None:
+    changes, output = edit(f"text += {lines!r}", exit_code=1)
+    assert changes == {}
+    assert f"'{key}' is set on more than one line" in output
+    kept = Path(output.splitlines()[-1].removeprefix("Your text is in "))
+    assert lines in kept.read_text("utf-8")
+    rmtree(kept.parent)
+
+
+@pytest.mark.parametrize("program", ["text = 'text = new\\n' + text", "text += 'text = new'"], ids=["above", "below"])
+def test_a_new_line_overrides_the_unchanged_line_of_its_setting(
+    change: Callable[..., Any], edit: Callable[..., Any], program: str
+) -> None:
+    change(AppSettings, "push", "text=old")
+    assert edit(program)[0] == {"text": "new"}
+
+
 def use_editor(ann: Person, directory: Path, *substitutions: str) -> None:
     """Let an editor be a program that keeps a copy of the text, and then substitutes a part of it."""
     script = directory / "editor"
