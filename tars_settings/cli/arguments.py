@@ -29,6 +29,8 @@ class Option(Struct, frozen=True):
     help: str
     value: str = ""
     """The name of the next word in the help. A switch has no next word."""
+    allow_empty: bool = False
+    """Whether an empty value is valid. For most options it is an unset shell variable, and must not mean "omitted"."""
 
 
 _READERS: Mapping[Any, tuple[Callable[[str], Any], str]] = {
@@ -55,7 +57,7 @@ class Parameter(Struct, frozen=True):
 
     @property
     def is_list(self) -> bool:
-        """Whether it takes all words that are left."""
+        """Whether it collects values: all remaining arguments, or one for each use of an option."""
         return get_origin(self.kind) is list
 
     @property
@@ -65,6 +67,8 @@ class Parameter(Struct, frozen=True):
 
     def read(self, text: str) -> Any:
         """Return the value that a person has typed. Raises UsageError."""
+        if isinstance(self.word, Option) and not self.word.allow_empty and not text.strip():
+            raise UsageError(f"{self.word.name} must not be empty")
         if get_origin(self.kind) is Literal and text not in get_args(self.kind):
             raise UsageError(f"{self.word.name} must be {' or '.join(get_args(self.kind))}, not {text!r}")
         reader, meaning = _READERS.get(self.kind, (str, ""))
