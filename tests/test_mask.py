@@ -17,7 +17,24 @@ def test_passwords_in_texts_are_masked_whatever_characters_they_have(text: str, 
 
 @pytest.mark.parametrize(
     "key",
-    ["password", "OPENAI_API_KEY", "openai.key", "db.smtp_pwd", "dbPassword", "accessTokens", "APIKey", "wifi_psk"],
+    [
+        "password",
+        "OPENAI_API_KEY",
+        "openai.key",
+        "db.smtp_pwd",
+        "dbPassword",
+        "accessTokens",
+        "APIKey",
+        "wifi_psk",
+        "headers.Authorization",
+        "headers.Proxy-Authorization",
+        "headers.Cookie",
+        "auth_header",
+        "api_keys.openai",
+        "passwords.ann",
+        "cookies.session",
+        "properties.db%2Epassword",
+    ],
 )
 def test_a_text_with_the_name_of_a_secret_is_masked(key: str) -> None:
     assert mask_value("hush", key=key) == MASK
@@ -26,7 +43,20 @@ def test_a_text_with_the_name_of_a_secret_is_masked(key: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "key", ["key", "hotkeys.space", "rapid_mode", "compass", "passage", "tokenizer", "credentials.user"]
+    "key",
+    [
+        "key",
+        "hotkeys.space",
+        "rapid_mode",
+        "compass",
+        "passage",
+        "tokenizer",
+        "credentials.user",
+        "cookie_name",
+        "authorization_url",
+        "keys.left",
+        "token.algorithm",
+    ],
 )
 def test_other_names_are_no_secrets(key: str) -> None:
     assert not sounds_secret(key)

@@ -16,7 +16,7 @@ from tars_settings.fleet.worker import Worker
 from tars_settings.mask import MASK, mask_value, sounds_secret
 from tars_settings.protocol.names import ALL, KeySet, service_of
 from tars_settings.protocol.status import hash_schema
-from tars_settings.settings.schema import Schema, SettingInfo, describe_message, parse_schema
+from tars_settings.settings.schema import Schema, SettingInfo, describe_message, mask_defaults, parse_schema
 
 MAX_ERRORS = 10
 
@@ -46,6 +46,12 @@ class ScopeReport:
         return Schema("object", properties=properties, additional_properties=not is_closed, env=env)
 
     @cached_property
+    def masked_schema(self) -> Schema:
+        """The same schema with masked defaults. Workers before 0.5.0 publish some secrets as defaults."""
+        secret = KeySet(self._find_secrets(self._service))
+        return mask_defaults(self.schema, {key for key, _ in self.schema.settings() if secret.overlaps(key)})
+
+    @cached_property
     def settings(self) -> dict[str, SettingInfo]:
         """The settings by key. Those in `_all` have what the services have in common."""
         infos = defaultdict[str, list[SettingInfo]](list)
@@ -61,10 +67,7 @@ class ScopeReport:
     def mask(self, values: Mapping[str, Any]) -> dict[str, Any]:
         """Return values by key as people see them."""
         secret = self.secret_keys(values)
-        return {
-            key: mask_value(value, key in secret, key if self._can_sound_secret(key) else "")
-            for key, value in values.items()
-        }
+        return {key: mask_value(value, key in secret, self.schema.secret_name(key)) for key, value in values.items()}
 
     def find_undeclared(self, values: Mapping[str, Any]) -> tuple[str, ...]:
         """Return which values are masked only because of their names, so that their class should say what they are."""
@@ -78,11 +81,6 @@ class ScopeReport:
         """
         unknown = {key for key in keys if sounds_secret(key) and not self._known_keys.overlaps(key)}
         return KeySet(keys).overlapping(self._find_secrets(self._service) | unknown)
-
-    def _can_sound_secret(self, key: str) -> bool:
-        """Return whether the name of a setting counts. That of a path, a duration or a choice does not."""
-        options = [option for part in self.schema.find(key) if part.secret is not False for option in part.options]
-        return any(not (option.format or option.choices) for option in options)
 
     @cached_property
     def _known_keys(self) -> KeySet:

@@ -6,6 +6,7 @@ from typing import Any
 
 from tars_settings.fleet.python_value import is_ambiguous, to_pushed_value
 from tars_settings.limits import MAX_OPTIONS, MAX_STATUS_TEXT_LENGTH
+from tars_settings.mask import mask_value
 from tars_settings.settings.schema import Schema
 
 MAX_PARTS = 1_000
@@ -74,12 +75,16 @@ class SettingType:
             return value
         return self._validator.validate_python(value)
 
-    def find_error(self, value: Any) -> str | None:
-        """Return what is wrong with a value, such as `must be at most 1`, or None if it seems valid."""
+    def find_error(self, value: Any, secret_name: str = "") -> str | None:
+        """Return what is wrong with a value, such as `must be at most 1`, or None if it seems valid.
+
+        The message quotes a short string, unless its type, its content or *secret_name* marks it as secret.
+        """
         try:
             self.convert(value)
         except ValueError as error:
-            is_shown = isinstance(value, str) and 0 < len(value) <= MAX_SHOWN_LENGTH and not self._is_secret
+            is_short = isinstance(value, str) and 0 < len(value) <= MAX_SHOWN_LENGTH
+            is_shown = is_short and mask_value(value, self._is_secret, secret_name) == value
             return (_describe(error) + (f", not {value!r}" if is_shown else ""))[:MAX_STATUS_TEXT_LENGTH]
         return None
 
@@ -124,7 +129,7 @@ def find_error(schema: Schema, key: str, value: Any) -> str | None:
     parts = schema.find(key)
     if parts and is_ambiguous(parts, value):
         return f"cannot be a {type(value).__name__}: workers would take it for another type. Push a text or a number"
-    return SettingType(parts).find_error(to_pushed_value(key, value))
+    return SettingType(parts).find_error(to_pushed_value(key, value), schema.secret_name(key))
 
 
 def _describe(error: Any) -> str:

@@ -218,8 +218,8 @@ class View:
         return self._secrets[service]
 
     def schema(self, service: str) -> Schema:
-        """Return a JSON Schema of all settings of a service."""
-        return self.report(service).schema
+        """Return a JSON Schema of all settings of a service, with secrets masked in its defaults."""
+        return self.report(service).masked_schema
 
     def secret_keys(self, service: str, keys: Iterable[str]) -> set[str]:
         """Return the keys to mask, of those given: they are secret, contain a secret, or are unknown."""

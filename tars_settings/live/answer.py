@@ -7,8 +7,6 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from pydantic_core import to_jsonable_python
-
 from tars_settings.connection.client import Client
 from tars_settings.limits import MAX_STATUS_ITEMS
 from tars_settings.live.joined_class import JoinedClass, log_error
@@ -20,9 +18,9 @@ from tars_settings.protocol.status import Refusal
 from tars_settings.protocol.trust import Writer
 from tars_settings.settings.config import FleetConfig
 from tars_settings.settings.explain import Explanation, explain
-from tars_settings.settings.fields import find_key
+from tars_settings.settings.fields import path_to
 from tars_settings.settings.model import Settings
-from tars_settings.settings.redact import Redactor
+from tars_settings.settings.redact import Redactor, secret_name, to_json_data
 from tars_settings.settings.renaming import field_key
 from tars_settings.settings.schema import describe, parse_schema
 from tars_settings.settings.snapshot import Snapshot
@@ -135,7 +133,7 @@ def _explain_all(snapshot: Snapshot[Any], keys: Iterable[str], *, with_hidden: b
             explanation = explain(settings, own_key)
         except KeyError:  # Another class has it.
             continue
-        name = own_key if find_key(type(settings), own_key).can_sound_secret else ""
+        name = secret_name(path_to(type(settings), own_key), own_key)
         in_use, *hidden = [
             mask_value(value if is_pushed else redactor.mask(value), key=name)
             for value, is_pushed in _list_values(explanation)
@@ -151,12 +149,5 @@ def _list_values(explanation: Explanation) -> Iterator[tuple[Any, bool]]:
     """
     sources = [origin.source for origin in explanation.origins] or ["unknown"]
     values = [explanation.value, *(origin.value for origin in explanation.hidden)]
-    for value, source in zip(map(_to_json, values), sources, strict=True):
+    for value, source in zip(map(to_json_data, values), sources, strict=True):
         yield value, source == "fleet" or (isinstance(value, dict) and "fleet" in sources)
-
-
-def _to_json(value: Any) -> Any:
-    try:
-        return to_jsonable_python(value, fallback=str, inf_nan_mode="strings")
-    except Exception:  # Types of the user can raise anything.
-        return str(value)

@@ -1,7 +1,7 @@
 """Where the values of a settings object come from."""
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
@@ -13,13 +13,13 @@ from dotenv import dotenv_values
 from pydantic_core import PydanticUndefined
 
 from tars_settings.limits import LATEST_UNIX_S
-from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment, find_origins, look_up, merge, origins_at
 from tars_settings.protocol.names import keys_above
-from tars_settings.settings.fields import Field, find_key, input_at, is_secret, path_to, variables
+from tars_settings.settings.fields import Field, find_key, input_at, path_to, variables
 from tars_settings.settings.local_files import LocalFiles
 from tars_settings.settings.model import FleetSettingsSource, Settings
 from tars_settings.settings.provenance import Provenance
+from tars_settings.settings.redact import mask_setting
 from tars_settings.text import author
 
 _SOURCES = {
@@ -103,8 +103,7 @@ def explain(settings: Settings, key: str) -> Explanation:
     if found and found[0].source == "default":
         # If another source sets a part of a nested model, the rest has the defaults of the nested class.
         found[0] = replace(found[0], value=value)
-    field = path[-1]
-    hide = partial(mask_value, is_secret=is_secret(field.annotation), key=key if field.can_sound_secret else "")
+    hide = partial(mask_setting, path, key)
     return Explanation(key, hide(value), tuple(replace(origin, value=hide(origin.value)) for origin in found))
 
 

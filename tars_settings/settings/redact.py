@@ -1,15 +1,15 @@
 """Masks secrets in values and errors."""
 
 import re
-from collections.abc import Container, Iterable, Iterator, Mapping
-from functools import cached_property
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, get_args
 
 from pydantic import BaseModel, ValidationError
-from pydantic_core import InitErrorDetails, PydanticCustomError
+from pydantic_core import InitErrorDetails, PydanticCustomError, to_jsonable_python
 from pydantic_core.core_schema import ErrorType
 
-from tars_settings.mask import MASK, mask_passwords, sounds_secret
+from tars_settings.mask import MASK, mask_passwords, mask_value, sounds_secret
 from tars_settings.settings.fields import Field, all_types_in, fields_of, is_secret, path_to, types_in
 
 if TYPE_CHECKING:
@@ -77,8 +77,8 @@ class Redactor:
     @cached_property
     def _pushed_texts(self) -> set[str]:
         """The pushed values of settings that are not secret."""
-        public = [a for a in self._assignments if not (a.is_secret or _can_be_secret(self._model, a.key))]
-        return {text for assignment in public for text in _texts(assignment.value)}
+        public = (a for a in self._assignments if not a.is_secret)
+        return {text for a in public for text in _find_public_texts(self._model, a.key, a.value)}
 
     def mask_error(
         self, error: Exception, only: Container[ErrorId] | None = None, advice: Mapping[ErrorId, str] = {}
@@ -145,6 +145,19 @@ def find_secrets(annotation: Any, value: Any, key: str = "") -> Iterator[str]:
                 yield from find_secrets_of(field, values[name], f"{key}.{field.name}" if key else field.name)
     elif is_secret(annotation) or sounds_secret(key):
         yield from _texts(value)
+    elif isinstance(values, Mapping):
+        for name, inner in values.items():
+            yield from find_secrets(_item_type(annotation), inner, f"{key}.{name}" if key else str(name))
+    elif isinstance(values, list | tuple):
+        for inner in values:
+            yield from find_secrets(_item_type(annotation), inner, key)
+
+
+def _item_type(annotation: Any) -> Any:
+    """Return the model in a type such as `list[Account]` or `dict[str, Account]`, or `Any` unless there is just one."""
+    items = [item for type_ in types_in(annotation) for argument in get_args(type_) for item in types_in(argument)]
+    models = [item for item in items if fields_of(item)]
+    return models[0] if len(models) == 1 else Any
 
 
 def find_secrets_of(field: Field, value: Any, key: str) -> Iterator[str]:
@@ -152,10 +165,36 @@ def find_secrets_of(field: Field, value: Any, key: str) -> Iterator[str]:
     return find_secrets(field.annotation, value, key if field.can_sound_secret else "")
 
 
-def _can_be_secret(model: type[BaseModel], key: str) -> bool:
-    """Return whether the value at a key can be a secret, or contain one."""
+def secret_name(path: Sequence[Field], key: str) -> str:
+    """Return what `Schema.secret_name` returns for a key, from the fields that lead to it."""
+    if not path[-1].can_sound_secret:
+        return ""
+    is_in_public_dict = len(path) > 1 and path[-2].is_public and path[-1].info is None
+    return path[-1].name if is_in_public_dict else key
+
+
+def mask_setting(path: Sequence[Field], key: str, value: Any) -> Any:
+    """Return the value of a setting with its secrets masked. An object that contains a secret becomes JSON data."""
+    hide = partial(mask_value, is_secret=is_secret(path[-1].annotation), key=secret_name(path, key))
+    masked = hide(value)
+    data = to_json_data(masked)
+    return masked if hide(data) == data else hide(data)
+
+
+def to_json_data(value: Any) -> Any:
+    """Return any value as JSON data, or as its string form if it cannot be serialised."""
+    try:
+        return to_jsonable_python(value, fallback=str, inf_nan_mode="strings")
+    except Exception:  # Types of the user can raise anything.
+        return str(value)
+
+
+def _find_public_texts(model: type[BaseModel], key: str, value: Any) -> set[str]:
+    """Return the strings in a pushed value that are not secret. An unknown key has none."""
     path = path_to(model, key)
-    return not path or is_secret(path[-1].annotation) or (sounds_secret(key) and path[-1].can_sound_secret)
+    if not path or is_secret(path[-1].annotation):
+        return set()
+    return set(_texts(value)) - set(find_secrets(path[-1].annotation, value, secret_name(path, key)))
 
 
 def _texts(value: Any) -> Iterator[str]:

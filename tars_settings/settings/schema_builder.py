@@ -14,15 +14,14 @@ from pydantic_core import CoreSchema, PydanticSerializationError
 from pydantic_settings import ForceDecode, NoDecode
 
 from tars_settings.limits import MAX_SCHEMA_BYTES, MAX_SCHEMA_PARTS
-from tars_settings.mask import mask_value
 from tars_settings.settings.fields import Field, is_secret, path_to, variables
-from tars_settings.settings.schema import EnvOptions, Schema
+from tars_settings.settings.schema import EnvOptions, Schema, mask_defaults
 
 _log = logging.getLogger("tars_settings")
 
 
 def encode_schema(model: type[BaseModel], common: Collection[str] = ()) -> bytes:
-    """Return the schema of a settings class by field names, without default values of secrets.
+    """Return the schema of a settings class by field names, with secrets removed from its defaults.
 
     *common* are fields that another class of the program also has, but with another variable.
 
@@ -31,7 +30,7 @@ def encode_schema(model: type[BaseModel], common: Collection[str] = ()) -> bytes
     content = b""
     for number in range(len(_EMPTY) + 1):
         schema = _Builder(model, list(_EMPTY)[:number]).schema
-        content = msgspec.json.encode(_add_variables(model, schema, common) if common else schema)
+        content = msgspec.json.encode(mask_defaults(_add_variables(model, schema, common) if common else schema))
         if len(zlib.compress(content)) <= MAX_SCHEMA_BYTES:
             return content
     raise ValueError(f"the schema of {model.__name__} is larger than {MAX_SCHEMA_BYTES} bytes, compressed")
@@ -173,8 +172,7 @@ class _Builder:
             secret=True if secret else False if path and path[-1].is_public else None,
             variables=all_variables if len(all_variables) > 1 else (),
             parser=_find_parser(self._model, path[-1], schema) if path else "",
-            **{"default": UNSET if secret else mask_value(default), "variable": next(iter(all_variables), "")}
-            | self._omitted,
+            **{"default": default, "variable": next(iter(all_variables), "")} | self._omitted,
         )
 
 

@@ -7,10 +7,20 @@ import { storage } from "./storage.js";
 const STORED = "tars-settings drafts";
 /** The password in a text such as `mqtt://ann:secret@host` or `host=db password=secret`, as in `mask.py`. */
 const PASSWORD = /\/\/[^/:\s]*:.*@|(password|passwd|pwd|secret|token|(access|account|api|private)_?key)=[^\s&;]/i;
+/** `user:password` in a DSN without a scheme. */
+const BARE_LOGIN = /(^:|(^|["'=,(])(sips?:)?(?!git@|(mailto|sips?|xmpp):|\w:\\)\w[\w.+%@-]*:)./;
+const HEADER_LINE = /authorization: *(basic|bearer|digest|token) +\S|cookie: *[\w.-]+=\S/i;
 
 let last = "{}";
 
-export const hasPassword = (text) => PASSWORD.test(text);
+function hasBareLogin(word) {
+  const at = word.lastIndexOf("@");
+  const before = word.slice(0, Math.max(at, 0));
+  return !before.includes("://") && !word.startsWith("@sha256:", at) && BARE_LOGIN.test(before);
+}
+
+export const hasPassword = (text) =>
+  PASSWORD.test(text) || HEADER_LINE.test(text) || String(text).split(/\s+/).some(hasBareLogin);
 
 /** Bring back the edits and intents that this tab had for a fleet. */
 export function loadDrafts(fleet) {
