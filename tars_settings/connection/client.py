@@ -15,10 +15,11 @@ from tars_settings.connection.address import BrokerAddress, connection_types
 from tars_settings.connection.delegate import Delegate, Link
 from tars_settings.connection.fork import clients, find_fork_problem, process_lock
 from tars_settings.connection.mqtt import Connection
-from tars_settings.connection.problems import NO_THREAD
+from tars_settings.connection.problems import INCOMPLETE_READ, NO_THREAD
 from tars_settings.connection.signal import Signal
 from tars_settings.errors import BrokerError, LoginRefusedError, StorageError
 from tars_settings.limits import MAX_PACKET_BYTES
+from tars_settings.protocol.catchup import MAX_DURATION_S
 from tars_settings.protocol.crypto import FleetKey
 from tars_settings.protocol.events import (
     CatchUpRequested,
@@ -27,6 +28,7 @@ from tars_settings.protocol.events import (
     Effect,
     Event,
     Now,
+    OtherReceived,
     Publish,
     Received,
     Save,
@@ -157,21 +159,26 @@ class Client:
             self._inbox += events
         self.wake()
 
-    def catch_up(self, timeout_s: float, *topics: str) -> float:
+    def catch_up(self, timeout_s: float, *topics: str, max_duration_s: float = MAX_DURATION_S) -> float:
         """Read everything that the broker has now, or has on some topics. Return how many seconds that took.
 
-        Raises BrokerError if it fails or takes too long.
+        Raises BrokerError if the read is incomplete: it failed, stalled for *timeout_s*, or exceeded *max_duration_s*.
         """
         start_s = time.monotonic()
         with self.signal.lock:
             completed = self.peer.completed_catch_ups
             self._connect_problem, self._next_attempt_s = "", 0.0  # Connect at once if necessary.
         self.send(CatchUpRequested(topics))
-        self.signal.wait(lambda: self.peer.completed_catch_ups > completed or self._connect_problem, timeout_s)
-        if self.peer.completed_catch_ups == completed:
-            raise BrokerError(
-                self._connect_problem or f"{self._address} does not answer: try again, or check the broker"
-            )
+        with self.signal.lock:
+            while self.peer.completed_catch_ups == completed:
+                end_s = min(max(start_s, self.peer.progress_s) + timeout_s, start_s + max_duration_s)
+                if self._connect_problem or time.monotonic() >= end_s:
+                    break
+                self.signal.wait(
+                    lambda: self.peer.completed_catch_ups > completed or self._connect_problem, end_s - time.monotonic()
+                )
+            if self.peer.completed_catch_ups == completed or self.peer.is_truncated:
+                raise BrokerError(self._connect_problem or f"{self._address} does not answer: {INCOMPLETE_READ}")
         return time.monotonic() - start_s
 
     def add_scopes(self, scopes: Iterable[str]) -> None:
@@ -341,9 +348,9 @@ class Client:
     def _handle(self, event: Event) -> None:
         """Let the delegate or the peer handle an event, and do what the peer returns."""
         match event:
-            case Received(topic) if not self.peer.store.accepts(topic):
+            case Received(topic, _, retained) if not self.peer.store.accepts(topic):
                 self._delegate.receive(event)
-                event = TimerElapsed()  # The peer looks at its timers with every event.
+                event = OtherReceived(retained)
             case Connected():
                 self.disconnected_at = 0.0
             case Subscribed() if self._link:

@@ -9,6 +9,7 @@ NO_THREAD = (
     "the system allows no more threads, so this process does not follow pushes now. Raise the limit: pids_limit of the "
     "container, TasksMax of the systemd unit, or `ulimit -u`"
 )
+INCOMPLETE_READ = "the read timed out before it was complete. Try again, or check the network and the broker"
 
 
 def explain(error: Exception) -> str:

@@ -41,7 +41,7 @@ def fetch(model: type[S], timeout_s: float = 5.0) -> S:
     reader.continues_after_fork = False  # This thread waits for the result, and a forked child does not have it.
     client.start(reader)
     try:
-        client.catch_up(timeout_s)
+        client.catch_up(timeout_s, max_duration_s=timeout_s)
     except BrokerError as error:
         _log.warning("the settings of %s may be old: %s", service, error)
     finally:

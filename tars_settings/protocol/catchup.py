@@ -3,11 +3,14 @@
 from collections.abc import Iterator, Mapping
 from enum import Enum
 
-from tars_settings.protocol.events import Received, Subscribe, Subscribed
+from tars_settings.protocol.events import OtherReceived, Received, Subscribe, Subscribed
 from tars_settings.protocol.lines import VERSION
 from tars_settings.protocol.store import JournalStore
 
 TIMEOUT_S = 5.0
+"""How long a pass may go without progress (R4)."""
+MAX_DURATION_S = 300.0
+"""How long a pass may last in total, so that a broker that never stops sending cannot prolong it forever (R4)."""
 TOPICS_PER_PACKET = 8
 
 
@@ -43,7 +46,7 @@ class CatchUp:
         """Read all topics except *known* ones, whose lines on the broker are given."""
         self.kind = kind
         self.store = store
-        self.deadline_s = now_s + TIMEOUT_S
+        self.started_s = self.progress_s = now_s
         self.has_read_everything = False
         self.known = known
         self.shown = dict(self.known)
@@ -60,6 +63,21 @@ class CatchUp:
         """Whether the trust document was requested again, to find out if everything has arrived."""
         self._was_disturbed = False
         """Whether another stored message has arrived since that request."""
+
+    @property
+    def deadline_s(self) -> float:
+        """When the pass ends unless it makes progress first."""
+        return min(self.progress_s + TIMEOUT_S, self.started_s + MAX_DURATION_S)
+
+    @property
+    def is_truncated(self) -> bool:
+        """Whether retained messages may be missing if the pass ends at its deadline.
+
+        Without a readable trust document, the broker has no end marker to send (R3), and silence marks the end.
+        """
+        is_end_marker_due = self.store.topics.trust in self.shown
+        is_still_sending = self.deadline_s < self.progress_s + TIMEOUT_S
+        return not self.has_read_everything and (bool(self._unanswered) or is_end_marker_due or is_still_sending)
 
     @property
     def lacks_trust(self) -> bool:
@@ -90,13 +108,26 @@ class CatchUp:
             self._awaits_trust_again, self._was_disturbed = True, False
             yield Subscribe((trust,))
 
-    def on_subscribed(self, event: Subscribed) -> None:
+    def on_subscribed(self, event: Subscribed, now_s: float) -> None:
         """Note the broker's answer. A denied topic is not waited for."""
+        if not self._unanswered.isdisjoint(event.topics):
+            self.progress_s = now_s
         self._unanswered.difference_update(event.topics)
         self.denied.update({topic: event.advice for topic in event.denied if topic in self._requested})
 
-    def on_received(self, event: Received) -> None:
+    def on_other_received(self, event: OtherReceived, now_s: float) -> None:
+        """Note a message that is not for the store."""
+        self._note_progress(now_s, is_retained=event.retained)
+        self._was_disturbed |= event.retained
+
+    def _note_progress(self, now_s: float, *, is_retained: bool) -> None:
+        """Postpone the deadline if something that the pass waits for can be queued behind a message (R4)."""
+        if not self.has_read_everything and (is_retained or self._unanswered or self._awaits_trust_again):
+            self.progress_s = now_s
+
+    def on_received(self, event: Received, now_s: float) -> None:
         """Merge a message into the copy of the store."""
+        self._note_progress(now_s, is_retained=event.retained)
         ids = self.store.add(event.topic, event.payload)
         if event.retained or event.topic not in self._unanswered:
             # Other messages are repeated after the answer, if the broker stored them.

@@ -38,6 +38,12 @@ class Received(Event, frozen=True):
     retained: bool = False
 
 
+class OtherReceived(Event, frozen=True):
+    """A message arrived that is not for the peer, such as a status. The peer's messages may be queued behind it."""
+
+    retained: bool
+
+
 class PublishDenied(Event, frozen=True):
     """The broker refused a message. Only MQTT 5 brokers report this."""
 

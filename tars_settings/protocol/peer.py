@@ -30,6 +30,7 @@ from tars_settings.protocol.events import (
     Effect,
     Event,
     Now,
+    OtherReceived,
     Publish,
     PublishDenied,
     Received,
@@ -54,6 +55,11 @@ RETRY_INTERVAL_S = 60.0
 
 After a failure, a cluster of brokers can show an old state for a while.
 """
+FIRST_RETRY_S = 5.0
+"""When to repeat a truncated catch-up, unless the previous one was truncated too."""
+TRUNCATED = (
+    "reading from the broker timed out, so settings or workers may be missing: check the network and the broker's load"
+)
 TIMES = "/times"
 """The end of the name under which the times of temporary values are stored beside a journal. No release takes it for a
 topic."""
@@ -85,6 +91,9 @@ class Peer:
         self.store = JournalStore(fleet_key, topics, scopes)
         """The journals in force. They do not change while the peer catches up."""
         self.completed_catch_ups = 0
+        """How many catch-ups have ended, including truncated ones."""
+        self.is_truncated = False
+        """Whether the last catch-up timed out before the broker had sent everything (R4)."""
         self.repaired_topics: set[str] = set()
         """Topics that this peer has published again, because the broker had lost something."""
         self.forged_messages = 0
@@ -117,6 +126,11 @@ class Peer:
     def is_catching_up(self) -> bool:
         """Whether the peer is reading everything that the broker has."""
         return self._session is not None and self._session.catch_up is not None
+
+    @property
+    def progress_s(self) -> float:
+        """When the current catch-up last made progress, on the monotonic clock. Minus infinity if there is none."""
+        return self._session.catch_up.progress_s if self._session and self._session.catch_up else -math.inf
 
     @property
     def next_timer_s(self) -> float:
@@ -201,6 +215,8 @@ class Peer:
         if session is None:
             return []
         result = self.denials()
+        if self.is_truncated:
+            result.append(TRUNCATED)
         if key_problem := self.key_problem:
             return [*result, key_problem]  # Without the right key, every message looks damaged.
         if self.store.trust.document is None and session.catch_up is None:
@@ -232,8 +248,8 @@ class Peer:
             case Disconnected():
                 self._session = None
             case Subscribed() if self._session:
-                yield from self._on_subscribed(event, self._session)
-            case Received() if self._session:
+                yield from self._on_subscribed(event, self._session, now)
+            case Received() | OtherReceived() if self._session:
                 yield from self._receive(event, self._session, now)
             case PublishDenied() if self._session and not self._session.catch_up:
                 # Everything is published again after a catch-up. The access rules may be repaired until then.
@@ -250,9 +266,9 @@ class Peer:
             case CatchUpRequested(topics):
                 self._start_catch_up(now, topics=topics)
 
-    def _on_subscribed(self, event: Subscribed, session: Session) -> Iterator[Effect]:
+    def _on_subscribed(self, event: Subscribed, session: Session, now: Now) -> Iterator[Effect]:
         if session.catch_up:
-            session.catch_up.on_subscribed(event)
+            session.catch_up.on_subscribed(event, now.s)
             return
         for topic in session.unanswered_repairs.intersection(event.topics):
             session.unanswered_repairs.remove(topic)
@@ -268,7 +284,7 @@ class Peer:
     ) -> None:
         """Begin a new pass, over some topics or over all. It continues with what an unfinished one has read."""
         known: dict[str, frozenset[str]] = {}
-        if topics and self._session and not (self._session.catch_up or self._session.denied):
+        if topics and self._session and not (self._session.catch_up or self._session.denied or self.is_truncated):
             known = dict.fromkeys(self.store.journal_topics(), frozenset()) | self._session.shown
             lost = (*self._repairs.topics, *self._session.unanswered_repairs)
             for topic in (self.store.topics.trust, *topics, *lost):
@@ -280,16 +296,22 @@ class Peer:
             is_first = unfinished is not None and unfinished.kind is Pass.FIRST
             kind = Pass.FIRST if is_first else Pass.SOME if known else Pass.ALL
             self._session.catch_up = CatchUp(kind, store, now.s, known)
+            if unfinished:  # Restarts must not extend the limit on the total duration.
+                self._session.catch_up.started_s = unfinished.started_s
             self._repairs.cancel_all()
 
-    def _receive(self, event: Received, session: Session, now: Now) -> Iterator[Effect]:
+    def _receive(self, event: Received | OtherReceived, session: Session, now: Now) -> Iterator[Effect]:
+        if isinstance(event, OtherReceived):
+            if session.catch_up:
+                session.catch_up.on_other_received(event, now.s)
+            return
         if session.catch_up is None and event.topic == self.store.topics.trust:
             candidate = self.store.copy()
             candidate.add(event.topic, event.payload)
             if candidate.trust != self.store.trust:
                 self._start_catch_up(now)  # R5: the journals are read again before the document takes effect.
         if session.catch_up:
-            session.catch_up.on_received(event)
+            session.catch_up.on_received(event, now.s)
             return
         store = self.store.copy()
         ids = store.add(event.topic, event.payload)
@@ -358,7 +380,10 @@ class Peer:
         is_first = catch_up.kind is Pass.FIRST
         is_settled = catch_up.has_read_everything and not catch_up.denied and not is_first
         interval_s = CATCH_UP_INTERVAL_S if is_settled else RETRY_INTERVAL_S
-        if catch_up.kind is not Pass.SOME:
+        if catch_up.is_truncated and not self.is_truncated:
+            interval_s = FIRST_RETRY_S
+        self.is_truncated = catch_up.is_truncated
+        if catch_up.kind is not Pass.SOME or self.is_truncated:
             session.next_catch_up_s = now.s + interval_s * (0.9 + 0.2 * self._random.random())
         session.shown, session.denied = catch_up.shown, catch_up.denied
         session.had_foreign_trust = catch_up.has_foreign_trust

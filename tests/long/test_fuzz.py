@@ -62,5 +62,6 @@ def test_a_hostile_worker_cannot_occupy_operators_with_a_schema() -> None:
 def test_a_hostile_broker_cannot_fill_the_memory_with_garbage_on_invented_topics() -> None:
     catch_up = CatchUp(Pass.ALL, JournalStore(FLEET_KEY, fuzz.TOPICS, fuzz.SCOPES), now_s=0)
     for number in range(10):
-        catch_up.on_received(Received(fuzz.TOPICS.journal("stt-worker", f"{number:032x}"), b"garbage", retained=True))
+        topic = fuzz.TOPICS.journal("stt-worker", f"{number:032x}")
+        catch_up.on_received(Received(topic, b"garbage", retained=True), now_s=0)
     assert catch_up.shown == {}

@@ -1,0 +1,99 @@
+"""A catch-up times out on silence, reports a truncated read, and cannot be prolonged forever (R3, R4)."""
+
+from collections.abc import Callable
+
+import pytest
+
+from tars_settings.protocol.events import CatchUpRequested, Event, OtherReceived, Received, Subscribed
+from tars_settings.protocol.journal import Delta
+from tars_settings.protocol.peer import Peer
+from tests.simulator.fleet import FLEET_KEY, OPS, sign_deltas
+from tests.simulator.world import SERVICE, TOPICS, Broker, Host, Link, World
+from tests.support.journals import TRUST, message
+
+JOURNAL = TOPICS.journal(SERVICE, OPS.key_id)
+
+
+@pytest.fixture
+def host() -> Host:
+    """A stopped host with an empty disk. Its broker retains the trust document and one push."""
+    world = World(1)
+    world.is_stormy = False
+    broker = Broker(world, "A")
+    push = sign_deltas(OPS, Delta(1, 0, values={"a": 1}))
+    broker.retained = dict([message(TOPICS.trust, [TRUST]), message(JOURNAL, [push])])
+    return Host(world, broker, "pi", FLEET_KEY, ("_all", SERVICE))
+
+
+def start(host: Host) -> Peer:
+    host.start()
+    assert host.peer
+    return host.peer
+
+
+def send_every_second(host: Host, event: Event, seconds: int) -> None:
+    for second in range(1, seconds + 1):
+        host.world.after(second, host.handle, event)
+
+
+def drop(monkeypatch: pytest.MonkeyPatch, is_dropped: Callable[[Event], bool]) -> None:
+    deliver = Link.deliver
+    monkeypatch.setattr(
+        Link, "deliver", lambda link, event, **options: is_dropped(event) or deliver(link, event, **options)
+    )
+
+
+def test_a_catch_up_on_a_slow_link_ends_only_when_everything_has_arrived(host: Host) -> None:
+    host.latency_s = 1.2
+    peer = start(host)
+    while not peer.completed_catch_ups:
+        host.world.run(host.world.now_s + 0.1)
+    assert (host.settings, peer.problems(host.now)) == ({"a": 1}, [])
+
+
+@pytest.mark.parametrize("retained", [True, False], ids=["retained statuses", "live statuses"])
+def test_a_catch_up_waits_for_responses_that_are_queued_behind_statuses(host: Host, retained: bool) -> None:
+    peer = start(host)
+    host.world.run(1)
+    host.broker.links[0]._last_s["down"] = 31
+    send_every_second(host, OtherReceived(retained), 30)
+    host.handle(CatchUpRequested())
+    host.world.run(30)
+    assert peer.is_catching_up
+    host.world.run(32)
+    assert (peer.completed_catch_ups, peer.problems(host.now)) == (2, [])
+
+
+@pytest.mark.parametrize(("kind", "start_s"), [(Subscribed, 0), (Received, 0.1)], ids=["responses", "end marker"])
+def test_a_stalled_catch_up_is_a_problem_until_its_retry_succeeds(
+    host: Host, kind: type[Event], start_s: float, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    drop(monkeypatch, lambda event: isinstance(event, kind) and start_s < host.world.now_s < 5)
+    peer = start(host)
+    host.world.run(6)
+    assert ["timed out" in problem for problem in peer.problems(host.now)] == [True]
+    host.world.run(12)
+    assert (host.settings, peer.problems(host.now)) == ({"a": 1}, [])
+
+
+def test_live_traffic_does_not_prolong_the_wait_for_a_missing_trust_document(host: Host) -> None:
+    del host.broker.retained[TOPICS.trust]
+    peer = start(host)
+    send_every_second(host, OtherReceived(retained=False), 10)
+    host.world.run(6)
+    assert not peer.is_catching_up
+    assert ["no valid trust document" in problem for problem in peer.problems(host.now)] == [True]
+
+
+@pytest.mark.parametrize("restarts", [0, 400])
+def test_a_broker_that_never_stops_replaying_cannot_keep_a_peer_catching_up(
+    host: Host, restarts: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    drop(monkeypatch, lambda event: isinstance(event, Subscribed))
+    peer = start(host)
+    for tenth in range(4000):
+        host.world.after(tenth / 10, host.handle, OtherReceived(retained=True))
+    send_every_second(host, CatchUpRequested(), restarts)
+    host.world.run(301)
+    assert (peer.completed_catch_ups, host.settings) == (1, {"a": 1})
+    assert ["timed out" in problem for problem in peer.problems(host.now)] == [True]
