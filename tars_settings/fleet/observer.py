@@ -5,6 +5,7 @@ from collections import deque
 from collections.abc import Collection, Iterable, Mapping
 from itertools import takewhile
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from tars_settings.connection.client import Client
@@ -24,6 +25,17 @@ MAX_MESSAGES = 50_000
 MAX_SILENCE_S = 1_500
 """Workers report every ten minutes."""
 MAX_NAMES = 5
+
+
+class Departure(Struct, frozen=True):
+    """A worker process that went offline or was replaced by a new process."""
+
+    at_s: float
+    """When this process noticed, on the monotonic clock."""
+    worker: Worker
+    """The worker with its last status before it left."""
+    is_clean: bool
+    """Whether the worker announced a clean exit. If so, its status covers every push that it received (H6)."""
 
 
 class Observer(Delegate):
@@ -51,8 +63,7 @@ class Observer(Delegate):
         self.silent: dict[str, Worker] = {}
         """Workers that have not answered in time, with their last report, by the id of the question. They are asked
         again after their answer, or after their next report."""
-        self._departures: deque[tuple[float, Worker]] = deque(maxlen=MAX_MESSAGES)
-        """When workers went offline or restarted, on the monotonic clock, with their last report before that."""
+        self._departures: deque[Departure] = deque(maxlen=MAX_MESSAGES)
         self._clock_errors_s: dict[str, float] = {}
         """How far the clocks of workers that have just reported are ahead of this one, by the worker's name."""
 
@@ -79,8 +90,12 @@ class Observer(Delegate):
 
         The time is one on the monotonic clock.
         """
+        return [departure.worker for departure in self.departures(start_s)]
+
+    def departures(self, since_s: float) -> list[Departure]:
+        """Return the departures after a time on the monotonic clock, oldest first."""
         with self.client.signal.lock:
-            return [worker for _, worker in takewhile(lambda it: it[0] > start_s, reversed(self._departures))]
+            return [*takewhile(lambda departure: departure.at_s > since_s, reversed(self._departures))][::-1]
 
     def problems(self) -> list[str]:
         """Return why the reports do not show the whole truth, one sentence for each reason."""
@@ -149,7 +164,9 @@ class Observer(Delegate):
                     self._schemas[topic] = content
             run = status.run if status and status.state != "offline" else None
             if former and former.is_online and former.status.run != run:
-                self._departures.append((time.monotonic(), former))
+                final = status.final if status and status.final and status.final.run == former.status.run else None
+                worker = Worker(former.service, former.process, final) if final else former
+                self._departures.append(Departure(time.monotonic(), worker, is_clean=final is not None))
 
     def update_settings(self) -> None:
         """Keep what the journals have no more."""

@@ -95,14 +95,16 @@ class Live(Generic[S]):
         self._close(sys.exception())
 
     def _close(self, error: BaseException | None) -> None:
-        is_orderly = error is None or isinstance(error, KeyboardInterrupt | asyncio.CancelledError | GeneratorExit)
-        if self._worker and (is_orderly or (isinstance(error, SystemExit) and not error.code)):
+        is_success = error is None or (isinstance(error, SystemExit) and not error.code)
+        is_graceful = is_success or isinstance(error, KeyboardInterrupt)
+        if self._worker and (is_graceful or isinstance(error, asyncio.CancelledError | GeneratorExit)):
             self._worker.process.note_end()
         if self._joined:
             self._joined.close()
             self._signal.notify()
             if self._worker:
-                leave_worker(self._worker, self._joined)
+                # A crash elsewhere also cancels tasks, and runs `atexit` handlers after the main thread has stopped.
+                leave_worker(self._worker, self._joined, is_clean=is_graceful and threading.main_thread().is_alive())
 
     def __enter__(self) -> Self:
         return self.start()

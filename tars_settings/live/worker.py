@@ -57,6 +57,12 @@ class LocalWorker(Delegate):
         self._run = token_hex(4)
         self._has_namesake = False
         self._update_problem = ""
+        self._updated: tuple[JoinedClass[Any], ...] = ()
+        """The classes at the time of the last update. Their rejections count even if they have left since."""
+        self._outdated: set[JoinedClass[Any]] = set()
+        """Classes that were closed before the last update could reach them."""
+        self.is_exit_clean = True
+        """Whether every class that has left did so in a clean shutdown."""
         self._logged_forged = 0
         self._questions = Questions()
         self._read_keys = config.fleet_key.read_key_ids if config.fleet_key else ()
@@ -80,9 +86,12 @@ class LocalWorker(Delegate):
 
     def status(self) -> Status:
         """Return what this worker reports to operators, without the time."""
+        return self._status_of(self.classes)
+
+    def _status_of(self, classes: Collection[JoinedClass[Any]]) -> Status:
         with self.client.signal.lock:
             state, problems, store = self.client.state, self.client.problems, self.client.peer.store
-        snapshots = [joined.snapshot for joined in self.classes if joined.snapshot]
+        snapshots = [joined.snapshot for joined in classes if joined.snapshot]
         refused = dict.fromkeys(refusal for snapshot in snapshots for refusal in snapshot.refused)
         hidden = dict.fromkeys(key for snapshot in snapshots for key in snapshot.hidden)
         unknown = [key for key in snapshots[0].unknown if all(key in s.unknown for s in snapshots)] if snapshots else []
@@ -93,7 +102,7 @@ class LocalWorker(Delegate):
             refused=tuple(sorted(refused, key=lambda refusal: -refusal.epoch)[:MAX_STATUS_ITEMS]),
             hidden=shorten_texts(hidden, MAX_STATUS_KEYS),
             unknown=shorten_texts(unknown, MAX_STATUS_KEYS),
-            restart=shorten_texts([key for joined in self.classes for key in joined.restart_keys()], MAX_STATUS_KEYS),
+            restart=shorten_texts([key for joined in classes for key in joined.restart_keys()], MAX_STATUS_KEYS),
             problems=shorten_texts((*self._own_problems(), *problems, *store.skipped_pushes())),
             schemas=tuple(dict.fromkeys(joined.schema_hash for joined in self.classes if joined.schema_hash)),
             release=VERSION,
@@ -159,15 +168,26 @@ class LocalWorker(Delegate):
         return self._last_message(problems=("the connection was lost",))
 
     def farewell(self) -> Iterable[Publish]:
-        """Return the last message of this process, if it ends in order."""
-        return [self._last_message(at=int(time.time()))]
+        """Return the last messages of this process. After a clean exit, they acknowledge the latest pushes (H6)."""
+        now = int(time.time())
+        last = self._last_message(at=now)
+        if not self.is_exit_clean or self._outdated or self._update_problem or not self._catch_ups:
+            return [last]
+        classes = dict.fromkeys((*self._updated, *self.classes))
+        status = self._offline_status(at=now, final=replace(self._status_of(classes), at=now))
+        final = replace(self._encrypt(self._status_topic, encode_status(status)), retain=False)
+        return [final, last] if len(final.payload) <= self.client.max_payload_bytes(final.topic) else [last]
 
     def update_settings(self) -> None:
         """Compute the settings of all classes again."""
         self._update_problem = ""
-        for joined in self.classes:
+        self._updated, self._outdated = self.classes, set()
+        for joined in self._updated:
             try:
+                before = joined.snapshot
                 joined.update()
+                if joined.is_closed and joined.snapshot is before:
+                    self._outdated.add(joined)
             except Exception as error:  # The other classes must get the values all the same.
                 log_error(f"a class of {self.service} keeps its old settings: please report this error", [joined])
                 self._update_problem = f"keeps old settings after an unexpected {type(error).__name__}: look at its log"
@@ -198,6 +218,8 @@ class LocalWorker(Delegate):
             return  # First, all other workers of the host take the new values too.
         if not all(joined.snapshot for joined in self.classes):
             return  # A class is still starting, and may reject what has arrived.
+        if not self._outdated.isdisjoint(self.classes):
+            return  # The status would acknowledge a push that arrived too late for a class that is leaving.
         status = self.status()
         if status != self._published:
             if status.forged > self._logged_forged:
@@ -238,9 +260,11 @@ class LocalWorker(Delegate):
         """Return a status for the time after the end. Only the first process of a service on a host leaves one."""
         if self.process.number > 1:
             return Publish(self._status_topic, b"")
+        return self._encrypt(self._status_topic, encode_status(self._offline_status(**fields)))
+
+    def _offline_status(self, **fields: Any) -> Status:
         keys, groups = self._read_keys, self.config.groups
-        status = Status("offline", release=VERSION, read_keys=keys, groups=groups, entries=True, **fields)
-        return self._encrypt(self._status_topic, encode_status(status))
+        return Status("offline", release=VERSION, read_keys=keys, groups=groups, entries=True, **fields)
 
     def _encrypt(self, topic: str, content: bytes) -> Publish:
         return Publish(topic, self.client.peer.store.cipher.encrypt(topic, content))
@@ -304,12 +328,14 @@ def join_worker(joined: JoinedClass[Any]) -> LocalWorker:
         return worker
 
 
-def leave_worker(worker: LocalWorker, joined: JoinedClass[Any]) -> None:
+def leave_worker(worker: LocalWorker, joined: JoinedClass[Any], *, is_clean: bool) -> None:
     """Remove a class from its worker. The last one ends the connection."""
     with process_lock:
+        worker.is_exit_clean &= is_clean
         others = tuple(other for other in worker.classes if other is not joined)
         if others:
             worker.classes = others
+            worker.client.wake()  # The status may have been held back for this class.
             return
         if _workers.get(key := (worker.config, worker.service)) is worker:
             del _workers[key]

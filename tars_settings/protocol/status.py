@@ -66,6 +66,8 @@ class Status(Struct, frozen=True, omit_defaults=True):
     """A random text for each process (H3). Earlier releases do not report it."""
     entries: bool = False
     """Whether the worker reads entries with any name (K1). Earlier releases do not."""
+    final: "Status | None" = None
+    """The worker's status just before a clean exit (H6). Only in a message that announces such an exit."""
 
     def uses(self, journal_ids: Collection[str]) -> bool:
         """Return whether the worker uses one of these journals."""

@@ -130,14 +130,14 @@ def test_a_worker_that_leaves_after_its_answer_is_not_the_fault_of_the_push(oper
     def read(epoch: int) -> tuple[tuple[str, ...], ...]:
         result = operator.follow_push("router", epoch)
         assert result
-        return result.left, result.offline
+        return result.applied, result.left, result.offline
 
-    assert read(1) == ((), ("router@pi-3",))
+    assert read(1) == (("router@pi-3",), (), ())
     left_at = int(time.time())
     wait_until(lambda: int(time.time()) > left_at)  # The time of a push has no fraction of a second.
     operator.push("router", {"volume": 7}, for_s=600)
     operator.roll_back("router")
-    assert read(2) == read(3) == ((), ("router@pi-3",))
+    assert read(2) == read(3) == ((), (), ("router@pi-3",))
 
 
 def test_a_worker_that_leaves_after_it_has_tried_the_values_does_not_object(

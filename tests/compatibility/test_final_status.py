@@ -1,0 +1,30 @@
+"""Released operators ignore the final status of a worker that exits cleanly."""
+
+import json
+import subprocess
+
+import pytest
+
+from tars_settings import Live
+from tars_settings.connection import client
+from tests.compatibility.released_fleet import FOLDERS, ReleasedFleet
+from tests.compatibility.settings import SttSettings
+from tests.support.old_release import OldRelease
+from tests.support.waiting import wait_until
+
+
+@pytest.mark.parametrize("old", [*(folder.name for folder in FOLDERS[:3]), "839e3d8"], indirect=True)
+def test_an_old_operator_sees_a_worker_that_exited_cleanly_as_offline(
+    old: OldRelease, fleet: ReleasedFleet, new_worker: Live[SttSettings], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(client, "REPORT_DELAY_S", 3600)
+    with old.start(fleet.ben, "push", "stt-worker", "language=en", "--json", stdout=subprocess.PIPE) as push:
+        wait_until(lambda: new_worker.current.language == "en")
+        new_worker.close()
+        result = json.loads(push.communicate(timeout=30)[0].splitlines()[-1])
+    assert (result["applied"], result["waiting"]) == ([], [])
+    assert "stt-worker@cellar" in (*result["offline"], *result.get("left", ()))
+    with old.start(fleet.ben, "status", "--json", stdout=subprocess.PIPE) as status:
+        workers = json.loads(status.communicate(timeout=30)[0])["workers"]
+    assert [w["state"] for w in workers if w["worker"] == "stt-worker@cellar"] == ["offline"]
+    assert not any(worker.get("problems") for worker in workers)

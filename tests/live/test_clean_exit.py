@@ -1,0 +1,140 @@
+"""A worker that applies a push and exits cleanly counts as applied. No other worker that disappears does."""
+
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+
+import pytest
+
+from tars_settings import Fleet, Settings, join
+from tests.support.waiting import wait_for_worker, wait_until
+
+PROGRAM = """
+import asyncio, atexit, os, signal, sys
+from pydantic import Field
+from tars_settings import Settings, join
+from tars_settings.connection import client
+
+class Api(Settings, service="api"):
+    rate: int = Field(100, le=1000)
+    size: int = 1
+
+def wait_for_push():
+    live.wait_until_ready()
+    worker = live._worker.client
+    worker.signal.wait(lambda: not worker.has_new_settings)
+    client.REPORT_DELAY_S = 3600  # The process exits before its regular status is due.
+    changes = live.watch()
+    print("ready", flush=True)
+    next(changes)
+"""
+IN_BLOCK = "with join(Api) as live:\n    wait_for_push()\n    "
+AT_EXIT = "live = join(Api).start()\natexit.register(live.close)\nwait_for_push()\n"
+WORKER = ("api@pi-3",)
+Start = Callable[[str], None]
+
+
+class Api(Settings, service="api"):
+    rate: int = 100
+    size: int = 1
+
+
+@pytest.fixture
+def start(operator: Fleet) -> Iterator[Start]:
+    """Start a worker process that runs some code after `PROGRAM`."""
+    with ExitStack() as stack:
+
+        def start(code: str) -> None:
+            count = len(operator.workers("api"))
+            process = stack.enter_context(
+                subprocess.Popen([sys.executable, "-c", PROGRAM + code], stdout=subprocess.PIPE)
+            )
+            stack.callback(process.kill)
+            assert process.stdout
+            assert process.stdout.readline().strip() == b"ready"
+            wait_until(lambda: len(operator.workers("api")) > count)
+
+        yield start
+
+
+@pytest.mark.parametrize("code", ["pass", "sys.exit()", "raise KeyboardInterrupt"])
+def test_a_worker_that_exits_cleanly_has_applied_the_push(operator: Fleet, start: Start, code: str) -> None:
+    start(IN_BLOCK + code)
+    result = operator.push("api", {"rate": 2})
+    assert (result.applied, result.left, result.offline, result.is_ok) == (WORKER, (), (), True)
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        IN_BLOCK + "raise ValueError",
+        IN_BLOCK + "raise asyncio.CancelledError",
+        IN_BLOCK + "sys.exit(1)",
+        IN_BLOCK + "os._exit(0)",
+        IN_BLOCK + "os.kill(os.getpid(), signal.SIGTERM)",
+        AT_EXIT + "raise ValueError",
+        AT_EXIT + "sys.exit(1)",
+    ],
+)
+def test_a_worker_that_crashes_or_is_killed_has_not(operator: Fleet, start: Start, code: str) -> None:
+    start(code)
+    result = operator.push("api", {"rate": 2})
+    assert (result.applied, result.left, result.is_ok) == ((), WORKER, False)
+
+
+def test_a_rejection_survives_a_clean_exit(operator: Fleet, start: Start) -> None:
+    start(IN_BLOCK + "pass")
+    result = operator.push("api", {"rate": 5000, "size": 2}, force=True)
+    assert (result.applied, [it.key for it in result.refused], result.is_ok) == ((), ["rate"], False)
+
+
+def test_a_rejection_by_the_class_that_leaves_first_is_reported(operator: Fleet, start: Start) -> None:
+    code = """
+class Lenient(Settings, service="api"):
+    rate: int = 100
+
+with join(Lenient) as live, join(Api):
+    wait_for_push()
+    live._worker.client.signal.wait(lambda: live.status.refused)
+"""
+    start(code)
+    result = operator.push("api", {"rate": 5000}, force=True)
+    assert (result.applied, [it.key for it in result.refused]) == ((), ["rate"])
+
+
+def test_a_push_that_arrives_during_shutdown_is_not_applied(operator: Fleet, start: Start) -> None:
+    code = """
+from tars_settings.live import live as module
+
+def leave_after_push(worker, joined, leave=module.leave_worker, **options):
+    print("ready", flush=True)
+    worker.client.signal.wait(lambda: live.status.journals)
+    leave(worker, joined, **options)
+
+module.leave_worker = leave_after_push
+with join(Api) as live:
+    live.wait_until_ready()
+    client.REPORT_DELAY_S = 0
+"""
+    start(code)
+    result = operator.push("api", {"rate": 2}, force=True)
+    assert (result.applied, result.left) == ((), WORKER)
+
+
+def test_a_second_process_on_a_host_is_counted_and_leaves_no_status(operator: Fleet, start: Start) -> None:
+    with join(Api):
+        wait_for_worker(operator, "api")
+        start(IN_BLOCK + "pass")
+        result = operator.push("api", {"rate": 2})
+        assert (result.applied, result.is_ok) == (("api@pi-3", "api@pi-3~2"), True)
+        wait_until(lambda: len(operator.workers("api")) == 1)
+
+
+def test_an_exited_worker_with_an_override_has_not_applied_the_push(operator: Fleet, start: Start) -> None:
+    operator.push("api@pi-3", {"rate": 7}, force=True)
+    with join(Api):
+        wait_for_worker(operator, "api")
+        start(IN_BLOCK + "pass")
+        result = operator.push("api", {"rate": 2, "size": 2})
+    assert (result.applied, [it.worker for it in result.stronger]) == ((), ["api@pi-3", "api@pi-3~2"])
