@@ -3,15 +3,17 @@
 The values are temporary ones in the scopes of groups. So they end by themselves if this computer is lost.
 """
 
+import math
 import re
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Any, Self
 
 from msgspec.structs import asdict, replace
 
-from tars_settings.errors import BrokerError, PushError
-from tars_settings.fleet.fleet import Fleet, look, look_at
+from tars_settings.errors import BrokerError, ObjectionError, PushError
+from tars_settings.fleet.fleet import Fleet, departures, look, look_at
 from tars_settings.fleet.history import TRIAL_MARGIN_S, Changes
 from tars_settings.fleet.push import PushResult
 from tars_settings.fleet.view import View
@@ -39,6 +41,8 @@ class Trial:
         """The pushes that had set these keys before. A later one means that nobody tries exactly these values."""
         self._before: dict[str, Worker] = {}
         """The workers by name, as they were before they got the values."""
+        self._applied_s: dict[str, float] = {}
+        """The workers that applied the values, with the start of their first stage on the monotonic clock."""
         self._refused: list[Note] = []
         """The refusals in the answers to the pushes. A worker with a wrong clock does not report one itself."""
         self._outcome = f"pushed to {service}"
@@ -48,7 +52,9 @@ class Trial:
         return self
 
     def __exit__(self, _: object, cause: BaseException | None, *__: object) -> None:
-        if cause:
+        if isinstance(cause, ObjectionError):  # A validator's message can quote a secret, and the history is permanent.
+            self._outcome = "the pre-flight check failed"
+        elif cause:
             self._outcome = str(cause) or "the command was interrupted"
         remaining = []
         for scope, epoch in self._pushes.items():
@@ -87,13 +93,14 @@ class Trial:
         def note_number(result: PushResult) -> None:
             self._pushes[scope] = result.epoch
 
-        former = self._pushes.copy()
+        former, start_s = self._pushes.copy(), time.monotonic()
         try:
             options: dict[str, Any] = {"force": True, "timeout_s": self._timeout_s, "on_progress": note_number}
             result = self._fleet.push(scope, **asdict(changes), **options)
         except PushError:
             self._pushes = former  # Nothing was pushed, so the number can be that of a colleague.
             raise
+        self._applied_s = dict.fromkeys(result.applied, start_s) | self._applied_s
         self._refused += [note for note in result.notes if note.kind == "refused"]
         unused = [note for note in result.notes if note.kind in ("hidden", "unknown", "restart")]
         for key in self._changes.values:
@@ -149,7 +156,7 @@ class Trial:
         end_s, news = time.monotonic() + duration_s, None
         while (remaining_s := end_s - time.monotonic()) > 0:
             view = self.check_pushes()
-            if problems := find_new_problems(self._before, self._workers(view), self._pushes):
+            if problems := find_new_problems(self._before, self._workers(view), self._pushes, self._clean_exits()):
                 return problems
             on_progress(remaining_s)
             news = self._fleet.wait_for_news(news, min(remaining_s, PROGRESS_INTERVAL_S))
@@ -160,20 +167,34 @@ class Trial:
         lost = [name for name, worker in self._before.items() if worker.is_online and name not in online]
         late = [worker.name for worker in workers if worker.is_online and not view.is_up_to_date(worker)]
         return [
-            *find_new_problems(self._before, workers, self._pushes),
+            *find_new_problems(self._before, workers, self._pushes, self._clean_exits()),
             *(Note(name, "left") for name in lost),
             *(Note(name, "late") for name in late),
         ]
+
+    def _clean_exits(self) -> set[str]:
+        """Return the workers that applied the values and then exited once, cleanly. More exits are a restart loop."""
+        exits = [it for it in departures(self._fleet) if it.at_s > self._applied_s.get(it.worker.name, math.inf)]
+        counts = Counter(it.worker.name for it in exits)
+        return {it.worker.name for it in exits if it.is_clean and counts[it.worker.name] == 1}
 
     def _workers(self, view: View) -> list[Worker]:
         return sorted({worker for scope in self._pushes for worker in view.workers(scope)})
 
 
-def find_new_problems(before: Mapping[str, Worker], workers: Iterable[Worker], pushes: Mapping[str, int]) -> list[Note]:
-    """Return what workers refuse of some pushes, and the problems that they did not have before."""
+def find_new_problems(
+    before: Mapping[str, Worker],
+    workers: Iterable[Worker],
+    pushes: Mapping[str, int],
+    may_restart: Collection[str] = (),
+) -> list[Note]:
+    """Return what workers refuse of some pushes, and the problems that they did not have before.
+
+    A restart is a problem unless the worker's name is in *may_restart*.
+    """
     restarted = [worker.name for worker in workers if has_restarted(before.get(worker.name, worker), worker)]
     known = {_without_numbers(note) for worker in before.values() for note in read_report(worker)}
-    return [Note(name, "restarted") for name in restarted] + [
+    return [Note(name, "restarted") for name in restarted if name not in may_restart] + [
         note
         for worker in workers
         if worker.is_online

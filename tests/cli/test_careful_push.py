@@ -10,6 +10,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from pydantic import field_validator
 
 from tars_settings import Live, PushError, PushResult, join
 from tars_settings.connection import client
@@ -20,7 +21,7 @@ from tars_settings.fleet.worker import Worker
 from tars_settings.protocol.status import Status
 from tars_settings.testing import InMemoryFleet
 from tests.support.brokers import Mosquitto
-from tests.support.command_line import OldSttSettings, Person, invent_worker, read_status
+from tests.support.command_line import OldSttSettings, Person, SttSettings, invent_worker, read_status
 from tests.support.waiting import wait_until
 
 Join = Callable[..., Any]
@@ -187,12 +188,70 @@ def test_a_push_of_another_setting_does_not_stop_it(
     assert ann.read("get", "stt-worker", "vad_threshold") == 0.9
 
 
-def test_a_restart_of_a_worker_stops_it(
+def test_a_canary_that_exits_cleanly_and_is_restarted_does_not_stop_it(
+    ann: Person, canary: Live[Any], join: Join, start: Callable[..., subprocess.Popen[str]]
+) -> None:
+    process = start("canary", "--after", "3s")
+    wait_until(lambda: canary.current.vad_threshold == 0.9)
+    canary.close()
+    join("kitchen", TARS_SETTINGS_GROUPS="canary,berlin")
+    output, _ = process.communicate(timeout=30)
+    assert process.returncode == 0, output
+    assert ann.read("get", "stt-worker", "vad_threshold") == 0.9
+
+
+def test_a_restart_loop_stops_it_even_if_each_exit_is_clean(
+    canary: Live[Any], join: Join, start: Callable[..., subprocess.Popen[str]]
+) -> None:
+    process = start("canary", "--after", "10m")
+    wait_until(lambda: canary.current.vad_threshold == 0.9)
+    for _ in range(2):
+        canary.close()
+        canary = join("kitchen", TARS_SETTINGS_GROUPS="canary,berlin")
+    output, _ = process.communicate(timeout=30)
+    assert "stt-worker@kitchen  has restarted" in output
+
+
+class SmallHostSettings(SttSettings, service="stt-worker"):
+    @field_validator("vad_threshold")
+    @classmethod
+    def fits(cls, value: float) -> float:
+        if value > 0.8:
+            raise ValueError("too high for this host")
+        return value
+
+
+@pytest.mark.parametrize("groups", ["canary", "canary,berlin"])
+def test_the_preflight_check_runs_before_each_wider_stage(
+    groups: str, ann: Person, canary: Live[Any], join: Join
+) -> None:
+    join("hall", SmallHostSettings, TARS_SETTINGS_GROUPS="berlin")
+    output = ann.type("push", "stt-worker", VALUE, "--first", groups, "--after", "1s", exit_code=1)
+    assert "stt-worker@hall would refuse vad_threshold" in output
+    assert ann.read("history", "stt-worker") == ann.read("history", "stt-worker@berlin") == []
+    assert ann.read("history", "stt-worker@canary")[0]["reason"] == "take back push 1: the pre-flight check failed"
+    assert canary.current.vad_threshold == 0.5
+
+
+def test_yes_skips_the_preflight_check_of_a_rollout(ann: Person, canary: Live[Any], join: Join) -> None:
+    join("hall", SmallHostSettings)
+    output = ann.type("push", "stt-worker", VALUE, "--first", "canary", "--after", "1s", "--yes", exit_code=1)
+    assert "Push 1 to stt-worker: 1 of 2 workers use it." in output
+
+
+def test_the_preflight_check_runs_if_there_is_nothing_to_roll_out(ann: Person, canary: Live[Any], join: Join) -> None:
+    ann.type("push", "stt-worker", VALUE)
+    join("hall", SmallHostSettings)
+    output = ann.type("push", "stt-worker", VALUE, "--first", "canary", exit_code=1)
+    assert "stt-worker@hall would refuse vad_threshold" in output
+
+
+def test_a_restart_after_a_crash_stops_it(
     ann: Person, canary: Live[Any], join: Join, start: Callable[..., subprocess.Popen[str]]
 ) -> None:
     process = start("canary", "--after", "10m")
     wait_until(lambda: canary.current.vad_threshold == 0.9)
-    canary.close()
+    canary.__exit__(ValueError, ValueError(), None)
     join("kitchen", TARS_SETTINGS_GROUPS="canary,berlin")
     output, _ = process.communicate(timeout=30)
     assert "stt-worker@kitchen  has restarted" in output
