@@ -31,6 +31,8 @@ class Option(Struct, frozen=True):
     """The name of the next word in the help. A switch has no next word."""
     allow_empty: bool = False
     """Whether an empty value is valid. For most options it is an unset shell variable, and must not mean "omitted"."""
+    convert: Callable[[str], str] = str
+    """Applied to a string value."""
 
 
 _READERS: Mapping[Any, tuple[Callable[[str], Any], str]] = {
@@ -71,7 +73,7 @@ class Parameter(Struct, frozen=True):
             raise UsageError(f"{self.word.name} must not be empty")
         if get_origin(self.kind) is Literal and text not in get_args(self.kind):
             raise UsageError(f"{self.word.name} must be {' or '.join(get_args(self.kind))}, not {text!r}")
-        reader, meaning = _READERS.get(self.kind, (str, ""))
+        reader, meaning = _READERS.get(self.kind, (self.word.convert if isinstance(self.word, Option) else str, ""))
         try:
             return reader(text)
         except ValueError:

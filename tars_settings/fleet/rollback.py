@@ -16,7 +16,7 @@ from tars_settings.errors import PushError
 from tars_settings.fleet.history import Changes, PastPush
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge, split_assignments
 from tars_settings.protocol.names import keys_above
-from tars_settings.protocol.reasons import Marker, restore_marker, undo_marker, undone_epoch
+from tars_settings.protocol.reasons import restore_marker, undo_marker, undone_epoch
 from tars_settings.protocol.temporary import TAKE_BACK_S, ends_at
 
 
@@ -44,7 +44,7 @@ class RollbackPlanner:
             return self._restore(to)
         last = pushes[0]
         if last.is_rollback and epoch in (None, undone_epoch(last.reason)):
-            return Changes(last.values, last.unset, Marker(last.reason), last.for_s)  # Repeating it changes nothing.
+            return Changes(last.values, last.unset, last.reason, last.for_s)  # Repeating it changes nothing.
         return self._undo(_first_repetition(pushes).epoch if epoch is None else epoch)
 
     def _undo(self, epoch: int) -> Changes:
@@ -89,7 +89,7 @@ class RollbackPlanner:
             )
 
 
-def changes_to_restore(target: Iterable[Assignment], keys: set[str], reason: Marker) -> Changes:
+def changes_to_restore(target: Iterable[Assignment], keys: set[str], reason: str) -> Changes:
     """Return the push that makes a scope equal to the permanent assignments in *target*, at and below some keys."""
     roots = {key for key in keys if keys.isdisjoint(keys_above(key)[1:])}
     outer, inner = list[Assignment](), list[Assignment]()

@@ -18,9 +18,9 @@ from tars_settings.fleet.history import TRIAL_MARGIN_S, Changes
 from tars_settings.fleet.push import PushResult
 from tars_settings.fleet.view import View
 from tars_settings.fleet.worker import Note, Worker, read_report
-from tars_settings.protocol.merge import Assignment, PushId
-from tars_settings.protocol.names import KeySet, overlap
-from tars_settings.protocol.reasons import canary_marker
+from tars_settings.protocol.merge import Assignment, PushId, look_up
+from tars_settings.protocol.names import KeySet, overlap, quote_name
+from tars_settings.protocol.reasons import canary_marker, with_note
 from tars_settings.text import author
 
 PROGRESS_INTERVAL_S = 1.0
@@ -83,10 +83,21 @@ class Trial:
                     f"{self._service}. Type `tars-settings unset {value.scope} {value.key}`, or name another group"
                 )
 
+    def dropped_entries(self) -> list[str]:
+        """Return the dict entries that only the final push removes. A group's dict is merged with the service's."""
+        present = look(self._fleet, self._service).values(self._service)
+        return [
+            f"{key}.{quote_name(name)}"
+            for key, new in self._changes.values.items()
+            if isinstance(new, dict) and isinstance(old := look_up(present, key), dict)
+            for name in old
+            if name not in new
+        ]
+
     def push(self, group: str, duration_s: int) -> PushResult:
         """Let a group use the values for so long, and a little longer. Raises PushError if a value is not used."""
         scope = f"{self._service}@{group}"
-        reason = canary_marker(self._service).with_note(self._changes.reason)
+        reason = with_note(canary_marker(self._service), self._changes.reason)
         changes = replace(self._changes, reason=reason, for_s=duration_s + TRIAL_MARGIN_S)
         self._before = {worker.name: worker for worker in look(self._fleet).workers(scope)} | self._before
 

@@ -216,10 +216,8 @@ class LocalWorker(Delegate):
             self._published, self._clock_start_s = None, clock_start_s
         if self._published and self.client.has_new_settings:
             return  # First, all other workers of the host take the new values too.
-        if not all(joined.snapshot for joined in self.classes):
-            return  # A class is still starting, and may reject what has arrived.
-        if not self._outdated.isdisjoint(self.classes):
-            return  # The status would acknowledge a push that arrived too late for a class that is leaving.
+        if any(joined.snapshot is None or joined in self._outdated for joined in self.classes):
+            return  # The status would acknowledge a push for a class that is still starting, or already leaving.
         status = self.status()
         if status != self._published:
             if status.forged > self._logged_forged:

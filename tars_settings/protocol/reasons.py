@@ -14,34 +14,29 @@ _MARKER = re.compile(
 )
 
 
-class Marker(str):
-    """A reason that the library generated. Any other string is free text, whatever it says."""
-
-    __slots__ = ()
-
-    def with_note(self, note: str) -> "Marker":
-        """Return the marker followed by free text, unless it already ends with that text."""
-        return Marker(f"{self}: {note}"[:MAX_REASON_LENGTH]) if note and not self.endswith(f": {note}") else self
+def with_note(marker: str, note: str) -> str:
+    """Return a marker followed by free text, unless it already ends with that text."""
+    return f"{marker}: {note}"[:MAX_REASON_LENGTH] if note and not marker.endswith(f": {note}") else marker
 
 
-def undo_marker(epoch: int) -> Marker:
+def undo_marker(epoch: int) -> str:
     """Return the reason for the rollback of one push."""
-    return Marker(f"take back push {epoch}")
+    return f"take back push {epoch}"
 
 
-def restore_marker(epoch: int) -> Marker:
+def restore_marker(epoch: int) -> str:
     """Return the reason for a rollback to the state after a push."""
-    return Marker(f"return to push {epoch}")
+    return f"return to push {epoch}"
 
 
-def canary_marker(service: str) -> Marker:
+def canary_marker(service: str) -> str:
     """Return the reason for a canary stage of a rollout to a service."""
-    return Marker(f"first try for {service}")
+    return f"first try for {service}"
 
 
-def encode_reason(reason: str) -> str:
-    """Return a reason as it is signed. Free text that reads like a marker gets a leading space, so it is not one."""
-    return f" {reason}" if not isinstance(reason, Marker) and _MARKER.match(reason) else str(reason)
+def as_free_text(reason: str) -> str:
+    """Return a user's reason as it is signed. One that reads like a marker gets a leading space, so it is not one."""
+    return f" {reason}" if _MARKER.match(reason) else reason
 
 
 def undone_epoch(reason: str) -> int | None:

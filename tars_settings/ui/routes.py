@@ -24,6 +24,7 @@ from tars_settings.fleet.typed_text import write_text
 from tars_settings.limits import MAX_INTEGER
 from tars_settings.protocol.names import ALL
 from tars_settings.protocol.question import InUse
+from tars_settings.protocol.reasons import as_free_text
 from tars_settings.ui.answers import (
     MAX_PUSHES,
     PushAnswer,
@@ -158,7 +159,7 @@ class Routes:
         view = look(self._fleet, scope)
         settings = read_settings(view, scope, *texts, in_use=ask_worker(self._fleet, scope, texts)) if texts else []
         edited, removed = parse_edits(view, scope, texts, {setting.info.key: setting.value for setting in settings})
-        options |= {"unset": [*unset, *removed], "reason": reason, "for_s": for_s, "force": force}
+        options |= {"unset": [*unset, *removed], "reason": as_free_text(reason), "for_s": for_s, "force": force}
         options |= {"expect_epoch": expect_epoch, "seen_epoch": seen_epoch}
         return describe_result(self._fleet.push(scope, {**values, **edited}, **options))
 

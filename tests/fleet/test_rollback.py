@@ -3,8 +3,7 @@
 import pytest
 
 from tars_settings import PushError, Settings, join
-from tars_settings.fleet.history import for_all_at
-from tars_settings.protocol.reasons import canary_marker
+from tests.support.command_line import Person
 
 
 class AppSettings(Settings, service="app"):
@@ -65,9 +64,10 @@ def test_a_revision_of_another_scope_is_refused(tars_fleet, live):
 @pytest.mark.parametrize(
     "reason", ["return to push-to-talk", "take back pushy alerts", "take back push 1", "return to push 1: by hand"]
 )
-def test_a_reason_does_not_disable_a_rollback(tars_fleet, live, reason):
+def test_a_reason_does_not_disable_a_rollback(tars_fleet, live, tmp_path, reason):
     tars_fleet.push("app", {"rate": 2})
-    tars_fleet.push("app", {"rate": 9}, reason=reason)
+    Person("ann", tmp_path).type("push", "app", "rate=9", "--reason", reason)
+    tars_fleet.refresh()
     assert tars_fleet.history("app")[0].reason.strip() == reason
     for _ in range(2):  # The second rollback repeats the first one.
         tars_fleet.roll_back("app", reason="too fast")
@@ -75,10 +75,16 @@ def test_a_reason_does_not_disable_a_rollback(tars_fleet, live, reason):
     assert [push.reason for push in tars_fleet.history("app") if push.is_rollback] == ["take back push 2: too fast"]
 
 
-@pytest.mark.parametrize(
-    ("reason", "is_rollout"),
-    [("first try for the new mic", False), ("first try for app", False), (canary_marker("app"), True)],
-)
-def test_a_reason_does_not_fake_a_rollout(tars_fleet, live, reason, is_rollout):
-    tars_fleet.push("app@test", {"rate": 9}, for_s=3600, reason=reason)
-    assert bool(for_all_at(tars_fleet.assignments("app@test")[0])) is is_rollout
+@pytest.mark.parametrize("reason", ["first try for the new mic", "first try for app"])
+def test_a_reason_does_not_fake_a_rollout(tars_fleet, live, tmp_path, reason):
+    ann = Person("ann", tmp_path)
+    tars_fleet.push("app", {"rate": 2})
+    ann.type("push", "app@test", "rate=9", "--for", "1h", "--reason", reason)
+    assert [value["for_all_at"] for value in ann.read("status")["temporary_values"]] == [0]
+
+
+def test_a_canary_rollout_warns_of_entries_that_only_the_final_push_removes(tars_fleet, live, tmp_path):
+    tars_fleet.push("app", {"levels": {"old": 1}})
+    output = Person("ann", tmp_path).type("push", "app", 'levels:={"new":2}', "--first", "test", "--after", "2s")
+    assert "The canary stages keep levels.old" in output
+    assert live.current.levels == {"new": 2}
