@@ -20,6 +20,8 @@ TRIAL = ["ask", "answer"]
 """The messages of a worker that tries a push before it counts."""
 PUSH = ["journal", "status"]
 """The messages of a push: the operator publishes it, and the worker answers."""
+EXIT = ["status", "status"]
+"""The messages of a clean exit: the final acknowledgement, and the retained offline status."""
 
 
 class SttSettings(Settings, service="stt-worker"):
@@ -74,7 +76,7 @@ def test_a_worker_sends_its_schema_once_and_its_status_after_each_change(
         wait_until(lambda: read_status(variables, fleet.broker, "stt-worker", "pi-3").schemas)
         for command in commands:
             ann.type(*command.split())
-    assert read_messages(fleet.broker) == ["trust", "schema", "status", *messages, "status"]
+    assert read_messages(fleet.broker) == ["trust", "schema", "status", *messages, *EXIT]
 
 
 def test_a_worker_with_stored_values_sends_the_same_messages_as_a_new_one(fleet: BrokerFleet) -> None:
@@ -83,7 +85,7 @@ def test_a_worker_with_stored_values_sends_the_same_messages_as_a_new_one(fleet:
     for _ in range(2):
         with join(SttSettings) as live:
             assert live.wait_until_ready(5)
-    assert read_messages(fleet.broker) == ["trust", "journal", *2 * ["schema", "status", "status"]]
+    assert read_messages(fleet.broker) == ["trust", "journal", *2 * ["schema", "status", *EXIT]]
 
 
 def test_a_start_takes_little_time(operator: Fleet, forget_all: Callable[[], None]) -> None:
