@@ -72,7 +72,7 @@ const isList = text => text[0] === '['
 const isListOfTexts = text => isList(text) && parse(text).every(isText)
 const JOURNAL = { scope: isQuoted, trust: isCount, complete_since: isCount, deltas: isList }
 const DELTA = { epoch: isCount, at: isCount, by: isQuoted, reason: isQuoted, set: isDict, unset: isListOfTexts,
-  for_s: isCount, time: isCount, secret: isListOfTexts, signers: isListOfTexts, after: isCount }
+  for_s: isCount, time: isCount, secret: isListOfTexts, signers: isListOfTexts, after: isCount, order: isCount }
 
 // Return whether an object has some fields, and whether each known field has its type. All of equal names must have it.
 function hasForm(json, types, required) {
@@ -158,11 +158,19 @@ function settingsOf(scope, messages, knownAt) {
     while (sideBySide.length > 1 && !fit(sideBySide)) sideBySide.shift()
     return sideBySide.sort(byId).flatMap(a => a.all).filter(({ keys, isVoid }) => !isVoid && keys?.every(name => maySet(grants, scope, name)))
   }).sort((a, b) => a.epoch - b.epoch) // This keeps the order of writers, journals and positions.
-  const inForce = assignments.filter((a, i) => !a.hasEnded && !assignments.slice(i + 1).some(b => replaces(b, a)))
-    .map(({ key, value }) => ({ names: namesIn(key), value, isEntry: namesIn(key).join('.') !== key }))
-  const entries = inForce.filter((a, i) => a.isEntry && !inForce.slice(i + 1).some(b => contains(b, a.names)))
-  return [...inForce.filter(a => !a.isEntry), ...entries].reduce((tree, { names, value }) => assign(tree, names, value), {})
+  const all = assignments.filter((a, i) => !assignments.slice(i + 1).some(b => replaces(b, a)))
+    .map(a => ({ ...a, names: namesIn(a.key) }))
+  const permanent = all.filter(a => !a.for_s)
+  const isRepeatedAfter = (entry, a) => { // An operator before 0.4.0 has replaced the dict without knowing the entry (S1).
+    const above = permanent.slice(permanent.indexOf(entry) + 1).filter(b => isAbove(b, entry))
+    return entry.names.join('.') !== entry.key && above.at(-1) === a && !above.some(b => contains(b, entry.names))
+  }
+  const ordered = all.flatMap(a => [a, ...permanent.filter(entry => isRepeatedAfter(entry, a))])
+  return ordered.filter((a, i) => !a.hasEnded && !ordered.slice(i + 1).some(b => isAbove(b, a) && (a.for_s || !b.for_s)))
+    .reduce((tree, { names, value }) => assign(tree, names, value), {})
 }
+
+const isAbove = (a, b) => a.names.every((name, i) => name === b.names[i])
 
 // Return whether an assignment of an object has a value for an entry below it.
 function contains({ names, value }, entry) {

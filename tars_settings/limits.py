@@ -38,6 +38,8 @@ MAX_STATUS_ITEMS = 32
 """The problems, refusals, schemas and groups in the status of a worker."""
 MAX_STATUS_KEYS = 1024
 """The journals and overridden keys in the status of a worker."""
+MAX_SHADOWS = 256
+"""The values in a status that a stronger scope overrides. With more, operators work them out from the journals."""
 MAX_STATUS_TEXT_LENGTH = 300
 MAX_SCHEMA_BYTES = 60_000
 """The compressed schema of a settings class. A larger one does not fit into one message of every broker."""

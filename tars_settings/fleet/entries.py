@@ -18,17 +18,6 @@ from tars_settings.protocol.names import ENTRY, is_at_or_above, is_entry, is_key
 from tars_settings.protocol.trust import Writer
 
 
-def find_replaced_entries(values: Mapping[str, Any], removed: Iterable[str], own: Sequence[Assignment]) -> list[str]:
-    """Return the entries that a scope no longer has after a push of their whole dicts.
-
-    *own* are all of its assignments, also replaced ones: an entry would return after the dict that had replaced it.
-    """
-    tree, last = merge(own), {assignment.key: assignment for assignment in own if is_entry(assignment.key)}
-    for key, value in _sort(values, removed):
-        put(tree, key, value)
-    return sorted(key for key, entry in last.items() if not entry.is_unset and look_up(tree, key) is UNSET)
-
-
 def find_obstacle(scope: str, keys: Iterable[str], workers: Iterable[Worker], writer: Writer | None) -> str:
     """Return why a push to a scope cannot contain single entries, or an empty text. *writer* makes the push."""
     entries = list(filter(is_entry, keys))

@@ -95,10 +95,17 @@ def list_assignments(store: JournalStore, scope: str, past: Iterable[Journal] = 
     return [push[key] for push in pushes.values() for key in sorted(push)]
 
 
-def list_pushes(store: JournalStore, scope: str, past: Iterable[Journal] = ()) -> list[PastPush]:
+def rename(assignments: Iterable[Assignment], names: Mapping[str, str]) -> list[Assignment]:
+    """Return assignments with other keys, given the new key for each old one."""
+    return [replace(a, key=names[a.key]) if a.key in names else a for a in assignments]
+
+
+def list_pushes(
+    store: JournalStore, scope: str, past: Iterable[Journal] = (), names: Mapping[str, str] | None = None
+) -> list[PastPush]:
     """Return the known pushes to one scope, the newest first. *past* are journals that the store does not have."""
     pushes, values = [], dict[str, Any]()
-    for _, group in groupby(list_assignments(store, scope, past), key=attrgetter("push")):
+    for _, group in groupby(rename(list_assignments(store, scope, past), names or {}), key=attrgetter("push")):
         push = list(group)
         first = push[0]
         former = {a.key: value for a in push if (value := look_up(values, a.key)) is not UNSET}

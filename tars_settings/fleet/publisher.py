@@ -15,7 +15,7 @@ from tars_settings.errors import BrokerError, ConfigurationError, ConflictError,
 from tars_settings.fleet.observer import Observer
 from tars_settings.fleet.push import Push, PushResult
 from tars_settings.protocol.crypto import Signer
-from tars_settings.protocol.epochs import UNSEEN_PUSHES, last_epoch, next_epoch
+from tars_settings.protocol.epochs import UNSEEN_PUSHES, last_epoch, next_epoch, next_order
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.journal_writer import REVISION_KEY
 from tars_settings.protocol.merge import Assignment, effective
@@ -108,6 +108,7 @@ class Publisher:
             self._save_repaired_topics(self._repaired_topics - (repaired - {topics.trust}))
             last_known = last_epoch(journals)
             delta = replace(delta, epoch=epoch, after=last_known if last_known < epoch - 1 else 0)
+            delta = replace(delta, order=next_order(store, scope, delta.time or delta.at))
             push = Push(self._observer, signer, scope, delta)
             on_progress(PushResult(scope, epoch, is_stored=False))  # From now on, the push can be in force.
             push.publish()
@@ -177,7 +178,7 @@ def find_repeated(store: JournalStore, scope: str, writer_id: str, push: Delta) 
         if REVISION_KEY not in delta.keys
     ]
     _, last_writer_id, last = max(pushes, key=itemgetter(0, 1), default=(0, "", push))
-    same = {"epoch": last.epoch, "after": last.after, "at": last.at, "time": last.time}
+    same = {"epoch": last.epoch, "after": last.after, "at": last.at, "time": last.time, "order": last.order}
     repetition = replace(push, reason=push.reason or last.reason, **same)
     is_same = last_writer_id == writer_id and msgspec.json.encode(repetition) == msgspec.json.encode(last)
     return last if is_same and push.for_s <= TAKE_BACK_S else None  # A temporary value begins again.

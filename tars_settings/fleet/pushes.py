@@ -1,6 +1,6 @@
 """The pushes until one moment: the signed journals, and earlier ones that this computer remembers."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from functools import cached_property
 from typing import NamedTuple
 
@@ -31,7 +31,7 @@ class Pushes:
         self.ended = ended
         self._memory = memory
         self._followed = memory.log.followed or store
-        self._histories: dict[str, list[PastPush]] = {}
+        self._histories: dict[object, list[PastPush]] = {}
 
     def assignments(self, scopes: Iterable[str]) -> list[Assignment]:
         """Return all assignments that count in some scopes, scope after scope."""
@@ -41,13 +41,21 @@ class Pushes:
         """Return the number of the last push to a scope. It is 0 if nothing was pushed."""
         return last_epoch(self.store.journals(scope))
 
-    def history(self, scope: str) -> list[PastPush]:
-        """Return the pushes of a year to a scope, as far as this computer has seen them, the newest first."""
-        if scope not in self._histories:
+    def history(self, scope: str, names: Mapping[str, str] | None = None) -> list[PastPush]:
+        """Return the pushes of a year to a scope, as far as this host has seen them, newest first.
+
+        *names* maps the old names of renamed settings to their current ones.
+        """
+        key = scope, frozenset((names or {}).items())
+        if key not in self._histories:
             past = self.past_journals(scope, self._with_removed)
-            known, of_all = (list_pushes(store, scope, past) for store in (self.store, self._with_removed))
-            self._histories[scope] = add_revoked(known, of_all)
-        return list(self._histories[scope])
+            known, of_all = (list_pushes(store, scope, past, names) for store in (self.store, self._with_removed))
+            self._histories[key] = add_revoked(known, of_all)
+        return list(self._histories[key])
+
+    def history_keys(self, scope: str) -> set[str]:
+        """Return all keys in the history of a scope, as they were pushed."""
+        return {key for push in self.history(scope) for key in (*push.values, *push.unset)}
 
     def history_gaps(self, scope: str) -> list[str]:
         """Return which pushes to a scope this computer has not seen."""

@@ -5,7 +5,7 @@ for a dict: pushing it whole replaces its default, and pushing one entry does no
 """
 
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import takewhile
 
@@ -13,7 +13,7 @@ import msgspec
 from msgspec import UNSET
 
 from tars_settings.errors import PushError
-from tars_settings.fleet.history import Changes, PastPush
+from tars_settings.fleet.history import Changes, PastPush, rename
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge, split_assignments
 from tars_settings.protocol.names import keys_above
 from tars_settings.protocol.reasons import restore_marker, undo_marker, undone_epoch
@@ -29,6 +29,8 @@ class RollbackPlanner:
     """Newest first."""
     assignments: Sequence[Assignment]
     """Those of all pushes in the history that still count, oldest first."""
+    aliases: Mapping[str, str]
+    """The current key for each old name of a renamed setting. All names of a setting share one history."""
     is_complete_at: Callable[[int], bool]
     """Returns whether all values that were in effect at an epoch are among the assignments."""
 
@@ -50,29 +52,42 @@ class RollbackPlanner:
     def _undo(self, epoch: int) -> Changes:
         """Undo one push. Keys that a later push has set to another value keep that value."""
         self._require_listed(epoch)
-        push = [assignment for assignment in self.assignments if assignment.epoch == epoch]
+        renamed = rename(self.assignments, self.aliases)
+        push = [assignment for assignment in renamed if assignment.epoch == epoch]
         if not push:
             raise PushError(f"push {epoch} to {self.scope} has no effect, because its writer was removed")
-        assignments = list(_without_repetitions(self.assignments, push))
+        assignments = list(_without_repetitions(renamed, push))
         current = [assignment for assignment in effective(assignments) if assignment.epoch == epoch]
         if not current:
             raise PushError(f"later pushes have replaced all values of push {epoch} to {self.scope}")
         if current[0].for_s and ends_at(current[0]) < time.time():
             raise PushError(f"the values of push {epoch} to {self.scope} have ended already")
         if current[0].for_s:
-            return Changes(*split_assignments(current), undo_marker(epoch), for_s=TAKE_BACK_S)
+            return self._as_pushed(Changes(*split_assignments(current), undo_marker(epoch), TAKE_BACK_S), epoch)
         self._require_complete(epoch - 1, f"before push {epoch}")
         others = [assignment for assignment in assignments if assignment.epoch != epoch]
-        return changes_to_restore(others, {assignment.key for assignment in current}, undo_marker(epoch))
+        changes = changes_to_restore(others, {assignment.key for assignment in current}, undo_marker(epoch))
+        return self._as_pushed(changes, epoch)
 
     def _restore(self, epoch: int) -> Changes:
         """Restore the state after a push. Epoch 0 is the state before the first one."""
         if epoch:
             self._require_listed(epoch)
         self._require_complete(epoch, f"after push {epoch}")
-        earlier = [assignment for assignment in self.assignments if assignment.epoch <= epoch]
-        later_keys = {assignment.key for assignment in self.assignments if assignment.epoch > epoch}
-        return changes_to_restore(earlier, later_keys, restore_marker(epoch))
+        renamed = rename(self.assignments, self.aliases)
+        earlier = [assignment for assignment in renamed if assignment.epoch <= epoch]
+        later_keys = {assignment.key for assignment in renamed if assignment.epoch > epoch}
+        return self._as_pushed(changes_to_restore(earlier, later_keys, restore_marker(epoch)), epoch + 1)
+
+    def _as_pushed(self, changes: Changes, since: int) -> Changes:
+        """Return changes under the names that the undone pushes used, so that they reach the same workers."""
+        names: dict[str, set[str]] = {}
+        for assignment in self.assignments:
+            if assignment.epoch >= since:
+                names.setdefault(self.aliases.get(assignment.key, assignment.key), set()).add(assignment.key)
+        values = {name: value for key, value in changes.values.items() for name in sorted(names.get(key, [key]))}
+        unset = tuple(name for key in changes.unset for name in sorted(names.get(key, [key])))
+        return Changes(values, unset, changes.reason, changes.for_s)
 
     def _require_listed(self, epoch: int) -> None:
         if all(push.epoch != epoch for push in self.history):

@@ -107,6 +107,19 @@ class ScopeReport:
         unknown = [key for key in keys if key not in self.settings]
         return {old: new for old, new in find_keys(self.schemas, unknown).items() if old != new} if unknown else {}
 
+    def find_aliases(self, keys: Iterable[str]) -> dict[str, str]:
+        """Like `find_new_names`, but also for settings that only some workers have renamed so far."""
+        keys, found = list(keys), defaultdict[str, set[str]](set)
+        for schema in self.schemas:
+            for old, new in find_keys([schema], keys).items():
+                found[old] |= {new} - {old}
+        return {
+            old: new
+            for old, names in found.items()
+            for new in (names if len(names) == 1 else ())
+            if not any(old in schema.properties and new in schema.properties for schema in self.schemas)
+        }
+
     def find_workers(self, keys: Collection[str]) -> list[Worker]:
         """Return the workers that have one of these settings."""
         programs = {worker.status.schemas for worker in self.workers}

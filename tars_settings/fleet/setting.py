@@ -9,14 +9,16 @@ from msgspec.structs import replace
 
 from tars_settings.protocol.merge import (
     Assignment,
+    effective,
     find_origins,
+    find_whole_keys,
     look_up,
     merge,
     origins_at,
     overlay,
     put_own_last,
 )
-from tars_settings.protocol.names import KeySet, keys_above, overlap, service_of
+from tars_settings.protocol.names import KeySet, overlap, service_of
 from tars_settings.settings.schema import Schema, SettingInfo
 
 
@@ -56,11 +58,11 @@ def find_settings(
         is_own = service_of(assignment.scope) == service and not assignment.is_unset
         if is_own and not known_keys.overlaps(assignment.key):
             known[assignment.key] = SettingInfo(assignment.key, "unknown")
-    whole_keys = {assignment.key for assignment in in_force if isinstance(assignment.value, dict)}
+    whole_keys = find_whole_keys(effective(in_force))
 
     def find_value(key: str, default: Any) -> Any:
         value = look_up(values, key)
-        if isinstance(value, dict) and isinstance(default, dict) and whole_keys.isdisjoint(keys_above(key)):
+        if isinstance(value, dict) and isinstance(default, dict) and key not in whole_keys:
             return overlay(default, value)  # Single entries are added to the default.
         return default if value is UNSET else value
 

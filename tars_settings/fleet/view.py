@@ -4,7 +4,7 @@ A worker has `live.current`, an object that never changes and that a push replac
 of a view belong together. None of them sends anything, waits for the network, or writes a file.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import islice
 from typing import Any
@@ -12,7 +12,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.history import Changes, PastPush, is_complete_at, list_assignments
+from tars_settings.fleet.history import Changes, PastPush, is_complete_at, list_assignments, rename
 from tars_settings.fleet.pushes import Pushes
 from tars_settings.fleet.python_value import to_pushed_value
 from tars_settings.fleet.reports import Reports
@@ -22,6 +22,7 @@ from tars_settings.fleet.setting import Setting, find_settings
 from tars_settings.fleet.setting_names import find_keys, suggest
 from tars_settings.fleet.typed_text import parse_texts
 from tars_settings.fleet.worker import Note, Worker, describe_problems, find_notes, has_received
+from tars_settings.protocol.entries import as_ordinary_keys
 from tars_settings.protocol.merge import Assignment, effective, merge
 from tars_settings.protocol.names import ALL, scopes_above, service_of
 from tars_settings.settings.schema import Schema, describe_message
@@ -126,10 +127,15 @@ class View:
 
     def _assignments(self, scopes: Collection[str]) -> list[Assignment]:
         """Return all assignments that count. If the workers have renamed a setting, they have its new name."""
-        assignments = self.pushes.assignments(scopes)
-        report = self.report(service_of([ALL, *scopes][-1]))
-        names = report.find_new_names({assignment.key for assignment in assignments})
-        return [replace(a, key=names[a.key]) if a.key in names else a for a in assignments]
+        return self.with_current_names(self.pushes.assignments(scopes), [ALL, *scopes][-1])
+
+    def current_names(self, scope: str, keys: Iterable[str]) -> dict[str, str]:
+        """Return the current name of each of these keys that the workers of a scope's service have renamed."""
+        return self.report(service_of(scope)).find_new_names(keys)
+
+    def with_current_names(self, assignments: Sequence[Assignment], scope: str) -> list[Assignment]:
+        """Return assignments in which renamed settings have their current names."""
+        return rename(assignments, self.current_names(scope, {assignment.key for assignment in assignments}))
 
     def has_values(self, scope: str) -> bool:
         """Return whether a scope sets anything now."""
@@ -148,7 +154,7 @@ class View:
 
     def history(self, scope: str) -> list[PastPush]:
         """Return the pushes of a year to a scope, as far as this computer has seen them, the newest first."""
-        return self.pushes.history(scope)
+        return self.pushes.history(scope, self.current_names(scope, self.pushes.history_keys(scope)))
 
     def history_gaps(self, scope: str) -> list[str]:
         """Return which pushes to a scope this computer has not seen."""
@@ -158,9 +164,10 @@ class View:
         """Return what `Fleet.roll_back` would push. Raises PushError if there is nothing to take back."""
         store = self.pushes.store
         past = self.pushes.past_journals(scope, store)
-        assignments = list_assignments(store, scope, past)
+        assignments = as_ordinary_keys(list_assignments(store, scope, past))
+        aliases = self.report(service_of(scope)).find_aliases({assignment.key for assignment in assignments})
         is_complete = partial(is_complete_at, store, scope, past)
-        return RollbackPlanner(scope, self.history(scope), assignments, is_complete).plan(epoch, to)
+        return RollbackPlanner(scope, self.pushes.history(scope), assignments, aliases, is_complete).plan(epoch, to)
 
     # Workers, and what they say
 

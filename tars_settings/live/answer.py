@@ -2,7 +2,6 @@
 
 import json
 import threading
-import time
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
@@ -11,6 +10,7 @@ from tars_settings.connection.client import Client
 from tars_settings.limits import MAX_STATUS_ITEMS
 from tars_settings.live.joined_class import JoinedClass, log_error
 from tars_settings.mask import mask_value
+from tars_settings.protocol.epochs import order_of
 from tars_settings.protocol.events import Received
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.question import Answer, InUse, Question, parse_question, seal_answer
@@ -115,7 +115,7 @@ def _try_out(
     assignments = list(joined.find_assignments(present.assignments))
     epoch = 1 + max((other.epoch for other in assignments if other.scope == question.scope), default=0)
     # The trial push is the newest, whatever the clocks of the other pushes said.
-    at, values = max([int(time.time()), *(other.at + 1 for other in assignments)]), question.values
+    at, values = 1 + max((order_of(a.at, a.order) // 1000 for a in assignments), default=0), question.values
     pushed = [
         Assignment(question.scope, key, values.get(key), epoch, writer.id, writer.name, at, is_unset=key not in values)
         for key in sorted((*values, *question.removed))

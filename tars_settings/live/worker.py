@@ -4,7 +4,7 @@ import logging
 import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace as replace_fields
-from itertools import groupby
+from itertools import chain, groupby, zip_longest
 from operator import attrgetter
 from secrets import token_hex
 from threading import Thread
@@ -16,7 +16,7 @@ from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.client import Client
 from tars_settings.connection.delegate import Delegate
 from tars_settings.connection.fork import process_lock
-from tars_settings.limits import MAX_STATUS_ITEMS, MAX_STATUS_KEYS
+from tars_settings.limits import MAX_SHADOWS, MAX_STATUS_ITEMS, MAX_STATUS_KEYS
 from tars_settings.live.answer import Questions
 from tars_settings.live.joined_class import JoinedClass, log_error
 from tars_settings.protocol.events import Disconnected, Publish, Received
@@ -92,14 +92,17 @@ class LocalWorker(Delegate):
         with self.client.signal.lock:
             state, problems, store = self.client.state, self.client.problems, self.client.peer.store
         snapshots = [joined.snapshot for joined in classes if joined.snapshot]
-        refused = dict.fromkeys(refusal for snapshot in snapshots for refusal in snapshot.refused)
+        # The newest rejections of each class come first, because an operator may be waiting for them.
+        refused = dict.fromkeys(filter(None, chain(*zip_longest(*(reversed(s.refused) for s in snapshots)))))
+        shadowed = tuple(dict.fromkeys(shadow for snapshot in snapshots for shadow in snapshot.shadowed))
         hidden = dict.fromkeys(key for snapshot in snapshots for key in snapshot.hidden)
         unknown = [key for key in snapshots[0].unknown if all(key in s.unknown for s in snapshots)] if snapshots else []
         return Status(
             state,
             trust=store.trust.version,
             journals=tuple(store.journal_ids(sorted(store.scopes))),
-            refused=tuple(sorted(refused, key=lambda refusal: -refusal.epoch)[:MAX_STATUS_ITEMS]),
+            refused=tuple(refused)[:MAX_STATUS_ITEMS],
+            shadowed=shadowed if len(shadowed) <= MAX_SHADOWS else None,
             hidden=shorten_texts(hidden, MAX_STATUS_KEYS),
             unknown=shorten_texts(unknown, MAX_STATUS_KEYS),
             restart=shorten_texts([key for joined in classes for key in joined.restart_keys()], MAX_STATUS_KEYS),

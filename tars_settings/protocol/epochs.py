@@ -7,8 +7,10 @@ backup, or while two sites are cut off from each other.
 
 from collections.abc import Collection
 
+from tars_settings.limits import MAX_INTEGER
 from tars_settings.protocol.journal import Journal
-from tars_settings.protocol.names import KeySet
+from tars_settings.protocol.names import ALL, KeySet, service_of
+from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import TrustDocument
 
 FREE_EPOCHS = 2**52
@@ -61,3 +63,16 @@ def next_epoch(
     epoch = highest + min(max(1, now_unix_s - last_unix_s), MAX_STEP)
     # `last_epoch` must not ignore the new push too.
     return max([min(epoch, max(highest, FREE_EPOCHS) + MAX_EPOCH_GAP // 2), *reused])
+
+
+def order_of(unix_s: int, order: int) -> int:
+    """Return the place of a push among those to other scopes, from its time and its `order` field (W8)."""
+    return order or 1000 * unix_s
+
+
+def next_order(store: JournalStore, scope: str, unix_s: int) -> int:
+    """Return the `order` that places a new push after all known ones that can reach the same workers (W8)."""
+    related = (o for o in store.scopes if o != scope and (ALL in (o, scope) or service_of(o) == service_of(scope)))
+    deltas = (delta for other in related for journal in store.journals(other) for delta in journal.deltas)
+    latest = max((order_of(delta.time or delta.at, delta.order) for delta in deltas), default=-1)
+    return min(latest + 1, MAX_INTEGER) if latest >= order_of(unix_s, 0) else 0

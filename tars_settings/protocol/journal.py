@@ -47,6 +47,8 @@ class Delta(Struct, frozen=True, omit_defaults=True, dict=True):
     """The names of the writers who signed the push before this one took it over (X1), the first one first."""
     after: Count = 0
     """The epoch of the last push that the writer knew. 0 if that is the number before *epoch*."""
+    order: Count = 0
+    """The place among the pushes to other scopes, in milliseconds. 0 if the time of the push already gives it (W8)."""
 
     @cached_property
     def keys(self) -> tuple[str, ...]:
@@ -153,7 +155,7 @@ class Journal(Struct, frozen=True, dict=True):
     @cached_property
     def _replacements(self) -> Replacements:
         """The highest epoch of each key."""
-        replacements = Replacements()
+        replacements = Replacements(to_journal_key)
         for delta in sorted(self._parsed_deltas, key=attrgetter("epoch")):
             for key in delta.keys:
                 replacements.add(key, delta.epoch, delta.for_s > 0)

@@ -10,9 +10,10 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta, Struct
 
-from tars_settings.limits import MAX_STATUS_ITEMS, MAX_STATUS_KEYS, MAX_STATUS_TEXT_LENGTH
+from tars_settings.limits import MAX_SHADOWS, MAX_STATUS_ITEMS, MAX_STATUS_KEYS, MAX_STATUS_TEXT_LENGTH
 from tars_settings.protocol.journal import Count
 from tars_settings.protocol.lines import parse_json
+from tars_settings.protocol.names import overlap
 
 State = Literal["catching up", "ready", "degraded", "offline"]
 Text = Annotated[str, Meta(max_length=MAX_STATUS_TEXT_LENGTH)]
@@ -27,6 +28,21 @@ class Refusal(Struct, frozen=True, omit_defaults=True):
     key: Text = ""
     """Empty if the error names no key: then the worker leaves out the whole push."""
     message: Text = ""
+
+    def covers(self, scope: str, epoch: int, key: str) -> bool:
+        """Return whether this rejects a key of a push."""
+        return (scope, epoch) == (self.scope, self.epoch) and (not self.key or overlap(self.key, key))
+
+
+class Shadow(Struct, frozen=True):
+    """A pushed value that is not in effect on a worker, because a stronger scope overrides it (H7)."""
+
+    scope: Text
+    key: Text
+    by: Text
+    """The stronger scope."""
+    epoch: Count
+    """The push to the stronger scope whose value is in effect."""
 
 
 class Status(Struct, frozen=True, omit_defaults=True):
@@ -68,6 +84,8 @@ class Status(Struct, frozen=True, omit_defaults=True):
     """Whether the worker reads entries with any name (K1). Earlier releases do not."""
     final: "Status | None" = None
     """The worker's status just before a clean exit (H6). Only in a message that announces such an exit."""
+    shadowed: Annotated[tuple[Shadow, ...], Meta(max_length=MAX_SHADOWS)] | None = None
+    """Pushed values that a stronger scope overrides. None if there are too many, and before version 0.5.0."""
 
     def uses(self, journal_ids: Collection[str]) -> bool:
         """Return whether the worker uses one of these journals."""

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from tars_settings.protocol.epochs import MAX_EPOCH_GAP, next_epoch
 from tars_settings.protocol.journal import Delta, Deltas, collect_deltas, encode_delta, is_for_later_releases
 from tars_settings.protocol.merge import Assignment, effective, split_assignments
-from tars_settings.protocol.names import KeySet, keys_above, service_of
+from tars_settings.protocol.names import KeySet, keys_above, service_of, to_journal_key
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import Writer
 
@@ -45,7 +45,7 @@ def take_over(
         unknown = {text: None for text, delta in all_texts.items() if delta is None and is_for_later_releases(text)}
     if not (lost or unknown):
         return NO_TAKEOVER
-    assignments = store.assignments([scope], ended=())
+    assignments = store.stored_assignments(scope)
     other_epochs = {assignment.epoch for assignment in assignments if assignment.writer_id != writer.id}
     other_epochs.update(delta.epoch for text, delta in own.items() if text not in lost)
     first_epoch = next_epoch(others, now_unix_s=now_unix_s, trust=store.trust.document)
@@ -68,7 +68,7 @@ def _push_again(
     """Yield the pushes of a writer that still apply, and all later ones that they would replace, in their order."""
     again: list[Assignment] = []
     keys: set[str] = set()
-    for assignment in effective(assignments):
+    for assignment in effective(assignments, to_journal_key):
         if assignment.writer_id == writer_id or not keys.isdisjoint(keys_above(assignment.key)):
             again.append(assignment)
             keys.add(assignment.key)
@@ -81,4 +81,4 @@ def _push_again(
         if first.writer_id == taker_id:  # The last one signs its own push again.
             signers = signers[:-1]
         about = push.epoch, push.at, first.by, first.reason, values, removed, push.for_s
-        yield Delta(*about, secret=secret, signers=signers)
+        yield Delta(*about, secret=secret, signers=signers, order=first.order)

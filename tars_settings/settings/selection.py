@@ -63,10 +63,14 @@ class Selection(Generic[S]):
         return self._attempt(excluded, end), excluded
 
     def rejections(self, excluded: Excluded) -> list[Refusal]:
-        """Return the rejections to report: those of values that no accepted push has replaced."""
+        """Return the rejections to report, oldest first: those of values that no accepted push has replaced."""
         current = _current(self._timeline.assignments(len(self._events)), excluded)
         ids = {assignment_id(a) for a in current if a.for_s == TAKE_BACK_S or not a.is_ended}
-        return [refusal for id_, refusal in excluded.items() if refusal and id_ in ids]
+        return [
+            refusal
+            for id_ in sorted(excluded, key=self._timeline.position)
+            if id_ in ids and (refusal := excluded[id_])
+        ]
 
     def _attempt(self, excluded: Excluded, end: int) -> Attempt[S]:
         self._attempts_left -= 1

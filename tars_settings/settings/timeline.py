@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from tars_settings.protocol.epochs import order_of
 from tars_settings.protocol.merge import Assignment, PushId
 from tars_settings.protocol.names import keys_above
 from tars_settings.protocol.reasons import rolled_back_since
@@ -41,7 +42,8 @@ class Timeline:
         self._running = {id_: tuple(map(_before_expiry, push)) for id_, push in pushes.items()}
         # Within a scope, epochs decide the order, whatever the writers' clocks said.
         by_scope = [
-            [(id_.at, Event(self._running[id_])) for id_ in ids] for _, ids in groupby(pushes, attrgetter("scope"))
+            [(order_of(id_.at, pushes[id_][0].order), Event(self._running[id_])) for id_ in ids]
+            for _, ids in groupby(pushes, attrgetter("scope"))
         ]
         events = [event for _, event in heapq.merge(*by_scope, key=itemgetter(0))]
         self.events = list(_with_expiries(events, pushes))

@@ -35,6 +35,9 @@ class Assignment(NamedTuple):
     def is_permanent(self) -> bool:
         return self.ends_unix_s == math.inf
 
+    def is_above(self, other: "Assignment") -> bool:
+        return other.path[: len(self.path)] == self.path
+
     def replaces(self, other: "Assignment") -> bool:
         is_later = self.order > other.order and is_at_or_above(self.key, other.key)
         return is_later and (self.is_permanent or not other.is_permanent)
@@ -109,9 +112,18 @@ def settings(
     for scope in scopes:
         present = assignments(messages, cipher, fleet_id, document, scope)
         tree: dict[str, Any] = {}
-        in_force = [a for a in present if a.ends_unix_s > unix_s and not any(b.replaces(a) for b in present)]
-        for a in sorted(in_force, key=lambda a: a.is_entry):
-            if not a.is_entry or not any(b.order > a.order and _has(b, a.path) for b in in_force):
+        current = [a for a in present if not any(b.replaces(a) for b in present)]
+        permanent = [a for a in current if a.is_permanent]
+        ordered = []
+        for a in present:
+            ordered.append(a)
+            for entry in (entry for entry in permanent if entry.is_entry):
+                above = [b for b in permanent if b.order > entry.order and b.is_above(entry)]
+                if above and above[-1] is a and not any(_has(b, entry.path) for b in above):
+                    ordered.append(entry)
+        for position, a in enumerate(ordered):
+            later = [b for b in ordered[position + 1 :] if b.is_permanent or not a.is_permanent]
+            if a.ends_unix_s > unix_s and not any(b.is_above(a) for b in later):
                 _apply(tree, a.path, a)
         result = _overlay(result, tree)
     return result

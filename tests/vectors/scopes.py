@@ -231,6 +231,16 @@ TEMPORARY: list[Case] = [
         one(push(1, {"audio": {"gain": 1, "agc": True}}, for_s=60), push(2, {"audio.gain": 2})),
         {"audio": {"gain": 2, "agc": True}},
     ),
+    (
+        "a temporary object hides an entry that it lacks",
+        one(push(1, {"_entry.a._x_2Dy": 1}), push(2, {"a": {"b": 2}}, for_s=60)),
+        {"a": {"b": 2}},
+    ),
+    (
+        "a temporary object has an entry that was unset before",
+        one(push(1, None, ["_entry.a._x_2Dy"]), push(2, {"a": {"b": 2}}), push(3, {"a": {"x-y": 9}}, for_s=60)),
+        {"a": {"x-y": 9}},
+    ),
 ]
 
 LATE_CLOCK = [push(1, {"gain": 1}), push(2, {"gain": 2}, at=NOW + 3600, for_s=60)]
