@@ -104,7 +104,7 @@ def _find_answer(
         else:
             keys = question.keys or [info.key for info in describe(parse_schema(joined.load_schema()))]
             allowed = [key for key in keys if any(writer.may_set(scope, key) for scope in scopes)]
-            settings += _explain_all(present, allowed, with_hidden=bool(question.keys))
+            settings += _explain_all(joined.follower or present.settings, allowed, with_hidden=bool(question.keys))
     return Answer(question.id, tuple(settings), tuple(refused[:MAX_STATUS_ITEMS]), tuple(hidden))
 
 
@@ -124,8 +124,7 @@ def _try_out(
     return joined.try_out(assignments, present), epoch
 
 
-def _explain_all(snapshot: Snapshot[Any], keys: Iterable[str], *, with_hidden: bool) -> Iterable[InUse]:
-    settings: Settings = snapshot.settings
+def _explain_all(settings: Settings, keys: Iterable[str], *, with_hidden: bool) -> Iterable[InUse]:
     redactor = Redactor(type(settings), vars(settings))
     for key in keys:
         own_key = field_key(type(settings), key)

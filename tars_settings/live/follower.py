@@ -1,21 +1,30 @@
-"""An object that the modules of a program have imported, and that follows the fleet: `join(settings)`.
+"""Updating the application's own settings object in place: `join(settings)`.
 
-A push assigns the changed fields, as the program itself could. Everything else stays as it is: the other fields, also
-those that the program has assigned, and private attributes.
+Only what a push changes is assigned, so references to nested models stay valid and the application's own state stays
+as it is. The object shares no model, dict, list or set with `live.current`.
 """
 
-from collections.abc import Mapping
+from collections.abc import Set
 from contextlib import suppress
 from dataclasses import replace
-from functools import cached_property
 from typing import Any, TypeVar
 
-from pydantic import BaseModel
+from pydantic import BaseModel, RootModel
 
-from tars_settings.settings.fields import fields_of
+from tars_settings.settings.carry_over import is_cache_stale
 from tars_settings.settings.model import Settings
-from tars_settings.settings.object_tree import are_equal, detached
-from tars_settings.settings.snapshot import build_snapshot
+from tars_settings.settings.object_tree import (
+    MISSING,
+    Path,
+    are_equal,
+    cached_names,
+    children,
+    detached,
+    differences,
+    leaves,
+)
+from tars_settings.settings.provenance import LocalValues, Provenance
+from tars_settings.settings.snapshot import Snapshot, build_snapshot
 
 S = TypeVar("S", bound=Settings)
 
@@ -29,71 +38,87 @@ def check_object(settings: object) -> None:
         raise TypeError(f"{name} is frozen, so no push can change this object: join({name}), and read live.current")
 
 
-def remake(settings: S) -> S:
-    """Return an object as this one was made, without what the program has assigned since.
+def rebuild(settings: S, local: LocalValues) -> Snapshot[S]:
+    """Return an object as this one was built, with its generated values but without the application's assignments.
 
-    If nobody knows how it was made, or if its values are not valid any more, return a copy of the object.
+    *local* stands in for the sources of a copy. If the values are no longer valid, return a copy of the object.
     """
-    provenance, copy = getattr(settings, "__provenance__", None), detached(settings)
-    if provenance is None:  # It is a copy.
-        return copy
+    copy = detached(settings)
+    provenance = getattr(settings, "__provenance__", None) or Provenance(local, getattr(settings, "__copied__", ()))
+    local = replace(provenance.local, values=detached(provenance.local.values), assigned={})
     object.__setattr__(copy, "__provenance__", provenance)
     with suppress(Exception):  # Validators can raise anything, for example because a file has gone.
-        return build_snapshot(type(settings), provenance.local, provenance.assignments, former=copy).settings
-    return copy
+        return build_snapshot(type(settings), local, provenance.assignments, former=copy)
+    return Snapshot(copy, provenance.assignments)
 
 
-def follow(settings: S, before: S, new: S) -> None:
-    """Assign what differs between two snapshots."""
-    _assign(settings, before, new)
-    object.__setattr__(settings, "__provenance__", replace(new.__provenance__, is_live=False))
+def follow(settings: S, seen: S, before: S, new: S, replaced: Set[Path]) -> None:
+    """Apply the difference between two snapshots to the application's object. If this raises, nothing was changed.
 
-
-def _assign(model: Any, before: Any, new: Any) -> None:
-    """Assign what differs between two models of the same class."""
-    fields = fields_of(type(model))
-    # Cached properties can depend on the fields.
-    own = {name: v for name, v in vars(model).items() if not isinstance(getattr(type(model), name, 0), cached_property)}
-    old, values = ({name: vars(other)[name] for name in fields if name in vars(other)} for other in (before, new))
-    changed = _merge(own, old, values)
-    # In one step, because other threads read the object.
-    object.__setattr__(model, "__dict__", own)
-    if model.model_extra is not None:
-        changed |= _merge(model.model_extra, before.model_extra or {}, new.model_extra or {})
-    model.model_fields_set.difference_update(changed - new.model_fields_set)
-    model.model_fields_set.update(changed & new.model_fields_set)
-
-
-def _merge(own: dict[str, Any], before: Mapping[str, Any], new: Mapping[str, Any]) -> set[str]:
-    """Change what differs between two groups of values. Return its names.
-
-    Nested models change too, because a module may have kept one of them.
+    Args:
+        settings: The application's object.
+        seen: A copy of it from before *new* was built. What the application has assigned since then stays.
+        before: The previous snapshot.
+        new: The new snapshot.
+        replaced: Values that the application had assigned, and that a push has now replaced.
     """
-    same = {name for name in before.keys() & new.keys() if are_equal(new[name], before[name])}
-    changed = (before.keys() | new.keys()) - same
-    for name in changed:
-        former, value = before.get(name), new.get(name)
-        if name not in new:
-            own.pop(name, None)
-        elif _can_change(value) and type(own.get(name)) is type(former) is type(value):
-            _assign(own[name], former, value)
+    update = _Update(differences(leaves(seen), leaves(new)), replaced)
+    update.plan(settings, seen, before, new, ())
+    update.commit()
+    provenance = replace(new.__provenance__, is_live=False, built=new)
+    object.__setattr__(settings, "__provenance__", provenance)
+
+
+class _Update:
+    """The assignments to an object and its nested models. Only planning runs the application's code."""
+
+    def __init__(self, different: Set[Path], replaced: Set[Path]) -> None:
+        self._different = {path[:depth] for path in different for depth in range(len(path) + 1)}
+        self._replaced = {path[:depth] for path in replaced for depth in range(len(path) + 1)}
+        self._models: list[tuple[Path, BaseModel, dict[str, Any], set[str]]] = []
+        self._changed: set[Path] = set()
+
+    def plan(self, model: BaseModel, seen: Any, before: Any, new: Any, path: Path) -> None:
+        own, present, old, values = children(model), children(seen), children(before), children(new)
+        changes = {}
+        for name in old.keys() | values.keys():
+            place, value, previous = (*path, name), values.get(name, MISSING), old.get(name, MISSING)
+            if _can_change(value) and type(own.get(name)) is type(present.get(name)) is type(value):
+                self.plan(own[name], present[name], previous, value, place)  # A module may hold this nested model.
+            elif place in self._different and (place in self._replaced or not are_equal(previous, value)):
+                changes[name] = detached(value)
+                self._changed.add(place)
+        assigned = seen.model_fields_set - getattr(before, "model_fields_set", set()) - changes.keys()
+        self._models.append((path, model, changes, new.model_fields_set | assigned))
+
+    def commit(self) -> None:
+        stale = [
+            [name for name in cached_names(model) if is_cache_stale(type(model), path, name, self._changed)]
+            for path, model, _, _ in self._models
+        ]
+        for (_, model, changes, fields_set), names in zip(self._models, stale, strict=True):
+            _assign(model, changes | dict.fromkeys(names, MISSING))
+            object.__setattr__(model, "__pydantic_fields_set__", fields_set)
+
+
+def _assign(model: BaseModel, changes: dict[str, Any]) -> None:
+    """Set attributes, or delete those whose value is MISSING. Other threads see all fields change at once."""
+    parts: dict[str, dict[str, Any]] = {}
+    for name, value in changes.items():
+        if name in model.__private_attributes__:
+            part = "__pydantic_private__"
         else:
-            own[name] = _copy(value)
-    return changed
-
-
-def _copy(value: Any) -> Any:
-    """Return a nested model that can change without the one in the snapshot, or any other value as it is."""
-    if not _can_change(value):
-        return value
-    result = value.model_copy()
-    vars(result).update({name: _copy(inner) for name, inner in vars(value).items()})
-    return result
+            is_extra = not (name.startswith("_") or name in model.__pydantic_fields__ or name in vars(model))
+            part = "__pydantic_extra__" if is_extra and model.model_extra is not None else "__dict__"
+        parts.setdefault(part, {})[name] = value
+    for part, values in parts.items():
+        merged = {**(getattr(model, part) or {}), **values}
+        object.__setattr__(model, part, {name: value for name, value in merged.items() if value is not MISSING})
 
 
 def _can_change(value: object) -> bool:
-    """Return whether a value is a model that is not frozen."""
-    if not isinstance(value, BaseModel):
+    """Return whether a value is a model that can be updated in place."""
+    if not isinstance(value, BaseModel) or isinstance(value, RootModel):
         return False
     infos = type(value).model_fields.values()
     return not (value.model_config.get("frozen") or any(info.frozen for info in infos))

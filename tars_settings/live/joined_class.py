@@ -5,19 +5,22 @@ import threading
 import traceback
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from pydantic import ValidationError
 
-from tars_settings.live.follower import follow, remake
+from tars_settings.live.follower import follow, rebuild
 from tars_settings.live.watch import differ
 from tars_settings.mask import mask_passwords
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.status import hash_schema
+from tars_settings.settings.assigned import record_assigned
+from tars_settings.settings.attempt import Attempt
 from tars_settings.settings.fields import fields_of, variables
-from tars_settings.settings.model import Settings, config_of, log_refused, read_local_values, service_name
-from tars_settings.settings.object_tree import are_equal
+from tars_settings.settings.model import Settings, config_of, log_refused, read_local_values, service_name, skipped_init
+from tars_settings.settings.object_tree import are_equal, detached
 from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.redact import Redactor, find_secrets_of
 from tars_settings.settings.renaming import field_key
@@ -59,9 +62,10 @@ class JoinedClass(Generic[S]):
         self.problems: Mapping[str, str] = {}
         """What the program itself reports, by subject."""
         self._model = model
-        self._arguments: Mapping[str, Any] = getattr(follower, "__arguments__", {})
-        """Those with which the program has made its own object."""
-        self._local = read_local_values(model, self._arguments)
+        self._local = read_local_values(model, follower)
+        if problem := skipped_init(model, self._local):
+            _log.warning("%s", problem)
+            self.problems = {"__init__": problem}
         self.config = config_of(model, self._local)
         self._on_update = on_update
         self._lock = threading.Lock()
@@ -119,7 +123,7 @@ class JoinedClass(Generic[S]):
             if self.is_closed or not self.snapshot:
                 return
             try:
-                local = read_local_values(self._model, self._arguments)
+                local = replace(read_local_values(self._model, self.follower), assigned=self._local.assigned)
                 self._build(local, self._latest_assignments())
             except Exception as error:  # Validators can raise anything.
                 lines = error.errors(include_url=False) if isinstance(error, ValidationError) else []
@@ -127,8 +131,6 @@ class JoinedClass(Generic[S]):
                 reason = "; ".join(reasons or str(error).splitlines())
                 problem = f"the former ones stay in use, because the new ones are not valid: {reason}"
                 _log.warning("local settings of %s: %s", self._model.__name__, problem)
-            else:
-                self._local = local
         self.set_problem("local settings", problem)
 
     def _latest_assignments(self) -> Sequence[Assignment]:
@@ -138,17 +140,33 @@ class JoinedClass(Generic[S]):
     def _build(self, local: LocalValues, assignments: Sequence[Assignment]) -> None:
         """Replace the settings, or raise an error and change nothing. Invalid new local values are such an error."""
         last_known_good = partial(load_last_known_good, self.config, self.service)
-        before = self.snapshot.settings if self.snapshot else None
-        if before is None and self.follower is not None:
-            before = remake(self.follower)
-        snapshot = build_snapshot(self._model, local, assignments, self.snapshot, last_known_good, former=before)
-        if before is not None:
-            self._remember_secrets(before, snapshot.settings)
-            if self.follower is not None:
-                follow(self.follower, before, snapshot.settings)
+        build = partial(build_snapshot, self._model, assignments=assignments, last_known_good=last_known_good)
+        if self.follower is None:
+            snapshot = build(local, previous=self.snapshot)
+        else:
+            seen, before = detached(self.follower), self.snapshot or rebuild(self.follower, local)
+            local, problem = self._with_assigned(local, before, seen)
+            snapshot = build(local, previous=self.snapshot, former=before.settings)
+            replaced = local.assigned.keys() - snapshot.settings.__provenance__.pinned
+            follow(self.follower, seen, before.settings, snapshot.settings, replaced)
+            self._set_problem("assigned values", problem)
+        if self.snapshot:
+            self._remember_secrets(self.snapshot.settings, snapshot.settings)
         self._on_update(snapshot.settings)
-        self.snapshot = snapshot  # Last, because the worker acknowledges what this says.
+        self.snapshot, self._local = snapshot, local  # Last, because the worker acknowledges what the snapshot says.
         log_refused(snapshot.refused)
+
+    def _with_assigned(self, local: LocalValues, built: Snapshot[S], settings: S) -> tuple[LocalValues, str | None]:
+        """Add what the application has assigned to its object. If its own validators reject that, return why."""
+        assigned = record_assigned(local.assigned, built.settings, settings, built.assignments)
+        if are_equal(assigned, local.assigned):
+            return local, None
+        attempt = Attempt(self._model, None, replace(local, assigned=assigned), built.assignments, {})
+        if attempt.error is None:
+            return replace(local, assigned=assigned), None
+        if Attempt(self._model, None, local, built.assignments, {}).error is not None:
+            return local, None  # The assignments are not the cause.
+        return local, f"pushes are validated without them, because they are invalid: {attempt.message}"
 
     def _remember_secrets(self, before: S, after: S) -> None:
         for name, field in fields_of(self._model).items():
@@ -157,7 +175,8 @@ class JoinedClass(Generic[S]):
 
     def try_out(self, assignments: Sequence[Assignment], present: Snapshot[S]) -> Snapshot[S]:
         """Return what the settings would be with these values of the fleet. This changes nothing."""
-        return build_snapshot(self._model, self._local, assignments, present)
+        local = self._local if self.follower is None else self._with_assigned(self._local, present, self.follower)[0]
+        return build_snapshot(self._model, local, assignments, present)
 
     def close(self) -> None:
         """Keep the settings as they are from now on."""
@@ -191,9 +210,12 @@ class JoinedClass(Generic[S]):
     def set_problem(self, subject: str, text: str | None) -> None:
         """Replace the problem with a subject, or remove it if there is no text. Operators see no secrets in it."""
         with self._lock:
-            text = text and self.mask_secrets(text)
-            others = {other: problem for other, problem in self.problems.items() if other != subject}
-            self.problems = others | ({subject: text} if text else {})
+            self._set_problem(subject, text)
+
+    def _set_problem(self, subject: str, text: str | None) -> None:
+        text = text and self.mask_secrets(text)
+        others = {other: problem for other, problem in self.problems.items() if other != subject}
+        self.problems = others | ({subject: text} if text else {})
 
     def mask_secrets(self, text: str) -> str:
         """Return a text of the program without secrets. The text of an exception often contains a password."""
@@ -217,7 +239,7 @@ class JoinedClass(Generic[S]):
     def restart_after_fork(self) -> None:
         """Continue in a forked child, which has none of the parent's threads."""
         self._lock = threading.Lock()
-        self.problems = {}
+        self.problems = {subject: text for subject, text in self.problems.items() if subject == "__init__"}
         for start in self._threads:
             start()
 

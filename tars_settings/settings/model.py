@@ -2,6 +2,7 @@
 
 import logging
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, ClassVar, Self, TypeVar
 
@@ -14,8 +15,10 @@ from typing_extensions import Unpack
 from tars_settings.errors import ConfigurationError, FrozenSettingsError
 from tars_settings.protocol.names import is_name
 from tars_settings.settings.config import PREFIX, FleetConfig, resolve_config
+from tars_settings.settings.constructor import STEP, Call, find_arguments
 from tars_settings.settings.fields import fields_of, settings_classes_in
 from tars_settings.settings.local_files import LOCAL_FILES, LocalFiles, LocalFilesSource, record_local_files
+from tars_settings.settings.object_tree import detached
 from tars_settings.settings.provenance import LocalValues, Provenance
 from tars_settings.settings.redact import Redactor
 from tars_settings.settings.testing_state import objects, overrides
@@ -96,25 +99,33 @@ class Settings(BaseSettings, _SourceValues):
     uses them too: make a copy with `model_copy(deep=True)`.
     """
 
-    __slots__ = ("__arguments__", "__provenance__")
+    __slots__ = ("__arguments__", "__called_with__", "__copied__", "__provenance__", STEP)
     # Each object has its own. But type checkers take an annotation without ClassVar for a field.
     __arguments__: ClassVar[Mapping[str, Any]]
+    __called_with__: ClassVar[Call]
     __provenance__: ClassVar[Provenance]
     model_config: ClassVar[SettingsConfigDict] = SettingsConfigDict(service=None)
 
     def __init__(__pydantic_self__, **values: Any) -> None:  # noqa: N805 - a field can have the name `self`
+        if step := getattr(__pydantic_self__, STEP, None):
+            step(values)
+            return
         super().__init__(**values)
         error = _initialise(__pydantic_self__)
         if error is not None:
             raise error
+        if has_own_init(type(__pydantic_self__)):  # It is running now, and must run again for each rebuild.
+            provenance = __pydantic_self__.__provenance__
+            local = replace(provenance.local, call=getattr(__pydantic_self__, "__called_with__", None))
+            object.__setattr__(__pydantic_self__, "__provenance__", replace(provenance, local=local))
         object.__setattr__(__pydantic_self__, "__arguments__", values)
         objects[id(__pydantic_self__)] = __pydantic_self__
 
     def __copy__(self) -> Self:
-        return _keep_env_file(self, super().__copy__())
+        return _remember_original(self, super().__copy__())
 
     def __deepcopy__(self, memo: dict[int, Any] | None = None) -> Self:
-        return _keep_env_file(self, super().__deepcopy__(memo))
+        return _remember_original(self, super().__deepcopy__(memo))
 
     def __init_subclass__(cls, *, service: str | None = None, **kwargs: Unpack[ConfigDict]) -> None:
         # pydantic passes a class keyword to this method and to the next one.
@@ -145,6 +156,12 @@ class Settings(BaseSettings, _SourceValues):
 
     if not TYPE_CHECKING:  # Type checkers would accept any attribute.
 
+        def __new__(cls, /, *args: Any, **kwargs: Any) -> Self:
+            """Record the call, which a subclass's `__init__` may not pass on unchanged."""
+            settings = super().__new__(cls)
+            object.__setattr__(settings, "__called_with__", Call(args, kwargs))
+            return settings
+
         def __setattr__(self, name: str, value: Any) -> None:
             _refuse_if_live(self, name, "assigned")
             super().__setattr__(name, value)
@@ -169,23 +186,42 @@ def service_name(model: type[Settings]) -> str:
     return service
 
 
-def read_local_values(model: type[Settings], arguments: Mapping[str, Any] | None = None) -> LocalValues:
+def has_own_init(model: type[Settings]) -> bool:
+    """Return whether a class, or a base class that precedes `Settings`, defines `__init__`."""
+    return model.__init__ is not Settings.__init__
+
+
+def read_local_values(model: type[Settings], settings: Settings | None = None) -> LocalValues:
     """Read the environment and files of a class that follows a fleet, without validating anything.
 
-    *arguments* are those of the class, when a program calls it.
+    The arguments with which the application has created *settings* count too.
 
     Raises ConfigurationError if the sources of the class do not include the fleet.
     """
-    local = read_sources(model, arguments)
+    local = read_sources(model, settings)
     require_fleet_source(model, local)
     return local
 
 
-def read_sources(model: type[Settings], arguments: Mapping[str, Any] | None = None) -> LocalValues:
+def read_sources(model: type[Settings], settings: Settings | None = None) -> LocalValues:
     """Like `read_local_values`, but also accept a class whose sources do not include the fleet."""
-    settings = model.__new__(model)
-    BaseSettings.__init__(settings, **(arguments or {}))
-    return settings.__provenance__.local
+    arguments, call = getattr(settings, "__arguments__", {}), None
+    if settings is not None and hasattr(settings, "__arguments__") and not hasattr(settings, "__copied__"):
+        call = settings.__provenance__.local.call
+    elif has_own_init(model) and (own := find_arguments(model)) is not None:
+        arguments, call = {**own, **arguments}, Call((), {})
+    reader = model.__new__(model)
+    BaseSettings.__init__(reader, **detached(dict(arguments)))
+    return replace(reader.__provenance__.local, call=call)
+
+
+def skipped_init(model: type[Settings], local: LocalValues) -> str | None:
+    """Return which `__init__` cannot run for live settings, and the remedy. None if there is no such method."""
+    if has_own_init(model) and local.call is None:
+        return f"{model.__name__}.__init__ needs arguments, so pushes do not run it: pass an instance to join()"
+    bases = model.__mro__[model.__mro__.index(Settings) + 1 : model.__mro__.index(BaseSettings)]
+    name = next((base.__name__ for base in bases if "__init__" in vars(base)), None)
+    return name and f"pushes do not run {name}.__init__: list {name} before Settings among the base classes"
 
 
 def require_fleet_source(model: type[Settings], local: LocalValues) -> None:
@@ -197,11 +233,15 @@ def require_fleet_source(model: type[Settings], local: LocalValues) -> None:
         )
 
 
-def _keep_env_file(original: S, copy: S) -> S:
-    """Give a copy the `_env_file*` arguments of its original, so that both join the same fleet."""
+def _remember_original(original: S, copy: S) -> S:
+    """Tell a copy its original's `_env_file*` arguments, so that both join the same fleet, and its pushed values."""
     arguments = getattr(original, "__arguments__", {})
     kept = {name: value for name, value in arguments.items() if name.startswith("_env_file")}
+    provenance = getattr(original, "__provenance__", None)
     object.__setattr__(copy, "__arguments__", kept)
+    object.__setattr__(
+        copy, "__copied__", provenance.assignments if provenance else getattr(original, "__copied__", ())
+    )
     return copy
 
 

@@ -1,6 +1,7 @@
 """Changing a part of a default: after a push of `audio.gain`, the rest of `audio` is as before."""
 
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from functools import lru_cache
 from typing import Any, Literal, get_origin
 
@@ -8,6 +9,7 @@ from pydantic import BaseModel
 from pydantic_core import SchemaValidator, core_schema
 
 from tars_settings.settings.fields import fields_of
+from tars_settings.settings.object_tree import are_equal, detached
 
 
 def update_object(present: Any, changes: dict[str, Any]) -> Any:
@@ -40,20 +42,43 @@ def update_object(present: Any, changes: dict[str, Any]) -> Any:
 
 
 def _replace(default: BaseModel, values: dict[str, Any], changes: Mapping[str, Any]) -> BaseModel:
+    """Return a model as if the changes had been passed to the call that made *default*."""
     fields = fields_of(type(default))
-    others = tuple(name for name, field in fields.items() if not changes.keys() & field.inputs[:1])
-    values = (default.model_extra or {}) | values
-    before, after = _build(default, tuple(fields), values), _build(default, others, {**values, **changes})
+    given = _given_fields(default, values)
+    changed = {name for name, field in fields.items() if changes.keys() & field.inputs[:1]}
+    others = tuple(name for name in given if name not in changed)
+    before, after = _build(default, given, values, {}), _build(default, others, values, changes)
     for name in others:
         # A validator of the whole model may have converted this value again, and not because of the changes.
-        if before.__dict__[name] == after.__dict__[name]:
+        if are_equal(before.__dict__[name], after.__dict__[name]):
             after.__dict__[name] = default.__dict__[name]
+    after.model_fields_set.difference_update(set(others) - default.model_fields_set)
     return after
 
 
-def _build(default: BaseModel, unchecked: tuple[str, ...], values: Mapping[str, Any]) -> BaseModel:
-    new = type(default).__new__(type(default))
-    partial_validator(type(default), unchecked).validate_python(values, self_instance=new)
+def _given_fields(default: BaseModel, values: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the fields whose values the class would not produce by itself, from its defaults and validators."""
+    fields = fields_of(type(default))
+    is_default = {name: are_equal(vars(default).get(name), field.default) for name, field in fields.items()}
+    given = tuple(name for name in fields if name in default.model_fields_set or not is_default[name])
+    for name in given:
+        if not is_default[name] and not fields[name].info.is_required():  # type: ignore[union-attr]
+            without = tuple(other for other in given if other != name)
+            with suppress(Exception):  # Validators can raise anything.
+                if are_equal(vars(_build(default, without, values, {}))[name], vars(default)[name]):
+                    given = without
+    return given
+
+
+def _build(
+    default: BaseModel, given: tuple[str, ...], values: Mapping[str, Any], changes: Mapping[str, Any]
+) -> BaseModel:
+    """Return a new model from the *given* fields of *values*, which are not validated again, and from the changes."""
+    fields, new = fields_of(type(default)), type(default).__new__(type(default))
+    inputs = {name: detached(values[name]) for field in given for name in fields[field].inputs[:1]}
+    partial_validator(type(default), given).validate_python(
+        {**(default.model_extra or {}), **inputs, **changes}, self_instance=new
+    )
     return new
 
 

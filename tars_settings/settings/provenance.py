@@ -2,12 +2,21 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
+from tars_settings.settings.constructor import Call
 from tars_settings.settings.local_files import LocalFiles
 
 if TYPE_CHECKING:
     from tars_settings.protocol.merge import Assignment
+
+
+class Assigned(NamedTuple):
+    """A value that the application has assigned to its settings object."""
+
+    value: Any
+    overrides: frozenset[object]
+    """The pushes that had set this key at the time. The value applies as long as exactly these do."""
 
 
 @dataclass(frozen=True)
@@ -21,6 +30,10 @@ class LocalValues:
     by_source: Mapping[str, Mapping[str, Any]] = field(repr=False)
     """The values of each source, by the name of its class; the strongest source first."""
     files: LocalFiles = field(default_factory=LocalFiles)
+    call: Call | None = field(default=None, repr=False)
+    """The arguments for the class's own `__init__`. None if there is none to run."""
+    assigned: Mapping[tuple[str, ...], Assigned] = field(default_factory=dict, repr=False)
+    """What the application has assigned to a joined object, by path."""
 
 
 @dataclass(frozen=True)
@@ -35,3 +48,7 @@ class Provenance:
     """What the fleet and the overrides of a test set, as nested dicts by field name."""
     displaced: Mapping[tuple[str, ...], Any] = field(default_factory=dict, repr=False)
     """See `CarryOver.displaced`."""
+    pinned: frozenset[tuple[str, ...]] = frozenset()
+    """The paths at which a value that the application has assigned is in effect."""
+    built: Any = field(default=None, repr=False, compare=False)
+    """For a joined object, the snapshot that it was last updated from. Any difference is the application's doing."""

@@ -1,0 +1,48 @@
+"""Running a settings class's own `__init__` for objects that the library builds.
+
+`Settings.__init__` normally reads the sources and validates them. Here it does one given step instead, so that the
+application's code before and after `super().__init__()` runs as it does for `Class()`.
+"""
+
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
+
+from pydantic import BaseModel
+
+STEP = "__step__"
+"""The slot that holds what `Settings.__init__` does in place of its usual work. It gets the keyword arguments."""
+
+
+class Call(NamedTuple):
+    """The arguments with which the application called a settings class."""
+
+    args: tuple[Any, ...]
+    kwargs: Mapping[str, Any]
+
+
+class _Reached(BaseException):
+    """Ends an `__init__` at its call of `super().__init__()`. An `except Exception` there does not catch it."""
+
+
+def run_init(settings: BaseModel, call: Call, step: Callable[[dict[str, Any]], None]) -> None:
+    """Run the `__init__` of a class on a new object, with *step* in place of `Settings.__init__`."""
+    object.__setattr__(settings, STEP, step)
+    try:
+        type(settings).__init__(settings, *call.args, **call.kwargs)
+    finally:
+        object.__delattr__(settings, STEP)
+
+
+def find_arguments(model: type[BaseModel]) -> dict[str, Any] | None:
+    """Return what a class's `__init__` passes to `super().__init__()`. None if it needs arguments."""
+
+    def stop(values: dict[str, Any]) -> None:
+        raise _Reached(values)
+
+    try:
+        run_init(model.__new__(model), Call((), {}), stop)
+    except _Reached as reached:
+        return dict(reached.args[0])
+    except Exception:  # It is the application's code, which earlier versions did not run here.
+        pass
+    return None
