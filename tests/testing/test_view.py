@@ -58,6 +58,7 @@ def test_no_question_sends_waits_or_writes(
         "service": "app",
         "worker": view.workers()[0],
         "scopes": ["app", "_all"],
+        "assignments": [],
         "keys": ["volume"],
         "names": ["VOLUME"],
         "texts": {"volume": "8"},
