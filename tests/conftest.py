@@ -8,7 +8,7 @@ import pytest
 
 from tars_settings.connection import client
 from tars_settings.fleet import questions
-from tars_settings.protocol import epochs, repair
+from tars_settings.protocol import repair
 from tests.support.brokers import Mosquitto
 from tests.support.defects import collect_defects
 from tests.support.package_warnings import fail_on_package_warnings
@@ -19,9 +19,6 @@ hypothesis.settings.load_profile("tests")
 
 # A shell starts background jobs with SIGINT ignored. The programs that tests end with Ctrl-C would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
-
-# Pushes get the numbers 1, 2 and 3, however much time passes between them.
-epochs.MAX_STEP = 1
 
 # On a busy machine, workers need some seconds to answer a question.
 questions.TIMEOUT_S = 10.0

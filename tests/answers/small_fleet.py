@@ -26,6 +26,7 @@ from pydantic import BaseModel, Field, SecretStr, field_validator
 
 from tars_settings import Fleet, Settings
 from tests.support.brokers import Mosquitto
+from tests.support.clocks import fixed_clock
 from tests.support.command_line import Person, Workers
 
 
@@ -93,8 +94,8 @@ class SmallFleet(NamedTuple):
 
 @contextmanager
 def start_small_fleet(directory: Path) -> Iterator[SmallFleet]:
-    """Start the broker and the workers, and push the values."""
-    with Mosquitto() as broker:
+    """Start the broker and the workers, and push the values. The clock is fixed, so revisions are reproducible."""
+    with fixed_clock(), Mosquitto() as broker:
         ann = Person("ann", directory)
         variables = ann.read("init", broker.url)["environment"]
         bob = Person("bob", directory, variables)

@@ -37,7 +37,8 @@ def test_only_differences_are_pushed_and_the_weakest_scope_comes_first(ann: Pers
         ("stt-worker@berlin", ["vad_threshold"]),
     ]
     text = ann.type("apply", file, "--reason", "commit 4f2a")
-    assert text.index("Push 2 to stt-worker:") < text.index("Push 1 to stt-worker@berlin:")
+    epoch = ann.read("history", "stt-worker")[0]["epoch"]
+    assert text.index(f"Push {epoch} to stt-worker:") < text.index("Push 1 to stt-worker@berlin:")
     assert kitchen.current == SttSettings(silence_s=2, vad_threshold=0.7, audio={"gain": 2, "device": "usb"})
     assert "Nothing to do" in ann.type("apply", file)
     assert ann.read("apply", file, "--dry-run") == []

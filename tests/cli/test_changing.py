@@ -98,7 +98,8 @@ def test_a_refusal_says_who_why_and_how_to_take_the_push_back(ann: Person, join:
 def test_on_a_terminal_a_refused_push_can_be_taken_back_at_once(ann: Person, join: Join) -> None:
     kitchen, _ = join("kitchen"), join("attic", OldSttSettings)
     shown = ann.type_on_terminal("push", "stt-worker", "vad_threshold=0.9", "--yes", answers={"Take push 1 back?": "y"})
-    assert "Push 2 to stt-worker: 2 of 2 workers use it." in shown
+    rollback, _ = ann.read("history", "stt-worker")
+    assert f"Push {rollback['epoch']} to stt-worker: 2 of 2 workers use it." in shown
     assert kitchen.current.vad_threshold == 0.5
 
 
@@ -225,9 +226,10 @@ def test_a_command_that_is_typed_twice_is_one_push(ann: Person, join: Join) -> N
     join("kitchen")
     for value in ("0.6", "0.9", "0.9"):
         result = ann.read("push", "stt-worker", f"vad_threshold={value}")
-    assert (result["epoch"], result["applied"], result["is_unchanged"]) == (2, ["stt-worker@kitchen"], True)
+    epoch, _ = (push["epoch"] for push in ann.read("history", "stt-worker"))
+    assert (result["epoch"], result["applied"], result["is_unchanged"]) == (epoch, ["stt-worker@kitchen"], True)
     output = ann.type("push", "stt-worker", "vad_threshold=0.9")
-    assert output == "Nothing to push: stt-worker has these values from push 2, and 1 of 1 workers use it.\n"
+    assert output == f"Nothing to push: stt-worker has these values from push {epoch}, and 1 of 1 workers use it.\n"
     ann.type("rollback", "stt-worker")
     assert ann.read("get", "stt-worker", "vad_threshold") == 0.6
 
@@ -243,10 +245,12 @@ def test_equal_pushes_of_two_people_are_taken_back_one_by_one(ann: Person, join:
 
 def test_a_refused_push_is_tried_again_each_time_and_taken_back_as_one(ann: Person, join: Join) -> None:
     kitchen, _ = join("kitchen"), join("attic", OldSttSettings)
-    ann.type("push", "stt-worker", "vad_threshold=0.6")
-    for epoch in (2, 3, 4):
+    epoch = ann.read("push", "stt-worker", "vad_threshold=0.6")["epoch"]
+    for _ in range(3):
         result = ann.read("push", "stt-worker", "vad_threshold=0.9", "--yes", exit_code=1)
-        assert (result["epoch"], result["applied"]) == (epoch, ["stt-worker@kitchen"])
+        assert result["epoch"] > epoch
+        epoch = result["epoch"]
+        assert result["applied"] == ["stt-worker@kitchen"]
         assert [refusal["worker"] for refusal in result["refused"]] == ["stt-worker@attic"]
     ann.type("rollback", "stt-worker")
     assert kitchen.current.vad_threshold == 0.6
@@ -254,8 +258,11 @@ def test_a_refused_push_is_tried_again_each_time_and_taken_back_as_one(ann: Pers
 
 def test_a_temporary_value_begins_again_or_becomes_permanent(ann: Person, join: Join) -> None:
     join("kitchen")
-    for epoch, options in enumerate([("--for", "1h"), ("--for", "1h"), ()], 1):
-        assert ann.read("push", "stt-worker", "audio.gain=2", *options)["epoch"] == epoch
+    first, second, third = (
+        ann.read("push", "stt-worker", "audio.gain=2", *options)["epoch"]
+        for options in [("--for", "1h"), ("--for", "1h"), ()]
+    )
+    assert first < second < third
 
 
 # Unset and rollback
@@ -339,21 +346,22 @@ def test_rollback_takes_one_push_back_or_returns_to_a_former_state(ann: Person, 
 def test_a_rollback_that_is_typed_twice_is_one_rollback(ann: Person, join: Join, options: tuple[str, ...]) -> None:
     kitchen = join("kitchen")
     ann.type("push", "stt-worker", "vad_threshold=0.6")
-    ann.type("push", "stt-worker", "vad_threshold=0.9", *options)
-    assert ann.read("rollback", "stt-worker")["epoch"] == 3
-    for words in [], [2]:
+    pushed = ann.read("push", "stt-worker", "vad_threshold=0.9", *options)["epoch"]
+    epoch = ann.read("rollback", "stt-worker")["epoch"]
+    assert epoch > pushed
+    for words in [], [pushed]:
         result = ann.read("rollback", "stt-worker", *words)
-        assert (result["epoch"], result["is_unchanged"], result["applied"]) == (3, True, ["stt-worker@kitchen"])
+        assert (result["epoch"], result["is_unchanged"], result["applied"]) == (epoch, True, ["stt-worker@kitchen"])
     shown = ann.type_on_terminal("rollback", "stt-worker", answers={})  # It asks nothing.
-    assert "To take that one back: tars-settings rollback stt-worker 3" in shown
+    assert f"To take that one back: tars-settings rollback stt-worker {epoch}" in shown
     assert kitchen.current.vad_threshold == 0.6
 
 
 def test_a_rollback_can_be_taken_back_with_its_number(ann: Person, join: Join) -> None:
     kitchen = join("kitchen")
     ann.type("push", "stt-worker", "vad_threshold=0.9")
-    ann.type("rollback", "stt-worker")
-    assert "already" not in ann.type("rollback", "stt-worker", 2)
+    epoch = ann.read("rollback", "stt-worker")["epoch"]
+    assert "already" not in ann.type("rollback", "stt-worker", epoch)
     assert kitchen.current.vad_threshold == 0.9
     ann.type("rollback", "stt-worker")
     assert kitchen.current.vad_threshold == 0.9, "the last push was a rollback, too"

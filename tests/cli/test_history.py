@@ -14,6 +14,7 @@ from tars_settings.protocol.journal_writer import REVISION_KEY
 from tests.simulator.fleet import OPS, sign_deltas
 from tests.simulator.world import SERVICE, TOPICS
 from tests.support.brokers import Mosquitto
+from tests.support.clocks import fixed_clock
 from tests.support.command_line import Person
 from tests.support.fleets import BrokerFleet
 from tests.support.journals import message, new_store
@@ -27,6 +28,7 @@ def known(fleet: Fleet) -> list[tuple[str, int, str]]:
     return [(push.scope, push.epoch, push.by) for scope in SERVICES for push in fleet.history(scope)]
 
 
+@fixed_clock()  # Only a gap in consecutive revisions has a known start.
 def test_a_computer_that_was_on_has_all_pushes_and_another_one_says_what_is_missing(
     broker: Mosquitto, tmp_path: Path
 ) -> None:
@@ -71,10 +73,11 @@ def test_a_push_that_the_broker_has_refused_is_neither_in_the_history_nor_in_a_b
 def test_a_computer_has_all_pushes_also_if_it_makes_only_one_at_a_time(broker: Mosquitto, tmp_path: Path) -> None:
     """The broker has the last ten."""
     fleet = BrokerFleet(broker, tmp_path)
+    epochs = []
     for volume in range(1, 13):
         with fleet.operator() as laptop:
-            laptop.push("stt-worker", {"volume": volume}, force=True)
-            assert [push.epoch for push in laptop.history("stt-worker")] == list(range(volume, 0, -1))
+            epochs.append(laptop.push("stt-worker", {"volume": volume}, force=True).epoch)
+            assert [push.epoch for push in laptop.history("stt-worker")] == epochs[::-1]
 
 
 def test_the_history_has_pushes_that_the_log_has_not_saved_yet(
@@ -82,9 +85,10 @@ def test_the_history_has_pushes_that_the_log_has_not_saved_yet(
 ) -> None:
     monkeypatch.setattr(client, "SAVE_DELAY_S", 60.0)
     with BrokerFleet(broker, tmp_path).operator() as laptop:
+        epochs = []
         for volume in range(1, 25):
-            laptop.push("stt-worker", {"volume": volume}, force=True)
-            assert [push.epoch for push in laptop.history("stt-worker")] == list(range(volume, 0, -1))
+            epochs.append(laptop.push("stt-worker", {"volume": volume}, force=True).epoch)
+            assert [push.epoch for push in laptop.history("stt-worker")] == epochs[::-1]
 
 
 def test_a_journal_revision_is_not_part_of_the_push_with_the_same_epoch() -> None:
@@ -96,10 +100,10 @@ def test_a_journal_revision_is_not_part_of_the_push_with_the_same_epoch() -> Non
 def test_the_log_is_searched_by_time_person_and_words(ann: Person, join: Callable[..., object]) -> None:
     join("kitchen")
     ann.type("push", "stt-worker", "vad_threshold=0.6", "--reason", "noisy kitchen")
-    ann.type("push", "stt-worker", "vad_threshold=0.7")
+    epoch = ann.read("push", "stt-worker", "vad_threshold=0.7")["epoch"]
     ann.type("push", "tts-worker", "voice=tom", "--yes")
     pushes = {(push["scope"], push["epoch"]) for push in ann.read("history")}
-    assert pushes == {("stt-worker", 1), ("stt-worker", 2), ("tts-worker", 1)}
+    assert pushes == {("stt-worker", 1), ("stt-worker", epoch), ("tts-worker", 1)}
     assert "vad_threshold=0.7 (was 0.6)" in ann.type("history", "--search", "VAD 0.7", "--since", "yesterday")
     assert [push["reason"] for push in ann.read("history", "--search", "kitchen")] == ["noisy kitchen"]
     assert len(ann.read("history", "--by", "ann", "--since", "3d")) == 3

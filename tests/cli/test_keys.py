@@ -17,6 +17,7 @@ from tars_settings.protocol import journal_writer
 from tars_settings.protocol.crypto import Cipher, FleetKey
 from tars_settings.protocol.status import Status
 from tests.support.brokers import Mosquitto
+from tests.support.clocks import fixed_clock
 from tests.support.command_line import TOPICS, Audio, OldSttSettings, Person, SttSettings, TtsSettings, invent_worker
 from tests.support.waiting import assert_fast, wait_until
 
@@ -285,20 +286,22 @@ def test_the_only_operator_can_lose_her_computer_without_losing_a_value(
 ) -> None:
     """She has a copy of the root key. The thief has pushed something."""
     kitchen = join("kitchen")
-    ann.type("push", "stt-worker", "vad_threshold=0.6", "api_key=sesame")
-    ann.type("push", "stt-worker", "vad_threshold=0.9")
+    own = ann.read("push", "stt-worker", "vad_threshold=0.6", "api_key=sesame")["epoch"]
+    stolen = ann.read("push", "stt-worker", "vad_threshold=0.9")["epoch"]
     new_computer = Person("anna", tmp_path, ann.fleet)
     new_computer.environment["TARS_SETTINGS_ROOT_KEY"] = (ann.state_dir / "root.key").read_text()
     new_computer.type("keys", "add", "anna", new_computer.read("keys", "new")["public_key"])
-    new_computer.type("rollback", "stt-worker", "2")
+    new_computer.type("rollback", "stt-worker", stolen)
     new_computer.type("keys", "remove", "operator")
     assert names(new_computer) == ["anna"]
-    assert [push["epoch"] for push in new_computer.read("history", "stt-worker", "--by", "operator")] == [2, 1]
+    pushes = new_computer.read("history", "stt-worker", "--by", "operator")
+    assert [push["epoch"] for push in pushes] == [stolen, own]
     assert "ann (operator), signed again by anna" in new_computer.type("history", "stt-worker")
     assert len(new_computer.read("history", "stt-worker", "--by", "anna")) == 3
     assert (kitchen.current.vad_threshold, kitchen.current.api_key.get_secret_value()) == (0.6, "sesame")
 
 
+@fixed_clock()  # Elapsed time would hide a reused revision.
 def test_a_stolen_key_is_revoked_with_its_values(
     ann: Person, bob: Person, join: Join, monkeypatch: pytest.MonkeyPatch
 ) -> None:

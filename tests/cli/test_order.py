@@ -3,7 +3,7 @@
 import re
 import time
 from collections.abc import Callable
-from unittest.mock import Mock, patch
+from unittest.mock import Mock
 
 import pytest
 
@@ -11,7 +11,6 @@ from tars_settings.errors import StorageError
 from tars_settings.fleet import publisher
 from tars_settings.fleet.history import find_gaps
 from tars_settings.fleet.order import find_order_problems
-from tars_settings.protocol import epochs
 from tars_settings.protocol.journal import Delta
 from tests.protocol.test_journal_writer import journals_of
 from tests.simulator.fleet import COLLEAGUE, OPS
@@ -34,11 +33,10 @@ def set_clock(monkeypatch: pytest.MonkeyPatch) -> SetClock:
 
 
 def test_the_number_of_a_push_tells_how_many_seconds_have_passed(set_clock: SetClock, ann: Person) -> None:
-    with patch.object(epochs, "MAX_STEP", 2**25):
-        for number, minutes in enumerate((0, 0, 1, 11)):
-            set_clock(minutes)
-            ann.type("push", "app", f"label=x{number}", "--yes")
-        ann.type("push", "new", "label=x", "--yes")
+    for number, minutes in enumerate((0, 0, 1, 11)):
+        set_clock(minutes)
+        ann.type("push", "app", f"label=x{number}", "--yes")
+    ann.type("push", "new", "label=x", "--yes")
     assert [push["epoch"] for push in ann.read("history", "app")] == [662, 62, 2, 1]
     assert [push["epoch"] for push in ann.read("history", "new")] == [60], "it begins ten minutes after the fleet"
     assert "lacks" not in ann.type("history")
@@ -48,13 +46,13 @@ def test_the_number_of_a_push_tells_how_many_seconds_have_passed(set_clock: SetC
 def test_status_names_an_older_push_that_wins(ann: Person, set_clock: SetClock) -> None:
     """A clock is set back, as after a power cut."""
     set_clock(10)
-    ann.type("push", "app", "label=one", "--yes")
+    later = ann.read("push", "app", "label=one", "--yes")["epoch"]
     set_clock(0)
-    ann.type("push", "app", "label=two", "--yes")
+    older = ann.read("push", "app", "label=two", "--yes")["epoch"]
     output = ann.type("status", exit_code=1)
-    assert "push 2 to app, of 2" in output
-    assert "has replaced the later push 1, of 2" in output
-    assert "has replaced the later push 1, of 2" in ann.type("history", "app")
+    assert f"push {older} to app, of 2" in output
+    assert f"has replaced the later push {later}, of 2" in output
+    assert f"has replaced the later push {later}, of 2" in ann.type("history", "app")
     set_clock(11)
     ann.type("push", "app", "label=three", "--yes")
     assert "has replaced" not in ann.type("status")
@@ -88,7 +86,9 @@ def test_of_many_order_problems_some_are_named() -> None:
     assert len(find_order_problems(new_store(journals_of(OPS, *later, older)))) == 5
 
 
-def test_a_damaged_note_about_lost_messages_prevents_no_push(ann: Person, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_damaged_note_about_lost_messages_prevents_no_push(
+    set_clock: SetClock, ann: Person, monkeypatch: pytest.MonkeyPatch
+) -> None:
     ann.type("push", "app", "label=one", "--yes")
     (replica,) = ann.state_dir.glob("**/operator.db")
     note = replica.with_name("repaired-topics")
@@ -96,7 +96,7 @@ def test_a_damaged_note_about_lost_messages_prevents_no_push(ann: Person, monkey
     note.write_bytes(b"\xff\n")
     monkeypatch.setattr(publisher, "write_private_file", Mock(side_effect=StorageError("the disk is full")))
     ann.type("push", "app", "label=two", "--yes")
-    assert ann.read("history", "app")[0]["epoch"] == 2
+    assert [push["epoch"] for push in ann.read("history", "app")] == [2, 1], "no revisions are skipped as after a loss"
 
 
 def test_a_push_that_claims_to_follow_a_later_one_does_not_break_the_history() -> None:

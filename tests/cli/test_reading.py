@@ -355,10 +355,10 @@ def test_watch_shows_pushes_and_answers(ann: Person, join: Join) -> None:
 def test_history_shows_the_newest_push_first(ann: Person, join: Join) -> None:
     join("kitchen")
     ann.type("push", "stt-worker", "vad_threshold=0.6", "--reason", "noisy")
-    ann.type("push", "stt-worker", "silence_s=2", "--for", "90s")
+    epoch = ann.read("push", "stt-worker", "silence_s=2", "--for", "90s")["epoch"]
     assert "Nothing was pushed to stt-worker@kitchen." in ann.type("history", "stt-worker@kitchen")
     newest, oldest = ann.read("history", "stt-worker")
-    assert (newest["epoch"], newest["values"], newest["for_s"]) == (2, {"silence_s": 2}, 90)
+    assert (newest["epoch"], newest["values"], newest["for_s"]) == (epoch, {"silence_s": 2}, 90)
     assert (oldest["epoch"], oldest["by"], oldest["reason"]) == (1, "ann", "noisy")
     assert "silence_s=2 for 1m30s" in ann.type("history", "stt-worker")
 

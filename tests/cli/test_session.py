@@ -11,6 +11,7 @@ from pathlib import Path
 from pydantic import field_validator
 
 from tests.support.brokers import Mosquitto
+from tests.support.clocks import fixed_clock
 from tests.support.command_line import Person, SttSettings, TtsSettings, Workers, read_status
 from tests.support.waiting import wait_until
 
@@ -104,6 +105,7 @@ def type_session(broker: Mosquitto, directory: Path) -> str:
 
 
 def test_the_session_in_the_documentation_is_up_to_date(broker: Mosquitto, tmp_path: Path) -> None:
-    session = type_session(broker, tmp_path)
+    with fixed_clock():
+        session = type_session(broker, tmp_path)
     Path(os.environ.get("SESSION", tmp_path / "session.txt")).write_text(session)
     assert session == FILE.read_text(), "the session has changed. The first lines of this file say how to renew it"

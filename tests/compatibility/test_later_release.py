@@ -33,15 +33,17 @@ def test_members_of_three_releases_push_in_turn_and_have_the_same_values(
         {"epoch": 6, "set": {}},  # The first release counts this one.
     )
     wait_until(lambda: new_worker.current.language == old_worker.settings["language"] == "en")
-    assert fleet.ann.read("push", SCOPE, "words=tars")["epoch"] == 7
+    epoch = fleet.ann.read("push", SCOPE, "words=tars")["epoch"]
+    assert epoch > 6
     deltas = later.body(later.journal_topic)["deltas"]
     assert [delta["epoch"] for delta in deltas if "colour" in delta] == [5]
     assert [delta["epoch"] for delta in deltas if delta.get("for_s") == {"group": "berlin"}] == [6]
     assert "skips push 6 of operator to stt-worker" in new_worker.status.problems[0]
 
-    assert old.read(fleet.ann, "push", SCOPE, "language=fr")["epoch"] == 8
-    assert fleet.ben.read("push", SCOPE, "audio.gain=5")["epoch"] == 9
-    assert old.read(fleet.ben, "push", SCOPE, "api_key=new")["epoch"] == 10
+    assert old.read(fleet.ann, "push", SCOPE, "language=fr")["epoch"] == epoch + 1
+    bens_epoch = fleet.ben.read("push", SCOPE, "audio.gain=5")["epoch"]
+    assert bens_epoch > epoch + 1
+    assert old.read(fleet.ben, "push", SCOPE, "api_key=new")["epoch"] == bens_epoch + 1
     assert new_worker.current.model_dump() == old_worker.settings
     assert new_worker.current.model_dump(include={"language", "words", "audio"}) == {
         "language": "fr",

@@ -170,8 +170,8 @@ def test_a_scope_with_a_huge_epoch_can_be_changed_again(
 def test_no_worker_changes_when_a_writer_with_an_equal_epoch_is_removed(
     fleet: ReleasedFleet, old_worker: OldWorker, new_worker: Live[SttSettings]
 ) -> None:
-    fleet.ben.type("push", "stt-worker", "language=en")
-    LaterRelease(fleet).push({"epoch": 5, "set": {"language": "fr", "words": ["tars"]}})
+    epoch = fleet.ben.read("push", "stt-worker", "language=en")["epoch"]
+    LaterRelease(fleet).push({"epoch": epoch, "set": {"language": "fr", "words": ["tars"]}})
     wait_until(lambda: new_worker.current.words == ["tars"])
     before = new_worker.current.model_dump()
     fleet.ann.type("keys", "remove", "ben")

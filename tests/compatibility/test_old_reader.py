@@ -9,7 +9,7 @@ from unittest.mock import patch
 
 from tests.simulator import storm
 from tests.simulator.__main__ import KINDS
-from tests.simulator.fleet import COUNT_SECONDS, FLEET_KEY, shortcuts
+from tests.simulator.fleet import FLEET_KEY, shortcuts
 from tests.simulator.storm import Storm
 from tests.simulator.world import SERVICE, TOPICS
 from tests.support.old_release import OldRelease
@@ -51,7 +51,7 @@ def describe_workers(seed: int) -> list[dict[str, Any]]:
 
 
 def test_after_a_storm_the_first_release_reads_the_same_values(old: OldRelease) -> None:
-    with shortcuts(), COUNT_SECONDS, patch.object(storm, "KEYS", PLAIN_KEYS):
+    with shortcuts(), patch.object(storm, "KEYS", PLAIN_KEYS):
         workers = [worker for seed in range(STORMS) for worker in describe_workers(seed)]
     fleet = {"key": str(FLEET_KEY), "prefix": TOPICS.prefix, "service": SERVICE, "workers": workers}
     command = [sys.executable, "-c", READER]

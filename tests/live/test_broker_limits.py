@@ -21,6 +21,7 @@ from tars_settings.protocol.status import Status, encode_status
 from tars_settings.ui.page_state import describe_page
 from tests.support.brokers import Mosquitto
 from tests.support.certificates import Authority
+from tests.support.clocks import fixed_clock
 from tests.support.fleets import BrokerFleet
 from tests.support.limited_broker import limit
 from tests.support.waiting import wait_until
@@ -63,6 +64,7 @@ def use_proxy(monkeypatch: pytest.MonkeyPatch, port: int) -> None:
 
 
 @pytest.mark.parametrize("limits", [{"unconfirmed": 10}, {"subscriptions": 50}, NO_ORDER], ids=str)
+@fixed_clock()  # Elapsed time would hide that an operator missed a push.
 def test_five_operators_and_a_worker_with_two_groups_work_with(
     limits: dict[str, Any], fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -115,6 +117,7 @@ def read_number(member: str, number: int) -> int:
     return int(match[1]) + len(OPERATORS) * (int(match[2]) + number)
 
 
+@fixed_clock()  # Elapsed time would hide that the operator missed a push.
 def test_a_new_computer_continues_the_pushes_although_the_broker_keeps_no_order(fleet: BrokerFleet) -> None:
     with fleet.operator("old") as operator:
         for number in range(5):
@@ -158,9 +161,11 @@ def test_sixty_workers_are_forgotten_with_ten_unconfirmed_messages(fleet: Broker
 
 def test_old_pushes_make_room_if_the_broker_accepts_only_small_messages(tmp_path: Path) -> None:
     with Mosquitto(options=["max_packet_size 2000"]) as broker, BrokerFleet(broker, tmp_path).operator() as operator:
+        epoch = 0
         for number in range(4):
             result = operator.push("stt-worker", {"text": random_text(number, 700)}, force=True)
-            assert result.epoch == number + 1
+            assert result.epoch > epoch
+            epoch = result.epoch
 
 
 @pytest.mark.parametrize(

@@ -60,7 +60,7 @@ def test_simultaneous_pushes_of_one_host_have_different_numbers(fleet: BrokerFle
 
     with fleet.operator() as first, fleet.operator() as second, ThreadPoolExecutor() as threads:
         epochs = [epoch for four in threads.map(push_four, (first, second), (0, 4)) for epoch in four]
-    assert sorted(epochs) == list(range(1, 9))
+    assert len(set(epochs)) == 8
 
 
 def test_a_problem_is_reported_without_passwords(operator: Fleet) -> None:

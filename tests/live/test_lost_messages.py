@@ -23,6 +23,7 @@ from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet import publisher, push
 from tars_settings.limits import MAX_JOURNAL_BYTES
 from tests.support.brokers import Mosquitto
+from tests.support.clocks import fixed_clock
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.processes import run_in_child
 from tests.support.servers import ignore_wildcards, lose_messages, serve
@@ -67,6 +68,7 @@ def test_a_push_says_which_values_were_replaced_by_those_that_the_broker_had_los
     assert worker.state.settings == {"volume": 4, "voice": "anna", **others}
 
 
+@fixed_clock()  # In a new fleet, the first push after a loss skips only two revisions, however much time has passed.
 def test_an_operator_who_has_only_the_trust_document_does_not_lose_against_old_values(
     fleet: BrokerFleet, start_worker: Callable[..., WorkerProcess]
 ) -> None:
@@ -132,10 +134,11 @@ def test_a_push_that_failed_is_taken_back_also_if_the_broker_goes_on_later(
     with fleet.operator() as operator, fleet.operator("colleague") as colleague:
         operator.push("web", {"volume": 6, "voice": "tom"}, force=True)
         pause_at_next_push(fleet.broker, monkeypatch)
-        with pytest.raises(BrokerError, match="may be in force"):
+        with pytest.raises(BrokerError, match="may be in force") as caught:
             operator.push("web", {"volume": 7}, force=True, for_s=for_s, timeout_s=0.1)
+        (epoch,) = re.findall(r"push (\d+)", str(caught.value))
         fleet.broker.resume()
-        wait_until(lambda: [push.reason for push in colleague.history("web")[:1]] == ["take back push 2"])
+        wait_until(lambda: [push.reason for push in colleague.history("web")[:1]] == [f"take back push {epoch}"])
         assert colleague.values("web") == operator.values("web") == {"volume": 6, "voice": "tom"}
 
 
@@ -297,6 +300,7 @@ def test_the_newest_push_counts_although_only_an_offline_worker_knows_those_befo
     assert worker.state.settings["volume"] == 9
 
 
+@fixed_clock()  # Elapsed time also skips revisions.
 def test_only_the_first_push_after_a_loss_leaves_numbers_for_unknown_ones(fleet: BrokerFleet) -> None:
     with fleet.operator() as operator:
         operator.push("web", {"volume": 6}, force=True)
@@ -343,16 +347,17 @@ def test_a_broker_without_wildcards_is_enough(fleet: BrokerFleet, start_worker: 
     with ignore_wildcards(fleet.broker.port) as port:
         worker = start_worker(WebSettings, TARS_SETTINGS_BROKER=f"mqtt://127.0.0.1:{port}")
         wait_until(lambda: worker.state.status.state == "ready")
+        epochs = []
         for volume in (6, 7):
             with fleet.operator(f"laptop-{volume}", port) as operator:
-                operator.push("web", {"volume": volume}, force=True)
+                epochs.append(operator.push("web", {"volume": volume}, force=True).epoch)
                 wait_until(lambda volume=volume: worker.state.settings["volume"] == volume)
         with fleet.operator("another", port) as operator:
             operator.push("web@pi-3", {"voice": "tom"}, force=True)
         reads: list[tuple[Callable[[Fleet], object], object]] = [
             (lambda operator: operator.values("web"), {"volume": 7}),
             (lambda operator: operator.values("web", "pi-3"), {"volume": 7, "voice": "tom"}),
-            (lambda operator: [push.epoch for push in operator.history("web")], [2, 1]),
+            (lambda operator: [push.epoch for push in operator.history("web")], epochs[::-1]),
             (lambda operator: operator.last_epoch("web@pi-3"), 1),
         ]
         for number, (read, expected) in enumerate(reads):  # What one call has found, the next one knows.

@@ -135,9 +135,9 @@ def test_a_worker_that_leaves_after_its_answer_is_not_the_fault_of_the_push(oper
     assert read(1) == (("router@pi-3",), (), ())
     left_at = int(time.time())
     wait_until(lambda: int(time.time()) > left_at)  # The time of a push has no fraction of a second.
-    operator.push("router", {"volume": 7}, for_s=600)
-    operator.roll_back("router")
-    assert read(2) == read(3) == ((), (), ("router@pi-3",))
+    temporary = operator.push("router", {"volume": 7}, for_s=600)
+    rollback = operator.roll_back("router")
+    assert read(temporary.epoch) == read(rollback.epoch) == ((), (), ("router@pi-3",))
 
 
 def test_a_worker_that_leaves_after_it_has_tried_the_values_does_not_object(
@@ -168,7 +168,8 @@ def test_a_refused_value_can_be_pushed_again_after_its_file_was_copied(operator:
         file.touch()
         for _ in range(2):
             result = operator.push("router", {"model": str(file)}, force=True)
-            assert (result.epoch, result.applied, result.refused) == (2, ("router@pi-3",), ())
+            retry, _ = operator.history("router")
+            assert (result.epoch, result.applied, result.refused) == (retry.epoch, ("router@pi-3",), ())
             assert live.current.model == file
         operator.roll_back("router")
         assert live.current.model is None

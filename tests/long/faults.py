@@ -23,7 +23,7 @@ from tars_settings import Fleet, Settings
 from tars_settings.connection import client
 from tars_settings.errors import BrokerError, PushError
 from tars_settings.protocol import repair
-from tests.simulator.fleet import COUNT_SECONDS, DAY_S
+from tests.simulator.fleet import DAY_S
 from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.waiting import wait_until
@@ -187,7 +187,6 @@ def run(seed: int, steps: int = STEPS) -> None:
     with (
         tempfile.TemporaryDirectory() as directory,
         Mosquitto() as broker,
-        COUNT_SECONDS,
         patch.object(client, "MAX_RECONNECT_DELAY_S", 0.1),
         patch.object(client, "MAX_UNSTABLE_DELAY_S", 0.1),
         patch.object(repair, "MAX_WAIT_S", 0.2),

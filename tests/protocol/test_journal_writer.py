@@ -17,7 +17,7 @@ from tars_settings.protocol.merge import merge
 from tars_settings.protocol.pruning import Entry, find_refused, prune
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.takeover import take_over
-from tests.simulator.fleet import COLLEAGUE, COUNT_SECONDS, DAY_S, LEAVER, NARROW, NEWCOMER, OPS, sign_deltas
+from tests.simulator.fleet import COLLEAGUE, DAY_S, LEAVER, NARROW, NEWCOMER, OPS, sign_deltas
 from tests.simulator.world import SERVICE, TOPICS
 from tests.support.journals import KEYS, Message, deltas, message, new_store
 
@@ -102,8 +102,7 @@ def test_a_push_that_is_much_later_than_all_others_keeps_its_number() -> None:
     later = Delta(13 * DAY_S, 13 * DAY_S, values={"a": 1})
     store = new_store(journals_of(LEAVER, later), journals_of(COLLEAGUE, Delta(1, 1, values={"c": 3})))
     leaver = store.trust.document.writer(LEAVER.key_id)
-    with COUNT_SECONDS:
-        takeover = take_over(store, SERVICE, leaver, replace(leaver, grants=()), OPS.key_id, 14 * DAY_S)
+    takeover = take_over(store, SERVICE, leaver, replace(leaver, grants=()), OPS.key_id, 14 * DAY_S)
     assert [delta.epoch for delta in takeover.deltas.values()] == [later.epoch]
 
 

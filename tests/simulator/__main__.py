@@ -21,7 +21,6 @@ KINDS = {8: Rush, 9: Farewell}
 def run(seed: int, trace: bool = False) -> None:
     """Run one storm. Raises an exception if it breaks a promise."""
     with ExitStack() as stack:
-        stack.enter_context(today.COUNT_SECONDS)
         for fleet in (today, *(release.fleet for release in RELEASES)):
             stack.enter_context(fleet.shortcuts())
         KINDS.get(seed % 10, Storm)(seed, trace, MixedFleet if RELEASES else today.Fleet).run()

@@ -11,7 +11,7 @@ from msgspec import Raw
 from msgspec.structs import replace
 
 from tars_settings.errors import PushError
-from tars_settings.protocol import crypto, epochs, journal_writer, lines, store
+from tars_settings.protocol import crypto, journal_writer, lines, store
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
 from tars_settings.protocol.epochs import next_epoch
 from tars_settings.protocol.events import Written
@@ -42,10 +42,6 @@ REMEMBERED = [
     (lines, "verify", lru_cache(50_000)(lines.verify)),
     (store, "parse_lines", lru_cache(50_000)(lines.parse_lines)),
 ]
-
-
-COUNT_SECONDS = patch.object(epochs, "MAX_STEP", 2**25)
-"""In all other tests, the numbers of pushes are 1, 2 and 3, as if the clock stood still."""
 
 
 @contextmanager

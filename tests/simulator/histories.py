@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from itertools import product
 from typing import NamedTuple
 
-from tests.simulator.fleet import COLLEAGUE, COUNT_SECONDS, OPS, Fleet, shortcuts
+from tests.simulator.fleet import COLLEAGUE, OPS, Fleet, shortcuts
 from tests.simulator.world import SERVICE, World, break_bridge, build_bridge
 
 NUMBER_OF_PUSHES = 4
@@ -75,6 +75,6 @@ def find_winner(history: History) -> object:
 
 def fails(history: History) -> str:
     """Return what is wrong with a history; an empty text if nothing is."""
-    with shortcuts(), COUNT_SECONDS:
+    with shortcuts():
         winner = find_winner(history)
     return "" if winner == NUMBER_OF_PUSHES else f"push {winner} is in force after {history}"

@@ -129,7 +129,7 @@ def history_is_read() -> None:
         fleet.set(values={"ab"[number % 2]: number})
         states[fleet.journals[0].last_epoch] = fleet.workers[0].settings
     known_since, assignments = fleet.journals[0].complete_since, fleet.operator.peer.store.assignments([SERVICE])
-    for epoch in range(known_since, 8):
+    for epoch in [known_since, *(epoch for epoch in states if epoch > known_since)]:
         assert merge(assignment for assignment in assignments if assignment.epoch <= epoch) == states[epoch]
 
 
@@ -151,7 +151,8 @@ def a_newer_release_reads_more() -> None:
 
     fleet.workers[0].handle = handle_as_newer_release
     fleet.set(values={"a": 1})
-    fleet.publish(JOURNAL, sign_deltas(OPS, Delta(2, 0, values={"a": 2, "new kind of key": 2})))
+    epoch = fleet.journals[0].last_epoch + 1
+    fleet.publish(JOURNAL, sign_deltas(OPS, Delta(epoch, 0, values={"a": 2, "new kind of key": 2})))
     fleet.wait(60)
     fleet.world.publishes.clear()
     fleet.wait(60)
@@ -334,7 +335,7 @@ def a_program_in_javascript_cuts_an_emoji() -> None:
     fleet.workers[0].handle = handle_as_earlier_release
     fleet.set(values={"a": 1, "b": 1})
     deltas = b",".join(fleet.journals[0].deltas_by_text)
-    for epoch, change in enumerate((rb'"a":"\ud83d"', b'"b":3'), 2):
+    for epoch, change in enumerate((rb'"a":"\ud83d"', b'"b":3'), fleet.journals[0].last_epoch + 1):
         deltas += b',{"epoch":%d,"at":0,"set":{%s}}' % (epoch, change)
         body = b'{"scope":"stt","trust":1,"complete_since":0,"deltas":[%s]}' % deltas
         fleet.publish(JOURNAL, sign_line("journal", FLEET_KEY.fleet_id, body, [OPS]))

@@ -358,10 +358,10 @@ def test_the_page_shows_when_a_temporary_value_ends(page: Page, ben: Fleet) -> N
 
 
 def test_an_entry_of_the_history_is_undone(page: Page, ben: Fleet) -> None:
-    ben.push("stt-worker", {"microphone.device": "usb"})
-    result = ben.push("stt-worker", {"language": "de"})
+    epoch = ben.push("stt-worker", {"microphone.device": "usb"}).epoch
+    ben.push("stt-worker", {"language": "de"})
     expect(control(page, "microphone.device")).to_have_value("usb")
-    page.get_by_role("button", name=f"Undo push {result.epoch - 1}").click()
+    page.get_by_role("button", name=f"Undo push {epoch}").click()
     plan = page.get_by_label("Undo", exact=True)
     expect(plan).to_contain_text("microphone.deviceusb → reset")
     expect(plan).not_to_contain_text("language")

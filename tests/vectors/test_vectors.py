@@ -23,7 +23,6 @@ from tars_settings.protocol.names import Topics, scopes_above
 from tars_settings.protocol.peer import Peer
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import Trust, TrustDocument, Writer
-from tests.simulator.fleet import COUNT_SECONDS
 from tests.support.programs import find_program
 from tests.vectors.make import make
 
@@ -116,8 +115,7 @@ def test_the_next_push_has_this_epoch(case: dict[str, Any]) -> None:
     messages = {TOPICS.trust: VECTORS["scopes"]["trust"]} | case["messages"]
     store.load({topic: base64.b64decode(payload) for topic, payload in messages.items()})
     writer = next(writer for writer in store.trust.document.writers if writer.name == "ops-1")
-    with COUNT_SECONDS:
-        epoch = next_epoch(store.journals("stt-worker"), writer.id, [case["key"]], case["now"], store.trust.document)
+    epoch = next_epoch(store.journals("stt-worker"), writer.id, [case["key"]], case["now"], store.trust.document)
     assert epoch == case["epoch"]
 
 
