@@ -2,16 +2,20 @@
 
 import signal
 from collections.abc import Generator, Iterator
+from contextlib import ExitStack
+from dataclasses import replace
+from typing import Any
 
 import hypothesis
 import pytest
 
 from tars_settings.connection import client
-from tars_settings.fleet import questions
+from tars_settings.connection.runtime import resolve_runtime, use_runtime
 from tars_settings.protocol import repair
 from tests.support.brokers import Mosquitto
 from tests.support.defects import collect_defects
 from tests.support.package_warnings import fail_on_package_warnings
+from tests.support.runtimes import SetRuntime
 
 # Each run has the same examples. Other processes can slow an example down.
 hypothesis.settings.register_profile("tests", deadline=None, derandomize=True)
@@ -19,9 +23,6 @@ hypothesis.settings.load_profile("tests")
 
 # A shell starts background jobs with SIGINT ignored. The programs that tests end with Ctrl-C would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
-
-# On a busy machine, workers need some seconds to answer a question.
-questions.TIMEOUT_S = 10.0
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -62,7 +63,19 @@ def short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def broker() -> Iterator[Mosquitto]:
+def set_runtime() -> Iterator[SetRuntime]:
+    """Change the runtime of the workers and commands that connect to a broker URL from now on, in this process."""
+    with ExitStack() as stack:
+
+        def set_runtime(url: str, **changes: Any) -> None:
+            stack.enter_context(use_runtime(url, replace(resolve_runtime(url), **changes)))
+
+        yield set_runtime
+
+
+@pytest.fixture
+def broker(set_runtime: SetRuntime) -> Iterator[Mosquitto]:
     """A running, empty mosquitto that accepts everybody."""
     with Mosquitto() as running:
+        set_runtime(running.url, query_timeout_s=10.0)  # On a busy machine, workers need seconds to respond.
         yield running

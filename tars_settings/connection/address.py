@@ -3,7 +3,7 @@
 import socket
 import ssl
 from dataclasses import dataclass, field, replace
-from typing import Any, Self
+from typing import Self
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 from tars_settings.errors import BrokerError, ConfigurationError
@@ -12,8 +12,8 @@ DEFAULT_PORTS = {"mqtt": 1883, "mqtts": 8883, "ws": 80, "wss": 443, "mqtt+unix":
 AWS_PORT = 443
 AWS_DOMAINS = (".amazonaws.com", ".amazonaws.com.cn")
 """Here, AWS finds out by names in the TLS handshake that a client speaks MQTT. Traefik refuses these names."""
-connection_types: dict[str, type[Any]] = {}
-"""Connections of another kind, by the scheme of the address. `tars_settings.testing` adds one without a network."""
+extra_schemes: set[str] = set()
+"""Schemes added by `register_scheme`. `tars_settings.testing` adds `memory`."""
 
 
 @dataclass(frozen=True)
@@ -76,7 +76,7 @@ class BrokerAddress:
         files = [file for file in (address.ca, address.cert, address.key) if file is not None]
         problems = {
             f"it must begin with one of {', '.join(DEFAULT_PORTS)} and ://": (
-                parts.scheme not in DEFAULT_PORTS and parts.scheme not in connection_types
+                parts.scheme not in DEFAULT_PORTS and parts.scheme not in extra_schemes
             ),
             "write three slashes before the path of a socket": is_unix and (parts.hostname or len(address.host) < 2),
             "Python has no Unix sockets on this system. Use mqtt://": is_unix and not hasattr(socket, "AF_UNIX"),

@@ -11,12 +11,13 @@ from contextlib import suppress
 from functools import partial
 from random import SystemRandom
 
-from tars_settings.connection.address import BrokerAddress, connection_types
+from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.delegate import Delegate, Link
 from tars_settings.connection.fork import clients, find_fork_problem, process_lock
-from tars_settings.connection.mqtt import Connection
 from tars_settings.connection.problems import INCOMPLETE_READ, NO_THREAD
+from tars_settings.connection.runtime import Runtime
 from tars_settings.connection.signal import Signal
+from tars_settings.connection.transport import Transport
 from tars_settings.errors import BrokerError, LoginRefusedError, StorageError
 from tars_settings.limits import MAX_PACKET_BYTES
 from tars_settings.protocol.catchup import MAX_DURATION_S
@@ -27,7 +28,6 @@ from tars_settings.protocol.events import (
     Disconnected,
     Effect,
     Event,
-    Now,
     OtherReceived,
     Publish,
     Received,
@@ -55,10 +55,8 @@ MAX_UNSTABLE_DELAY_S = 60.0
 """While the broker refuses the login, or sessions end soon."""
 STABLE_SESSION_S = 5.0
 """Some proxies end connections that are idle for 10 seconds."""
-REPORT_DELAY_S = 0.03
 TURN_S = 0.002
 MAX_TURNS = 50
-SAVE_DELAY_S = 0.1
 SAVE_RETRY_S = 60.0
 ERROR_DELAY_S = 1.0
 MAX_WAIT_S = 60.0
@@ -86,16 +84,19 @@ class Client:
         topics: Topics,
         scopes: Iterable[str],
         replica: Replica,
+        runtime: Runtime,
     ) -> None:
         """Load the stored messages."""
+        self.runtime = runtime
+        """Everything that works through this client uses the same runtime."""
         self.signal = Signal()
         self.peer = Peer(fleet_key, topics, scopes, _random)
-        self.peer.load(replica.load(), _now())
+        self.peer.load(replica.load(), self.runtime.now())
         self.state: State = "offline"
         """`ready` if the settings are those of the whole fleet."""
         self.problems: tuple[str, ...] = ()
         """One sentence for each thing that an operator has to repair."""
-        self._address = address
+        self.address = address
         self._name = name
         self._replica = replica
         self._delegate: Delegate
@@ -130,6 +131,17 @@ class Client:
         return self._next_report_s < math.inf
 
     @property
+    def is_closed(self) -> bool:
+        """Whether `close` or `end` was called. The thread may still be running."""
+        return self._is_closing
+
+    @property
+    def transport(self) -> Transport | None:
+        """The current session with the broker, if there is one."""
+        link = self._link
+        return link.connection if link else None
+
+    @property
     def _is_connecting(self) -> bool:
         return self._link is not None and not self.peer.is_connected
 
@@ -146,8 +158,13 @@ class Client:
         """End the connection. This takes half a second at most, even if the broker does not answer."""
         self.end()
         self.wake()
+        self.wait_until_stopped(CLOSE_TIMEOUT_S)
+
+    def wait_until_stopped(self, timeout_s: float) -> bool:
+        """Block until the thread of a closed client has exited. Return whether it did in time."""
         if self._thread:
-            self._thread.join(CLOSE_TIMEOUT_S)
+            self._thread.join(timeout_s)
+        return not (self._thread and self._thread.is_alive())
 
     def end(self) -> None:
         """End the connection after the present step, without waiting for it."""
@@ -165,20 +182,21 @@ class Client:
         Raises BrokerError if the read is incomplete: it failed, stalled for *timeout_s*, or exceeded *max_duration_s*.
         """
         start_s = time.monotonic()
+        offset_s = start_s - self.runtime.clock.monotonic()  # from the peer's clock to real time
         with self.signal.lock:
             completed = self.peer.completed_catch_ups
             self._connect_problem, self._next_attempt_s = "", 0.0  # Connect at once if necessary.
         self.send(CatchUpRequested(topics))
         with self.signal.lock:
             while self.peer.completed_catch_ups == completed:
-                end_s = min(max(start_s, self.peer.progress_s) + timeout_s, start_s + max_duration_s)
+                end_s = min(max(start_s, self.peer.progress_s + offset_s) + timeout_s, start_s + max_duration_s)
                 if self._connect_problem or time.monotonic() >= end_s:
                     break
                 self.signal.wait(
                     lambda: self.peer.completed_catch_ups > completed or self._connect_problem, end_s - time.monotonic()
                 )
             if self.peer.completed_catch_ups == completed or self.peer.is_truncated:
-                raise BrokerError(self._connect_problem or f"{self._address} does not answer: {INCOMPLETE_READ}")
+                raise BrokerError(self._connect_problem or f"{self.address} does not answer: {INCOMPLETE_READ}")
         return time.monotonic() - start_s
 
     def add_scopes(self, scopes: Iterable[str]) -> None:
@@ -240,7 +258,7 @@ class Client:
         With a delay, all reports of that time become one.
         """
         with self.signal.lock:
-            self._next_report_s = min(self._next_report_s, time.monotonic() + report_delay_s)
+            self._next_report_s = min(self._next_report_s, self.runtime.clock.monotonic() + report_delay_s)
             if self._is_paused and not self._must_pause:
                 self._start_thread()
         self.signal.notify()
@@ -293,9 +311,9 @@ class Client:
         if self._must_update:  # After a burst of messages, the settings are computed once.
             self._delegate.update_settings()
             self._must_update = False
-        if time.monotonic() >= self._next_report_s:
+        if self.runtime.clock.monotonic() >= self._next_report_s:
             self._next_report_s = math.inf
-        if time.monotonic() >= self._next_save_s:
+        if self.runtime.clock.monotonic() >= self._next_save_s:
             self._save()
         self._report()
 
@@ -312,8 +330,7 @@ class Client:
     def _connect(self) -> None:
         client_id = f"{self._name[:MAX_CLIENT_NAME_LENGTH]}-{_random.randbytes(4).hex()}"
         try:
-            connection_type = connection_types.get(self._address.scheme, Connection)
-            self._link = Link(connection_type(self._address, client_id, self._delegate.last_will()))
+            self._link = Link(self.runtime.transport(self.address, client_id, self._delegate.last_will()))
             self._link.connection.open(CONNECT_TIMEOUT_S)
         except (BrokerError, OSError) as error:
             is_refused = isinstance(error, LoginRefusedError)
@@ -328,7 +345,7 @@ class Client:
             if time.monotonic() - link.started_s > STABLE_SESSION_S:
                 self._delay_s = FIRST_DELAY_S
         self._connect_problem = str(error)
-        self.disconnected_at = self.disconnected_at or time.time()
+        self.disconnected_at = self.disconnected_at or self.runtime.clock.time()
         self._next_attempt_s = time.monotonic() + min(self._delay_s, max_delay_s) * (0.5 + _random.random() / 2)
         self._delay_s = max(self._delay_s, min(2 * self._delay_s, max_delay_s))
 
@@ -336,9 +353,9 @@ class Client:
         """Return what other threads sent, or else what the broker sent, or else TimerElapsed."""
         with self.signal.lock:
             events, self._inbox = self._inbox, []
-        own_timers_s = self._next_report_s, self._next_save_s, math.inf if self._link else self._next_attempt_s
-        next_s = min(self.peer.next_timer_s, *own_timers_s)
-        timeout_s = max(0.0, min(MAX_WAIT_S, next_s - time.monotonic()))
+        timer_s = min(self.peer.next_timer_s, self._next_report_s, self._next_save_s) - self.runtime.clock.monotonic()
+        attempt_s = math.inf if self._link else self._next_attempt_s - time.monotonic()
+        timeout_s = max(0.0, min(MAX_WAIT_S, timer_s, attempt_s))
         if not events and self._link:
             events = self._link.connection.poll(timeout_s)
         elif not events:
@@ -356,10 +373,10 @@ class Client:
             case Subscribed() if self._link:
                 self._link.receive(event)
             case Disconnected(reason) if self._link:
-                error = BrokerError(f"the connection to {self._address} ended, and begins again: {reason}")
+                error = BrokerError(f"the connection to {self.address} ended, and begins again: {reason}")
                 self._disconnect(error, MAX_UNSTABLE_DELAY_S)
         with self.signal.lock:
-            effects = self.peer.handle(event, _now())
+            effects = self.peer.handle(event, self.runtime.now())
         self._carry_out(effects)
 
     def _carry_out(self, effects: Iterable[Effect]) -> None:
@@ -380,10 +397,10 @@ class Client:
 
     def _plan_save(self) -> None:
         """Report and save soon, but not at once: first, this and all other workers of the host take the new values."""
-        now_s, factor = time.monotonic(), 0.5 + _random.random()
-        report_delay_s = factor * REPORT_DELAY_S + min(self._delegate.turn, MAX_TURNS) * TURN_S
+        now_s, factor = self.runtime.clock.monotonic(), 0.5 + _random.random()
+        report_delay_s = factor * self.runtime.report_delay_s + min(self._delegate.turn, MAX_TURNS) * TURN_S
         self._next_report_s = min(self._next_report_s, now_s + report_delay_s)
-        self._next_save_s = min(self._next_save_s, now_s + factor * SAVE_DELAY_S)
+        self._next_save_s = min(self._next_save_s, now_s + factor * self.runtime.save_delay_s)
 
     def _save(self) -> None:
         """Write what is new to the disk. If that fails, try again later: nothing waits for it."""
@@ -398,13 +415,13 @@ class Client:
         if problem:
             # The first message stays, because the others have the same reason.
             self._save_problem = self._save_problem or problem
-            self._next_save_s = time.monotonic() + SAVE_RETRY_S
+            self._next_save_s = self.runtime.clock.monotonic() + SAVE_RETRY_S
         else:
             self._save_problem, self._unsaved, self._next_save_s = "", set(), math.inf
 
     def _report(self) -> None:
         """Update the state and the problems, log new problems, and publish what the delegate announces."""
-        link, peer_problems = self._link, self.peer.problems(_now())
+        link, peer_problems = self._link, self.peer.problems(self.runtime.now())
         state = self._find_state(bool(peer_problems))
         if state in ("ready", "degraded"):
             self._connect_problem = ""
@@ -481,7 +498,3 @@ class Client:
         self.state, self._next_attempt_s = "offline", 0.0
         self._delegate.restart_after_fork()
         self._start_thread()
-
-
-def _now() -> Now:
-    return Now(time.monotonic(), time.time())

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Collection, Iterable
 from threading import Thread
 
-from tars_settings.connection.mqtt import Connection
+from tars_settings.connection.transport import Transport
 from tars_settings.protocol.events import Publish, Received, Subscribed
 
 RETRY_S = 60.0
@@ -69,7 +69,7 @@ class Delegate:
 class Link:
     """One connection to the broker, and what a delegate has subscribed to."""
 
-    def __init__(self, connection: Connection) -> None:
+    def __init__(self, connection: Transport) -> None:
         self.connection = connection
         self.started_s = time.monotonic()
         self.denied: dict[str, str] = {}

@@ -38,7 +38,8 @@ class ChangeLog:
     It has a key of its own, so it stays readable when the fleet key is replaced.
     """
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, *, sync: bool = True) -> None:
+        self._sync = sync
         self._directory = directory
         self.followed: JournalStore | None = None
         """The newest store that `follow` has seen. It can still have pushes that a later one will lack."""
@@ -77,7 +78,7 @@ class ChangeLog:
         for start in range(0, len(journals), JOURNALS_AT_ONCE):
             batch = journals[start : start + JOURNALS_AT_ONCE]
             payloads = {name: encrypt(key, name, journal.line.text) for name, journal in batch}
-            Replica(self._find_file()).save(payloads)
+            Replica(self._find_file(), sync=self._sync).save(payloads)
         paths = self._paths()
         months = sorted({path.name[:7] for path in paths})[-MONTHS_KEPT:]
         kept = [path for path in paths if path.name[:7] in months][-MAX_FILES:]
@@ -135,7 +136,7 @@ class ChangeLog:
                     move_aside(damaged)
                 key = os.urandom(KEY_BYTES)
                 private_directory(self._directory)
-                write_private_file(path, key.hex().encode())
+                write_private_file(path, key.hex().encode(), sync=self._sync)
                 return key
         except OSError as error:
             raise StorageError(f"{path} cannot be used: {error.strerror}") from error

@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
+from tars_settings.connection.runtime import Clock
 from tars_settings.errors import ConfigurationError
 from tars_settings.fleet.operator_config import (
     ENVIRONMENT_FILE,
@@ -51,12 +52,12 @@ class NewKeys(NamedTuple):
     trust: bytes
 
 
-def create_keys(topics: Topics, writer: str) -> NewKeys:
+def create_keys(topics: Topics, writer: str, clock: Clock = time) -> NewKeys:
     """Create a root key, and a key for the first writer, who may set everything."""
     root_key, writer_key = Signer(os.urandom(32)), Signer(os.urandom(32))
     fleet_key = FleetKey.create(root_key.public_key, os.urandom(32))
     writers = (Writer(writer, writer_key.public_key, (ALL_GRANTS,)),)
-    document = TrustDocument(1, root_key.public_key, writers, int(time.time()), "new fleet")
+    document = TrustDocument(1, root_key.public_key, writers, int(clock.time()), "new fleet")
     line = sign_line("trust", fleet_key.fleet_id, msgspec.json.encode(document), [root_key])
     return NewKeys(fleet_key, root_key, writer_key, Cipher(fleet_key, topics).encrypt(topics.trust, line.text))
 

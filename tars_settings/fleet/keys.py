@@ -3,7 +3,6 @@
 import dataclasses
 import os
 import re
-import time
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import date
@@ -276,7 +275,7 @@ class Keys:
         store, remaining, topics = self._store, replace(writer, grants=remaining_grants), []
         own_id = self._config.writer_key.key_id if self._config.writer_key else ""
         for scope in store.scopes:
-            taken = take_over(store, scope, writer, remaining, own_id, int(time.time()))
+            taken = take_over(store, scope, writer, remaining, own_id, int(self._client.runtime.clock.time()))
             if taken.deltas:
                 signer = load_writer_key(self._config)
                 write_journal(self._observer, signer, scope, (), taken)
@@ -334,7 +333,7 @@ class Keys:
         store, root_key = self._store, self._load_root_key()
         # A thief of the root key cannot use up all versions (T2).
         former_version = store.trust.root_since if new_root and document.version > FREE_VERSIONS else document.version
-        version, at = former_version + 1, int(time.time())
+        version, at = former_version + 1, int(self._client.runtime.clock.time())
         old_read_keys = document.old_read_keys or store.trust.old_read_keys  # Earlier releases leave them out.
         document = replace(
             document, version=version, at=at, reason=reason, old_read_keys=old_read_keys, since=document.began_at

@@ -50,7 +50,9 @@ class Observer(Delegate):
         self._workers: dict[str, Worker] = {}
         """By the topics of their reports."""
         self._schemas: dict[str, bytes] = {}
-        self._view = View(Pushes(client.peer.store, client.peer.ended, memory), Reports(self._topics, (), {}))
+        self._view = View(
+            Pushes(client.peer.store, client.peer.ended, memory, self._now), Reports(self._topics, (), {})
+        )
         """The result of the last `look`."""
         self._has_news = False
         """Whether a worker has reported something since then."""
@@ -67,12 +69,15 @@ class Observer(Delegate):
         self._clock_errors_s: dict[str, float] = {}
         """How far the clocks of workers that have just reported are ahead of this one, by the worker's name."""
 
+    def _now(self) -> float:
+        return self.client.runtime.clock.time()
+
     def look(self) -> View:
         """Return what is known at this moment. Until something changes, this is the same object."""
         with self.client.signal.lock:
             peer, pushes, reports = self.client.peer, self._view.pushes, self._view.reports
             if (pushes.store, pushes.ended) != (peer.store, peer.ended):
-                pushes = Pushes(peer.store, peer.ended, self._memory)
+                pushes = Pushes(peer.store, peer.ended, self._memory, self._now)
             if self._has_news:
                 reports, self._has_news = Reports(self._topics, self._workers.values(), self._schemas), False
             if (pushes, reports) != (self._view.pushes, self._view.reports):
@@ -152,9 +157,9 @@ class Observer(Delegate):
                         or (not message.retained and 0 < status.at != former.status.at)  # Its clock was set back.
                     )
                     if is_new and not message.retained:
-                        self._clock_errors_s["@".join(place)] = status.at - time.time()
+                        self._clock_errors_s["@".join(place)] = status.at - self._now()
                     # After a power cut at the broker and a worker, the broker still has the worker's last report.
-                    is_old = not is_new and 0 < status.at < time.time() - MAX_SILENCE_S
+                    is_old = not is_new and 0 < status.at < self._now() - MAX_SILENCE_S
                     is_silent = is_old and status.state != "offline"
                     # Earlier releases do not report their keys.
                     read_keys = status.read_keys or (self._cipher.find_read_key(topic, message.payload),)

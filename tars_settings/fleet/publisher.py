@@ -68,7 +68,9 @@ class Publisher:
         if topics != self._repaired_topics:
             self._repaired_topics = topics
             with suppress(StorageError):
-                write_private_file(self._repaired_path, "\n".join(topics).encode())
+                write_private_file(
+                    self._repaired_path, "\n".join(topics).encode(), sync=self._client.runtime.sync_to_disk
+                )
 
     def is_stored(self) -> bool:
         """Return whether the broker has everything that this host has."""
@@ -103,7 +105,9 @@ class Publisher:
             # Workers try a refused value again when they get a new push. A missing file can exist now.
             if last and last.epoch not in {epoch for epoch, _ in self._observer.look().refusals(scope)}:
                 return Push(self._observer, signer, scope, last), True
-            epoch = next_epoch(journals, signer.key_id, delta.keys, int(time.time()), store.trust.document)
+            epoch = next_epoch(
+                journals, signer.key_id, delta.keys, self._client.runtime.revision_time(), store.trust.document
+            )
             epoch += bool(repaired) * UNSEEN_PUSHES
             self._save_repaired_topics(self._repaired_topics - (repaired - {topics.trust}))
             last_known = last_epoch(journals)

@@ -1,6 +1,6 @@
 """The pushes until one moment: the signed journals, and earlier ones that this computer remembers."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import cached_property
 from typing import NamedTuple
 
@@ -26,7 +26,9 @@ class Memory(NamedTuple):
 class Pushes:
     """The journals of a fleet. *ended* are the temporary values whose time is over."""
 
-    def __init__(self, store: JournalStore, ended: frozenset[Period], memory: Memory) -> None:
+    def __init__(self, store: JournalStore, ended: frozenset[Period], memory: Memory, now: Callable[[], float]) -> None:
+        self.now = now
+        """Returns the operator's wall time as a Unix timestamp."""
         self.store = store
         self.ended = ended
         self._memory = memory

@@ -18,7 +18,6 @@ from tars_settings.mask import MASK
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.question import Answer, Question, sign_question
 
-TIMEOUT_S = 1.0
 MAX_ASKED = 8
 """If there are more workers, the first ones speak for all."""
 
@@ -49,7 +48,7 @@ def ask(
         left = {worker.name for worker in observer.left_since(start_s)}
         return all(observer.answers[id_] or worker.name in left for id_, worker in asked.items())
 
-    observer.client.signal.wait(is_over, TIMEOUT_S if timeout_s is None else timeout_s)
+    observer.client.signal.wait(is_over, observer.client.runtime.query_timeout_s if timeout_s is None else timeout_s)
     with observer.client.signal.lock:
         answers = {worker: answer for id_, worker in asked.items() if (answer := observer.answers.pop(id_))}
         observer.silent |= {id_: worker for id_, worker in asked.items() if worker not in answers}
@@ -64,7 +63,7 @@ def find_objection(observer: Observer, signer: Signer, scope: str, values: Mappi
     different programs, or different values of the fleet. Others follow, because a worker does not validate what its
     environment overrides.
     """
-    report, end_s = observer.look().report(scope), time.monotonic() + TIMEOUT_S
+    report, end_s = observer.look().report(scope), time.monotonic() + observer.client.runtime.query_timeout_s
     kinds: defaultdict[object, list[Worker]] = defaultdict(list)
     for worker in report.find_workers(values):
         kinds[worker.status.schemas, worker.status.groups, worker.status.journals].append(worker)

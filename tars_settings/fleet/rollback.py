@@ -4,7 +4,6 @@ A rollback restores the earlier assignments at the keys where they were made, no
 for a dict: pushing it whole replaces its default, and pushing one entry does not.
 """
 
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import takewhile
@@ -33,6 +32,7 @@ class RollbackPlanner:
     """The current key for each old name of a renamed setting. All names of a setting share one history."""
     is_complete_at: Callable[[int], bool]
     """Returns whether all values that were in effect at an epoch are among the assignments."""
+    now_unix_s: float
 
     def plan(self, epoch: int | None = None, to: int | None = None) -> Changes:
         """Return the changes that undo one push, by default the latest, or that restore the state after push *to*.
@@ -60,7 +60,7 @@ class RollbackPlanner:
         current = [assignment for assignment in effective(assignments) if assignment.epoch == epoch]
         if not current:
             raise PushError(f"later pushes have replaced all values of push {epoch} to {self.scope}")
-        if current[0].for_s and ends_at(current[0]) < time.time():
+        if current[0].for_s and ends_at(current[0]) < self.now_unix_s:
             raise PushError(f"the values of push {epoch} to {self.scope} have ended already")
         if current[0].for_s:
             return self._as_pushed(Changes(*split_assignments(current), undo_marker(epoch), TAKE_BACK_S), epoch)

@@ -167,7 +167,8 @@ class View:
         assignments = as_ordinary_keys(list_assignments(store, scope, past))
         aliases = self.report(service_of(scope)).find_aliases({assignment.key for assignment in assignments})
         is_complete = partial(is_complete_at, store, scope, past)
-        return RollbackPlanner(scope, self.pushes.history(scope), assignments, aliases, is_complete).plan(epoch, to)
+        history, now = self.pushes.history(scope), self.pushes.now()
+        return RollbackPlanner(scope, history, assignments, aliases, is_complete, now).plan(epoch, to)
 
     # Workers, and what they say
 
@@ -190,7 +191,7 @@ class View:
         A worker without problems is fine: it uses the newest values, refuses none of them, and reports no problem. One
         that has ended in order has no problem either. A push has ten seconds to reach all workers.
         """
-        report, notes = self.report(worker.service), list(find_notes(worker, self.pushes.store))
+        report, notes = self.report(worker.service), list(find_notes(worker, self.pushes.store, self.pushes.now()))
         names = {note: report.find_variables(worker, note.key) for note in notes if note.kind == "hidden"}
         return [replace(note, variable=names[note]) if names.get(note) else note for note in notes]
 

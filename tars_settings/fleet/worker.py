@@ -4,7 +4,6 @@ A fact about a worker is a `Note`. Commands, metrics and the page count and grou
 sentences. To show a new fact, add its kind to a table, and to `read_report` if it is a field of `Status`.
 """
 
-import time
 from collections.abc import Iterable, Iterator
 from functools import cached_property
 
@@ -136,10 +135,10 @@ def read_report(worker: Worker) -> Iterator[Note]:
         yield Note(name, "forged", message=str(status.forged))
 
 
-def find_notes(worker: Worker, store: JournalStore) -> Iterator[Note]:
+def find_notes(worker: Worker, store: JournalStore, now_unix_s: float) -> Iterator[Note]:
     """Yield everything that is known about a worker, its problems first: see `Fleet.notes`."""
     journals = [journal for scope in worker.scopes for journal in store.journals(scope)]
-    late = [journal for journal in journals if not 0 <= time.time() - journal.changed_at < PATIENCE_S]
+    late = [journal for journal in journals if not 0 <= now_unix_s - journal.changed_at < PATIENCE_S]
     report = list(read_report(worker))
     yield from (note for note in report if note.is_problem)
     if worker.is_online and store.cipher.read_key_id not in worker.status.read_keys:

@@ -115,7 +115,8 @@ def _try_out(
     assignments = list(joined.find_assignments(present.assignments))
     epoch = 1 + max((other.epoch for other in assignments if other.scope == question.scope), default=0)
     # The trial push is the newest, whatever the clocks of the other pushes said.
-    at, values = 1 + max((order_of(a.at, a.order) // 1000 for a in assignments), default=0), question.values
+    now = int(joined.runtime.clock.time())
+    at, values = max([now, *(order_of(a.at, a.order) // 1000 + 1 for a in assignments)]), question.values
     pushed = [
         Assignment(question.scope, key, values.get(key), epoch, writer.id, writer.name, at, is_unset=key not in values)
         for key in sorted((*values, *question.removed))

@@ -5,6 +5,7 @@ from functools import partial
 from typing import TypeVar
 
 from tars_settings.connection.delegate import Delegate
+from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.errors import BrokerError
 from tars_settings.live.worker import log_absence, new_client
 from tars_settings.settings.model import (
@@ -36,7 +37,7 @@ def fetch(model: type[S], timeout_s: float = 5.0) -> S:
         log_absence(model, config)
         return model()
     require_fleet_source(model, local)
-    client = new_client(config, service)
+    client = new_client(config, service, resolve_runtime(config.broker))
     reader = Delegate()
     reader.continues_after_fork = False  # This thread waits for the result, and a forked child does not have it.
     client.start(reader)

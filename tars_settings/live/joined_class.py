@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from pydantic import ValidationError
 
+from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.live.follower import follow, rebuild
 from tars_settings.live.watch import differ
 from tars_settings.mask import mask_passwords
@@ -18,6 +19,7 @@ from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.status import hash_schema
 from tars_settings.settings.assigned import record_assigned
 from tars_settings.settings.attempt import Attempt
+from tars_settings.settings.config import FleetConfig
 from tars_settings.settings.fields import fields_of, variables
 from tars_settings.settings.model import Settings, config_of, log_refused, read_local_values, service_name, skipped_init
 from tars_settings.settings.object_tree import are_equal, detached
@@ -47,7 +49,13 @@ class JoinedClass(Generic[S]):
     Creating it reads the environment and the files of the class. Raises ConfigurationError.
     """
 
-    def __init__(self, model: type[S], on_update: Callable[[S], object], follower: S | None = None) -> None:
+    def __init__(
+        self,
+        model: type[S],
+        on_update: Callable[[S], object],
+        follower: S | None = None,
+        config: FleetConfig | None = None,
+    ) -> None:
         self.service = service_name(model)
         self.snapshot: Snapshot[S] | None = None
         """The newest settings, and what became of the fleet's values. None before the first update."""
@@ -66,7 +74,8 @@ class JoinedClass(Generic[S]):
         if problem := skipped_init(model, self._local):
             _log.warning("%s", problem)
             self.problems = {"__init__": problem}
-        self.config = config_of(model, self._local)
+        self.config = config or config_of(model, self._local)
+        self.runtime = resolve_runtime(self.config.broker)
         self._on_update = on_update
         self._lock = threading.Lock()
         self._source: Source = lambda _: load_assignments(self.config, self.service)

@@ -16,6 +16,7 @@ from tars_settings.live.joined_class import JoinedClass, log_error
 from tars_settings.live.watch import Change, Watch
 from tars_settings.live.worker import AbsentWorker, LocalWorker, join_worker, leave_worker, log_absence
 from tars_settings.protocol.status import Status
+from tars_settings.settings.config import FleetConfig
 from tars_settings.settings.fields import find_key
 from tars_settings.settings.model import Settings
 from tars_settings.settings.testing_state import joined_classes, lives
@@ -40,7 +41,8 @@ class Live(Generic[S]):
     current: S
     """The newest valid settings. They never change; a push replaces them by new ones."""
 
-    def __init__(self, model: type[S] | S) -> None:
+    def __init__(self, model: type[S] | S, *, config: FleetConfig | None = None) -> None:
+        self._config = config
         self.current = cast("S", NotReady(_NOT_STARTED))
         self._follower = None if isinstance(model, type) else model
         if self._follower is not None:
@@ -63,7 +65,7 @@ class Live(Generic[S]):
         """
         if self._joined:
             raise RuntimeError("these settings were started before: call join() again")
-        joined = JoinedClass(self._model, self._replace_current, self._follower)
+        joined = JoinedClass(self._model, self._replace_current, self._follower, self._config)
         if joined.config.follows_fleet:
             self._worker = worker = join_worker(joined)
             self._signal = worker.client.signal
@@ -72,7 +74,7 @@ class Live(Generic[S]):
         else:
             log_absence(self._model, joined.config)
             if joined.config.has_fleet:
-                absent = AbsentWorker(joined.config, joined.service)
+                absent = AbsentWorker(joined.config, joined.service, joined.runtime)
                 absent.client.start(absent)
         self._joined = joined
         try:

@@ -1,7 +1,6 @@
 """One service of this process as a member of its fleet."""
 
 import logging
-import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace as replace_fields
 from itertools import chain, groupby, zip_longest
@@ -16,6 +15,7 @@ from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.client import Client
 from tars_settings.connection.delegate import Delegate
 from tars_settings.connection.fork import process_lock
+from tars_settings.connection.runtime import Runtime
 from tars_settings.limits import MAX_SHADOWS, MAX_STATUS_ITEMS, MAX_STATUS_KEYS
 from tars_settings.live.answer import Questions
 from tars_settings.live.joined_class import JoinedClass, log_error
@@ -44,8 +44,8 @@ _log = logging.getLogger("tars_settings")
 class LocalWorker(Delegate):
     """All Settings classes of one service that this process has joined, with one connection and one status."""
 
-    def __init__(self, config: FleetConfig, service: str) -> None:
-        self.client = new_client(config, service)
+    def __init__(self, config: FleetConfig, service: str, runtime: Runtime) -> None:
+        self.client = new_client(config, service, runtime)
         self.config = config
         self.service = service
         self.classes: tuple[JoinedClass[Any], ...] = ()
@@ -172,7 +172,7 @@ class LocalWorker(Delegate):
 
     def farewell(self) -> Iterable[Publish]:
         """Return the last messages of this process. After a clean exit, they acknowledge the latest pushes (H6)."""
-        now = int(time.time())
+        now = int(self.client.runtime.clock.time())
         last = self._last_message(at=now)
         if not self.is_exit_clean or self._outdated or self._update_problem or not self._catch_ups:
             return [last]
@@ -214,7 +214,8 @@ class LocalWorker(Delegate):
                 yield self._encrypt(self.client.peer.store.topics.schema(self.service, joined.schema_hash), schema)
         # All pushes that arrived before the questions are in use now.
         self._questions.answer(self.client, self._process_name, self.classes, self.config)
-        clock_start_s = time.time() - time.monotonic()
+        now = self.client.runtime.now()
+        clock_start_s = now.unix_s - now.s
         if abs(clock_start_s - self._clock_start_s) > MAX_CLOCK_CHANGE_S:  # The last report has a wrong time.
             self._published, self._clock_start_s = None, clock_start_s
         if self._published and self.client.has_new_settings:
@@ -229,7 +230,9 @@ class LocalWorker(Delegate):
                     "%s or more messages were forged or damaged: find out who writes to the broker", status.forged
                 )
             self._published = status
-            yield self._encrypt(self._status_topic, encode_status(replace(status, at=int(time.time()))))
+            yield self._encrypt(
+                self._status_topic, encode_status(replace(status, at=int(self.client.runtime.clock.time())))
+            )
 
     def release(self) -> None:
         """Delete temporary files, and let another process have the number of this one."""
@@ -246,16 +249,16 @@ class LocalWorker(Delegate):
             joined.restart_after_fork()
 
     def _claim_process_name(self) -> None:
-        name = self.config.instance
+        name, sync = self.config.instance, self.client.runtime.sync_to_disk
         self.process = claim_process_number(self.config.state_dir, f"{self.service}@{name}")
-        note_host(self.config.state_dir, name)
+        note_host(self.config.state_dir, name, sync=sync)
         self.turn = self.process.number - 1
         process = name if self.process.number == 1 else f"{name}~{self.process.number}"
         topics = self.client.peer.store.topics
         self._status_topic, self._question_topic = (t(self.service, process) for t in (topics.status, topics.question))
         self._process_name = f"{self.service}@{process}"
         # This imports diskcache. If the client's thread did that, a process that forks would have to wait for it.
-        self._last_known_good = open_last_known_good(self.config, self.service, self._status_topic)
+        self._last_known_good = open_last_known_good(self.config, self.service, self._status_topic, sync=sync)
 
     def _last_message(self, **fields: Any) -> Publish:
         """Return a status for the time after the end. Only the first process of a service on a host leaves one."""
@@ -282,7 +285,7 @@ class AbsentWorker(LocalWorker):
 
     def farewell(self) -> Iterable[Publish]:
         """Return a last message with the reason."""
-        return [self._last_message(at=int(time.time()), problems=(KEEPS_VALUES,))]
+        return [self._last_message(at=int(self.client.runtime.clock.time()), problems=(KEEPS_VALUES,))]
 
 
 def log_absence(model: type[Settings], config: FleetConfig) -> None:
@@ -296,7 +299,7 @@ def log_absence(model: type[Settings], config: FleetConfig) -> None:
         )
 
 
-def new_client(config: FleetConfig, service: str) -> Client:
+def new_client(config: FleetConfig, service: str, runtime: Runtime) -> Client:
     """Return a client that follows the journals of a service. Raises ConfigurationError."""
     assert config.broker
     assert config.fleet_key
@@ -306,7 +309,8 @@ def new_client(config: FleetConfig, service: str) -> Client:
         config.fleet_key,
         Topics(config.prefix),
         config.scopes_of(service),
-        open_replica(config),
+        open_replica(config, sync=runtime.sync_to_disk),
+        runtime,
     )
 
 
@@ -318,7 +322,7 @@ def join_worker(joined: JoinedClass[Any]) -> LocalWorker:
     # Equal writer keys are different objects, and a worker needs none.
     key = replace_fields(joined.config, writer_key=None), joined.service
     with process_lock:
-        worker = _workers.get(key) or LocalWorker(*key)
+        worker = _workers.get(key) or LocalWorker(*key, joined.runtime)
         joined.follow(worker.assignments)
         for other in worker.classes:
             joined.separate(other)

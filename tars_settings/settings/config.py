@@ -74,15 +74,16 @@ def load_config(files: Iterable[Path] = ()) -> FleetConfig:
     return resolve_config(_read_files(files))
 
 
-def resolve_config(dotenv_variables: Mapping[str, str | None]) -> FleetConfig:
+def resolve_config(dotenv_variables: Mapping[str, str | None], environ: Mapping[str, str] | None = None) -> FleetConfig:
     """Return the fleet that the environment and dotenv variables specify. The environment takes precedence.
 
-    Raises ConfigurationError if a value or a key file cannot be used.
+    *environ* defaults to `os.environ`. Raises ConfigurationError if a value or a key file cannot be used.
     """
+    environ = os.environ if environ is None else environ
     variables = {name: value for name in NAMES if (value := dotenv_variables.get(PREFIX + name))}
     # `docker run --env-file` passes quotation marks on.
-    variables |= {name: value for name in NAMES if (value := os.environ.get(PREFIX + name, "").strip(_QUOTES))}
-    if not os.environ.get(PREFIX + "BROKER", "unset").strip(_QUOTES):  # So unit tests leave the fleet of a dotenv file.
+    variables |= {name: value for name in NAMES if (value := environ.get(PREFIX + name, "").strip(_QUOTES))}
+    if not environ.get(PREFIX + "BROKER", "unset").strip(_QUOTES):  # So unit tests leave the fleet of a dotenv file.
         variables = {name: value for name, value in variables.items() if name not in ("BROKER", "FLEET_KEY")}
     state_dir = Path(os.path.expanduser(variables.get("STATE_DIR") or _default_state_dir())).absolute()
     instance = variables.get("INSTANCE") or default_instance(state_dir)
@@ -139,14 +140,14 @@ def default_instance(state_dir: Path) -> str:
     return name
 
 
-def note_host(state_dir: Path, instance: str) -> None:
+def note_host(state_dir: Path, instance: str, *, sync: bool = True) -> None:
     """Write which host first had an instance, beside the locks of its workers. If the disk refuses that, do nothing."""
     from tars_settings.storage.private_files import write_private_file  # not needed without a fleet
 
     path = state_dir / f"{instance}.host"
     with suppress(OSError, StorageError):
         if not path.exists():
-            write_private_file(path, _short_host_name(socket.gethostname()).encode())
+            write_private_file(path, _short_host_name(socket.gethostname()).encode(), sync=sync)
 
 
 def _was_on_host(state_dir: Path, instance: str, full_name: str) -> bool:

@@ -26,9 +26,9 @@ GROUPS = "@"
 """The end of the name of another file for the values of groups. Release 0.1.0 would use them for ever."""
 
 
-def open_replica(config: FleetConfig) -> Replica:
+def open_replica(config: FleetConfig, *, sync: bool = True) -> Replica:
     """Return the messages of a fleet that this host has stored. All of its workers share the file."""
-    return Replica(config.fleet_dir / "replica.db")
+    return Replica(config.fleet_dir / "replica.db", sync=sync)
 
 
 def load_snapshot(settings: S, local: LocalValues, config: FleetConfig, service: str) -> Snapshot[S]:
@@ -81,12 +81,16 @@ def load_last_known_good(config: FleetConfig, service: str) -> Sequence[Assignme
     return [a for scope in config.scopes_of(service) for a in assignments if a.scope == scope]
 
 
-def open_last_known_good(config: FleetConfig, service: str, process_name: str = "") -> "LastKnownGood":
+def open_last_known_good(
+    config: FleetConfig, service: str, process_name: str = "", *, sync: bool = True
+) -> "LastKnownGood":
     """Return the store for the assignments of valid live settings. A process that saves needs a name of its own."""
     from tars_settings.storage.last_known_good import LastKnownGood
 
     assert config.fleet_key
-    return LastKnownGood(config.fleet_dir / LAST_KNOWN_GOOD, config.fleet_key.keys_for(service), process_name)
+    return LastKnownGood(
+        config.fleet_dir / LAST_KNOWN_GOOD, config.fleet_key.keys_for(service), process_name, sync=sync
+    )
 
 
 def encode_assignments(config: FleetConfig, service: str, assignments: Iterable[Assignment]) -> dict[str, bytes]:

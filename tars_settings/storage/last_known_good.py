@@ -62,7 +62,8 @@ class LastKnownGood:
     it is killed, its temporary files stay until a process with the same name saves.
     """
 
-    def __init__(self, directory: Path, keys: Sequence[bytes], process_name: str = "") -> None:
+    def __init__(self, directory: Path, keys: Sequence[bytes], process_name: str = "", *, sync: bool = True) -> None:
+        self._sync = sync
         self._directory = directory
         self._keys = keys
         self._own_name = f"tars-settings-{short_hash(f'{directory} {process_name}'.encode())}"
@@ -103,7 +104,7 @@ class LastKnownGood:
         except Exception as error:  # diskcache also raises errors of sqlite3.
             self.close()
             raise StorageError(f"the last known good settings cannot be saved: {error}") from error
-        write_private_file(self._path(name), _seal(self._keys[0], data) + data)
+        write_private_file(self._path(name), _seal(self._keys[0], data) + data, sync=self._sync)
 
     def close(self) -> None:
         """Delete the temporary files."""

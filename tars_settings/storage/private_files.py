@@ -54,15 +54,16 @@ def read_private_file(path: Path) -> bytes:
         raise ConfigurationError(f"{path} cannot be read: {error.strerror}") from error
 
 
-def write_private_file(path: Path, content: bytes) -> None:
+def write_private_file(path: Path, content: bytes, *, sync: bool = True) -> None:
     """Write a file with mode 0600. After a crash or a power cut it has the old content or the new one.
 
     A link stays, and the file to which it leads is written. A pipe or a device also stays, and receives the content.
+    Without *sync*, the write is atomic but may not survive a power loss.
     Raises StorageError. Then an ordinary file is unchanged.
     """
     try:
         if _is_ordinary(path):
-            _replace_content(Path(os.path.realpath(path)), content)
+            _replace_content(Path(os.path.realpath(path)), content, sync=sync)
         else:
             path.write_bytes(content)
     except OSError as error:
@@ -77,16 +78,19 @@ def _is_ordinary(path: Path) -> bool:
         return True
 
 
-def _replace_content(path: Path, content: bytes) -> None:
+def _replace_content(path: Path, content: bytes, *, sync: bool) -> None:
     temporary = path.with_name(f".{path.name}.{os.urandom(8).hex()}")
     try:
         with open(temporary, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
             file.write(content)
-            file.flush()
-            os.fsync(file.fileno())
+            if sync:
+                file.flush()
+                os.fsync(file.fileno())
         replace_file(temporary, path)
     finally:
         temporary.unlink(missing_ok=True)
+    if not sync:
+        return
     with suppress(OSError):  # Windows and some network drives cannot write the names of the files to the disk.
         descriptor = os.open(path.parent, os.O_RDONLY)
         try:

@@ -50,9 +50,10 @@ _PRAGMAS = [
     "cell_size_check = ON",
     "mmap_size = 0",
     "cache_size = -2000",
-    # With FULL, a power cut can take back the last transaction: the directory is not synced.
-    "synchronous = EXTRA",
 ]
+# With FULL, a power cut can take back the last transaction: the directory is not synced.
+_SYNCED = ["synchronous = EXTRA"]
+_UNSYNCED = ["synchronous = OFF", "journal_mode = MEMORY"]
 _DAMAGE = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR, sqlite3.SQLITE_TOOBIG}
 
 _log = logging.getLogger(__name__)
@@ -62,10 +63,12 @@ class Replica:
     """The stored messages, one for each topic. All processes of a host can share the file.
 
     Each call opens the file and closes it again. So threads and forked processes can use the same object.
+    Without *sync*, a crash or a power loss can corrupt the file.
     """
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, sync: bool = True) -> None:
         self._path = path
+        self._pragmas = _PRAGMAS + (_SYNCED if sync else _UNSYNCED)
 
     def load(self) -> dict[str, bytes]:
         """Return the payload of each topic. If the file cannot be read, log a warning and return nothing."""
@@ -164,7 +167,7 @@ class Replica:
         connection = sqlite3.connect(address, uri=True, timeout=BUSY_TIMEOUT_S, isolation_level=None)
         try:
             connection.setlimit(sqlite3.SQLITE_LIMIT_LENGTH, 2 * MAX_STORED_PAYLOAD_BYTES)
-            for setting in _PRAGMAS:
+            for setting in self._pragmas:
                 connection.execute(f"PRAGMA {setting}")
             yield connection
         except UnicodeDecodeError as error:

@@ -1,13 +1,15 @@
 """An MQTT broker in the memory of this process."""
-# ruff: noqa: ARG002, D102 - `Connection` describes the methods and their arguments.
+# ruff: noqa: ARG002, D102 - `Transport` describes the methods and their arguments.
 
 import re
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import lru_cache
 from weakref import WeakValueDictionary
 
-from tars_settings.connection.address import BrokerAddress, connection_types
-from tars_settings.connection.mqtt import Connection
+from tars_settings.connection.address import BrokerAddress
+from tars_settings.connection.mqtt import MQTT_MAX_PACKET_BYTES, MQTT_OVERHEAD_BYTES
+from tars_settings.connection.runtime import Runtime, register_scheme
 from tars_settings.errors import BrokerError
 from tars_settings.protocol.events import Connected, Disconnected, Event, Publish, Received, Subscribed
 
@@ -48,21 +50,23 @@ class InMemoryBroker:
             self.connections = []
             self.changed.notify_all()
 
-    def wait_until_quiet(self, timeout_s: float) -> bool:
-        """Wait until every connection has handled all messages. Return whether that happened in time."""
+    def wait_until_quiet(self, timeout_s: float, condition: Callable[[], bool] = lambda: True) -> bool:
+        """Block until all messages are handled and *condition* is true. Return whether that happened in time."""
         with self.changed:
-            return self.changed.wait_for(lambda: all(c.is_waiting for c in self.connections), timeout_s)
+            return self.changed.wait_for(lambda: all(c.is_waiting for c in self.connections) and condition(), timeout_s)
 
 
-class InMemoryConnection(Connection):
-    """One session with an `InMemoryBroker`."""
+class InMemoryConnection:
+    """The `Transport` for one session with an `InMemoryBroker`."""
+
+    unanswered: Sequence[str] = ()
 
     def __init__(self, address: BrokerAddress, client_id: str, will: Publish | None = None) -> None:
         if address.host not in _brokers:
             raise BrokerError(f"{address} does not exist any more: the test that created it has ended")
         self.events: list[Event] = []
         self.subscriptions: set[str] = set()
-        self.denied, self._subscriptions = {}, {}
+        self.denied: dict[str, str] = {}
         self._broker = _brokers[address.host]
         self._changed = self._broker.changed
         self._will = will
@@ -108,6 +112,9 @@ class InMemoryConnection(Connection):
     def publish(self, topic: str, payload: bytes, *, retain: bool = True) -> None:
         self._broker.publish(Publish(topic, payload, retain))
 
+    def max_payload_bytes(self, topic: str) -> int:
+        return MQTT_MAX_PACKET_BYTES - len(topic.encode()) - MQTT_OVERHEAD_BYTES
+
     def close(self) -> None:
         self._will = None
         self.abandon()
@@ -121,9 +128,10 @@ class InMemoryConnection(Connection):
             self._changed.notify_all()
 
 
+@lru_cache(maxsize=4096)
 def _matches(wanted: str, topic: str) -> bool:
     """Return whether a subscription with `+` for any single part of a topic includes this topic."""
     return re.fullmatch(re.escape(wanted).replace(r"\+", "[^/]*"), topic) is not None
 
 
-connection_types["memory"] = InMemoryConnection
+register_scheme("memory", Runtime(transport=InMemoryConnection))

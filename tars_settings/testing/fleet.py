@@ -1,22 +1,37 @@
 """A fleet without a broker and without a network."""
 
+import math
 import os
 import secrets
-from collections.abc import Mapping
+import time
+from collections.abc import Iterable, Mapping
+from contextlib import ExitStack
+from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Self
+from typing import Any, Self, TypeVar
 from unittest.mock import patch
 
-from tars_settings.connection import client
+from tars_settings.connection.client import Client
+from tars_settings.connection.fork import clients, process_lock
+from tars_settings.connection.runtime import Runtime, use_runtime
 from tars_settings.fleet.create import create_keys
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.publisher import TIMEOUT_S
 from tars_settings.fleet.push import PushResult
-from tars_settings.protocol import epochs
+from tars_settings.live.live import Live
 from tars_settings.protocol.names import Topics
-from tars_settings.settings.config import DEFAULT_TOPIC_PREFIX, PREFIX, load_config
+from tars_settings.settings.config import DEFAULT_TOPIC_PREFIX, PREFIX, resolve_config
+from tars_settings.settings.model import Settings
 from tars_settings.settings.testing_state import lives
-from tars_settings.testing.broker import InMemoryBroker
+from tars_settings.testing.broker import InMemoryBroker, InMemoryConnection
+from tars_settings.testing.clock import FakeClock
+
+S = TypeVar("S", bound=Settings)
+
+DEFAULT_INSTANCE = "test"
+
+_open_fleets: list["InMemoryFleet"] = []
+"""In the order of opening. The environment variables point to the last one."""
 
 
 class InMemoryFleet(Fleet):
@@ -25,58 +40,153 @@ class InMemoryFleet(Fleet):
     Use it as `with InMemoryFleet() as fleet:`. Inside the block, the `TARS_SETTINGS_*` variables name this fleet, so
     `join`, `fetch` and `Fleet` use it. At the end, all settings that joined it are closed.
 
-    Pushes to a service have the numbers 1, 2, 3, however slow the test is.
+    By default, pushes to a scope get the revisions 1, 2, 3, however slow the test is. With *manual_clock*, time stands
+    still except for `advance`, and revisions follow the production rule on that clock.
     """
 
-    def __init__(self) -> None:
-        name, topics = secrets.token_hex(8), Topics(DEFAULT_TOPIC_PREFIX)
-        keys = create_keys(topics, "test")
-        self.broker = InMemoryBroker(name)
-        self.broker.retained[topics.trust] = keys.trust
-        # Memory, if the system has such a directory: a disk takes 50 ms for each push.
-        self._files = TemporaryDirectory(dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None)
-        variables = {
-            "BROKER": f"memory://{name}",
-            "FLEET_KEY": str(keys.fleet),
-            "ROOT_ID": "",  # A developer can belong to a real fleet.
-            "WRITER_KEY": str(keys.writer),
-            "INSTANCE": "test",
-            "STATE_DIR": self._files.name,
-            "PREFIX": DEFAULT_TOPIC_PREFIX,
-            "FOLLOW": "yes",
-        }
-        self._environment = patch.dict(os.environ, {PREFIX + name: value for name, value in variables.items()})
-        self._delays = patch.multiple(client, REPORT_DELAY_S=0.0, SAVE_DELAY_S=0.0)
-        self._numbers = patch.object(epochs, "MAX_STEP", 1)
-        with self._environment:
-            super().__init__(load_config())
+    def __init__(self, *, manual_clock: bool = False) -> None:
+        self._name, topics = secrets.token_hex(8), Topics(DEFAULT_TOPIC_PREFIX)
+        self._url = f"memory://{self._name}"
+        self._clock = FakeClock(stopped_at=int(time.time()) if manual_clock else None)
+        self._keys = create_keys(topics, "test", self._clock)
+        self.broker = InMemoryBroker(self._name)
+        self.broker.retained[topics.trust] = self._keys.trust
+        self._files = TemporaryDirectory()
+        Path(self._files.name, DEFAULT_INSTANCE).mkdir(mode=0o700)
+        self._joined: dict[tuple[type[Settings], str], Live[Any]] = {}
+        self._cleanup = ExitStack()
+        variables = self.environment(DEFAULT_INSTANCE) | {PREFIX + "WRITER_KEY": str(self._keys.writer)}
+        del variables[PREFIX + "GROUPS"]  # A test can set the groups before it opens the fleet.
+        self._variables = patch.dict(os.environ, variables)
+        runtime = Runtime(
+            clock=self._clock,
+            # A revision grows by the seconds since the last push, but at least by 1.
+            revision_clock=None if manual_clock else FakeClock(stopped_at=0),
+            report_delay_s=0.0,
+            save_delay_s=0.0,
+            query_timeout_s=TIMEOUT_S,  # A busy machine must not change the outcome of pre-flight validation.
+            transport=InMemoryConnection,
+            sync_to_disk=False,
+        )
+        super().__init__(resolve_config({}, {**os.environ, **variables}), runtime=runtime)
 
     def __enter__(self) -> Self:
         self._earlier_lives = lives.copy()
         super().__enter__()
-        self._environment.start()
-        self._delays.start()
-        self._numbers.start()
+        self._cleanup.enter_context(use_runtime(self._url, self._runtime))
+        self._variables.start()
+        _open_fleets.append(self)
         return self
 
     def __exit__(self, *exc_info: object) -> None:
-        self._numbers.stop()
-        self._delays.stop()
-        self._environment.stop()
-        for live in lives - self._earlier_lives:
+        self._restore_environment()
+        for live in self._own_lives():
             live.close()
         super().__exit__(*exc_info)
+        self._wait_for_closed_clients()  # They write to the directory until they stop.
+        self._cleanup.close()
         self._files.cleanup()
+
+    def environment(self, instance: str, groups: Iterable[str] = ()) -> dict[str, str]:
+        """Return the `TARS_SETTINGS_*` variables of a worker on the host *instance*."""
+        if isinstance(groups, str):
+            raise TypeError(f"groups must be a list of names, not a string: use [{groups!r}]")
+        variables = {
+            "BROKER": self._url,
+            "FLEET_KEY": str(self._keys.fleet),
+            "ROOT_ID": "",  # A developer can belong to a real fleet.
+            "INSTANCE": instance,
+            "GROUPS": ",".join(groups),
+            "STATE_DIR": os.path.join(self._files.name, instance),
+            "PREFIX": DEFAULT_TOPIC_PREFIX,
+            "FOLLOW": "yes",
+        }
+        return {PREFIX + name: value for name, value in variables.items()}
+
+    def join(self, model: type[S] | S, *, instance: str = DEFAULT_INSTANCE, groups: Iterable[str] = ()) -> Live[S]:
+        """Start a worker on the host *instance*, and return it once it is ready and the fleet has settled.
+
+        Each instance has its own state directory. Joining the same class on the same instance again is a restart: the
+        previous worker is closed if it is still running.
+
+        Raises ConfigurationError if the instance or a group is not a valid name, and the errors of `Live.start`.
+        """
+        live = Live(model, config=resolve_config({}, self.environment(instance, groups)))
+        key = model if isinstance(model, type) else type(model), instance
+        if previous := self._joined.pop(key, None):
+            previous.close()
+        self._wait_for_closed_clients()  # Otherwise the new worker would count as a second process on its host.
+        self._joined[key] = live.start()
+        if not live.wait_until_ready(TIMEOUT_S):
+            raise TimeoutError(f"the worker on {instance!r} was not ready within {TIMEOUT_S:g} seconds")
+        self.settle()
+        return live
 
     def push(self, scope: str, values: Mapping[str, Any] | None = None, **options: Any) -> PushResult:
         """Change settings as `Fleet.push` does. When this returns, `live.current` has the new values.
 
         The service need not have workers yet: those that join later get the values.
         """
-        for live in lives - self._earlier_lives:
+        for live in self._own_lives():
             live.wait_until_ready(TIMEOUT_S)
-        self.broker.wait_until_quiet(TIMEOUT_S)
+        self._wait_until_settled()
         options = {"force": not self.workers(scope), **options}
         result = super().push(scope, values, **options)
-        self.broker.wait_until_quiet(TIMEOUT_S)  # Now the values are also on the disk.
+        self._wait_until_settled()  # A stuck worker is no error here: the result lists it as waiting.
         return result
+
+    def advance(self, seconds: float) -> None:
+        """Move the fleet's clocks forward, and block until all workers have expired what is due and reported it.
+
+        Raises ValueError if *seconds* is negative or not finite, and TimeoutError as `settle` does.
+        """
+        if not 0 <= seconds < math.inf:
+            raise ValueError(f"cannot advance the clock by {seconds!r} seconds: expected a finite number, 0 or more")
+        self.settle()  # A catch-up in progress would time out.
+        self._clock.advance(seconds)
+        for client in self._clients():
+            client.wake()
+        self.settle()
+
+    def settle(self) -> None:
+        """Block until every message is handled, saved and reported, including those of workers that were closed.
+
+        This does not wait for `on_change` callbacks. Raises TimeoutError if the fleet is still busy after 10 seconds.
+        """
+        if not self._wait_until_settled():
+            raise TimeoutError(f"the fleet did not settle within {TIMEOUT_S:g} seconds: check for a blocked validator")
+
+    def _wait_until_settled(self) -> bool:
+        members = self._clients()
+        for client in members:
+            if client.has_new_settings:
+                client.wake(report_delay_s=0)
+
+        def are_connected() -> bool:
+            return all(client.is_closed or client.transport in self.broker.connections for client in members)
+
+        return self._wait_for_closed_clients() and self.broker.wait_until_quiet(TIMEOUT_S, are_connected)
+
+    def _wait_for_closed_clients(self) -> bool:
+        return all(client.wait_until_stopped(TIMEOUT_S) for client in self._clients() if client.is_closed)
+
+    def _clients(self) -> list[Client]:
+        """Return the clients of all workers and operators of this fleet."""
+        with process_lock:
+            return [client for client in clients if client.address.host == self._name]
+
+    def _own_lives(self) -> list[Live[Any]]:
+        """Return the settings that were started inside the block, except those of other in-memory fleets."""
+        others = {fleet._url for fleet in _open_fleets} - {self._url}
+        return [live for live in lives - self._earlier_lives if live._joined.config.broker not in others]
+
+    def _restore_environment(self) -> None:
+        """Remove this fleet's variables, even if fleets that were opened later are still open."""
+        if self not in _open_fleets:
+            return
+        own, *later = _open_fleets[_open_fleets.index(self) :]
+        for fleet in (*reversed(later), own):
+            fleet._variables.stop()
+        _open_fleets.remove(self)
+        for fleet in later:
+            fleet._variables.start()

@@ -8,20 +8,25 @@ import pytest
 
 import tars_settings
 from tars_settings import Settings
-from tars_settings.connection import client
 from tars_settings.fleet import create
 from tars_settings.live.live import Live
 from tars_settings.testing import InMemoryFleet
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, Workers
+from tests.support.runtimes import SetRuntime
 from tests.support.waiting import wait_for_worker
 
 
 @pytest.fixture(autouse=True)
 def _short_waits(short_waits: None, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(create, "QUIET_S", 0.05)  # the broker is empty and on this host
-    monkeypatch.setattr(client, "REPORT_DELAY_S", 0.0)
-    monkeypatch.setattr(client, "SAVE_DELAY_S", 0.0)
+
+
+@pytest.fixture
+def broker(broker: Mosquitto, set_runtime: SetRuntime) -> Mosquitto:
+    """A broker whose workers and operators report and save without delay."""
+    set_runtime(broker.url, report_delay_s=0.0, save_delay_s=0.0)
+    return broker
 
 
 @pytest.fixture

@@ -6,15 +6,12 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from pydantic import field_validator
 
 from tars_settings import Live, PushError, PushResult, join
-from tars_settings.connection import client
-from tars_settings.fleet import fleet
 from tars_settings.fleet.history import Changes
 from tars_settings.fleet.trial import Trial, find_new_problems
 from tars_settings.fleet.worker import Worker
@@ -22,6 +19,7 @@ from tars_settings.protocol.status import Status
 from tars_settings.testing import InMemoryFleet
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import OldSttSettings, Person, SttSettings, invent_worker, read_status
+from tests.support.runtimes import SkewedClock, change_runtime
 from tests.support.waiting import wait_until
 
 Join = Callable[..., Any]
@@ -170,8 +168,7 @@ def test_it_accuses_nobody_if_the_values_have_ended_while_the_computer_slept(
     with join(OldSttSettings), Trial(tars_fleet, "stt-worker", Changes({"vad_threshold": 0.6}), 10) as trial:
         trial.push("canary", duration_s=1)
         tars_fleet.push("stt-worker@canary", {"silence_s": 2})
-        later = SimpleNamespace(time=lambda: time.time() + 3600, monotonic=time.monotonic)
-        monkeypatch.setattr(client, "time", later)
+        change_runtime(tars_fleet, clock=SkewedClock(3600))
         tars_fleet.refresh()
         with pytest.raises(PushError, match="the time of the values of stt-worker@canary is over, as if this computer"):
             trial.check_pushes()
@@ -282,8 +279,7 @@ def test_a_worker_whose_clock_says_that_the_values_are_over_stops_it(
 ) -> None:
     monkeypatch.setenv("TARS_SETTINGS_GROUPS", "canary")
     with join(OldSttSettings):
-        an_hour_ago = time.time() - 3600
-        monkeypatch.setattr(fleet, "time", SimpleNamespace(time=lambda: an_hour_ago, monotonic=time.monotonic))
+        change_runtime(tars_fleet, clock=SkewedClock(-3600))
         with Trial(tars_fleet, "stt-worker", Changes({"vad_threshold": 0.6}), 10) as trial:
             trial.push("canary", duration_s=1)
             assert ["its clock" in note.message for note in trial.watch(0.1, print)] == [True]

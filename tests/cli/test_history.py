@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from tars_settings import BrokerError, Fleet
-from tars_settings.connection import client
 from tars_settings.fleet.history import list_assignments
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.journal_writer import REVISION_KEY
@@ -18,6 +17,7 @@ from tests.support.clocks import fixed_clock
 from tests.support.command_line import Person
 from tests.support.fleets import BrokerFleet
 from tests.support.journals import message, new_store
+from tests.support.runtimes import SetRuntime
 
 SERVICES = ("stt-worker", "tts-worker")
 NUMBER = 26
@@ -81,9 +81,9 @@ def test_a_computer_has_all_pushes_also_if_it_makes_only_one_at_a_time(broker: M
 
 
 def test_the_history_has_pushes_that_the_log_has_not_saved_yet(
-    broker: Mosquitto, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    broker: Mosquitto, tmp_path: Path, set_runtime: SetRuntime
 ) -> None:
-    monkeypatch.setattr(client, "SAVE_DELAY_S", 60.0)
+    set_runtime(broker.url, save_delay_s=60.0)
     with BrokerFleet(broker, tmp_path).operator() as laptop:
         epochs = []
         for volume in range(1, 25):

@@ -19,6 +19,7 @@ from tars_settings.protocol.status import Status
 from tests.support.brokers import Mosquitto
 from tests.support.clocks import fixed_clock
 from tests.support.command_line import TOPICS, Audio, OldSttSettings, Person, SttSettings, TtsSettings, invent_worker
+from tests.support.runtimes import SetRuntime
 from tests.support.waiting import assert_fast, wait_until
 
 Join = Callable[..., Any]
@@ -303,12 +304,12 @@ def test_the_only_operator_can_lose_her_computer_without_losing_a_value(
 
 @fixed_clock()  # Elapsed time would hide a reused revision.
 def test_a_stolen_key_is_revoked_with_its_values(
-    ann: Person, bob: Person, join: Join, monkeypatch: pytest.MonkeyPatch
+    ann: Person, bob: Person, join: Join, set_runtime: SetRuntime, broker: Mosquitto
 ) -> None:
     kitchen = join("kitchen")
     ann.type("push", "stt-worker", "vad_threshold=0.4")
     bob.type("push", "stt-worker", "vad_threshold=0.9", "api_key=sesame")
-    monkeypatch.setattr(client, "SAVE_DELAY_S", 60)  # A command can end before it has saved what it received.
+    set_runtime(broker.url, save_delay_s=60)  # A command can end before it has saved what it received.
     lost = ann.read("keys", "revoke", "bob")
     assert {value["key"]: value["value"] for value in lost} == {"vad_threshold": 0.9, "api_key": "**********"}
     wait_until(lambda: (kitchen.current.vad_threshold, kitchen.current.api_key) == (0.4, None))

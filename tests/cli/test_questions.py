@@ -17,7 +17,6 @@ from pydantic import BaseModel, SecretStr, field_validator
 from tars_settings import Fleet, PushError, Settings, SettingsConfigDict
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
-from tars_settings.fleet import questions
 from tars_settings.fleet.questions import mask_answer
 from tars_settings.fleet.scope_report import ScopeReport
 from tars_settings.live import answer
@@ -29,6 +28,7 @@ from tars_settings.protocol.question import Answer, InUse, Question, open_answer
 from tars_settings.ui.page_state import check_text
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import TOPICS, Person, SttSettings, TtsSettings, invent_worker
+from tests.support.runtimes import change_runtime
 from tests.support.waiting import wait_until
 
 Join = Callable[..., Any]
@@ -230,10 +230,10 @@ def test_a_slow_answer_delays_nothing_else_and_the_worker_is_asked_again(
     monkeypatch.setattr(ModelSettings, "load", lambda model: model != "large" or can_load.wait(60))
     kitchen = join("kitchen", ModelSettings)
     ask(fleet, "stt-worker@kitchen")
-    monkeypatch.setattr(questions, "TIMEOUT_S", 0.5)
+    change_runtime(fleet, query_timeout_s=0.5)
     assert not would_refuse(fleet, "large")
     assert not would_refuse(fleet, "huge"), "it has not answered yet"
-    monkeypatch.setattr(questions, "TIMEOUT_S", 10.0)
+    change_runtime(fleet, query_timeout_s=10.0)
     fleet.push("stt-worker", {"vad_threshold": 0.7}, force=True)
     wait_until(lambda: kitchen.current.vad_threshold == 0.7)
     thief.read(0.1)
@@ -258,7 +258,7 @@ def test_a_worker_without_a_free_thread_answers_the_next_question(
     ask(fleet, "stt-worker@kitchen")
     with monkeypatch.context() as patch:
         patch.setattr(answer, "threading", SimpleNamespace(Thread=RefusedThread))
-        patch.setattr(questions, "TIMEOUT_S", 0.5)
+        change_runtime(fleet, query_timeout_s=0.5)
         assert not would_refuse(fleet, "huge")
     with Fleet(fleet.config) as colleague:
         assert would_refuse(colleague, "huge")
@@ -284,7 +284,7 @@ def test_nobody_tries_a_value_after_a_worker_that_does_not_answer(
     join("hall", ModelSettings)
     join("kitchen", ModelSettings)
     wait_until(lambda: [worker.status.answers for worker in fleet.workers()] == [True, True])
-    monkeypatch.setattr(questions, "TIMEOUT_S", 0.5)
+    change_runtime(fleet, query_timeout_s=0.5)
     assert not would_refuse(fleet, "large")
     assert {topic for topic in thief.read() if "_ask" in topic} == {TOPICS.question("stt-worker", "hall")}
     assert fleet.ask(fleet.workers()).keys() == {"stt-worker@kitchen"}
@@ -308,7 +308,7 @@ def test_no_worker_tries_a_value_that_the_command_would_not_give_it(
 
 
 def test_a_worker_that_restarts_while_it_tries_a_value_has_refused_it(
-    ann: Person, join: Join, thief: Thief, fleet: Fleet, broker: Mosquitto, monkeypatch: pytest.MonkeyPatch
+    ann: Person, join: Join, thief: Thief, fleet: Fleet, broker: Mosquitto
 ) -> None:
     """A worker that is killed leaves a last message. Some bridges and access rules do not pass it on."""
     join("kitchen", ModelSettings)
@@ -322,7 +322,7 @@ def test_a_worker_that_restarts_while_it_tries_a_value_has_refused_it(
             pass
         invent_worker(ann.fleet, broker, "attic", replace(status, run="second"))
 
-    monkeypatch.setattr(questions, "TIMEOUT_S", 120.0)
+    change_runtime(fleet, query_timeout_s=120.0)
     thread, start_s = threading.Thread(target=restart), time.monotonic()
     thread.start()
     refusal = would_refuse(fleet, "large")

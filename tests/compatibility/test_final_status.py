@@ -6,18 +6,18 @@ import subprocess
 import pytest
 
 from tars_settings import Live
-from tars_settings.connection import client
 from tests.compatibility.released_fleet import FOLDERS, ReleasedFleet
 from tests.compatibility.settings import SttSettings
 from tests.support.old_release import OldRelease
+from tests.support.runtimes import change_runtime
 from tests.support.waiting import wait_until
 
 
 @pytest.mark.parametrize("old", [*(folder.name for folder in FOLDERS[:3]), "839e3d8"], indirect=True)
 def test_an_old_operator_sees_a_worker_that_exited_cleanly_as_offline(
-    old: OldRelease, fleet: ReleasedFleet, new_worker: Live[SttSettings], monkeypatch: pytest.MonkeyPatch
+    old: OldRelease, fleet: ReleasedFleet, new_worker: Live[SttSettings]
 ) -> None:
-    monkeypatch.setattr(client, "REPORT_DELAY_S", 3600)
+    change_runtime(new_worker, report_delay_s=3600)
     with old.start(fleet.ben, "push", "stt-worker", "language=en", "--json", stdout=subprocess.PIPE) as push:
         wait_until(lambda: new_worker.current.language == "en")
         new_worker.close()

@@ -12,9 +12,9 @@ from tests.support.waiting import wait_for_worker, wait_until
 
 PROGRAM = """
 import asyncio, atexit, os, signal, sys
+from dataclasses import replace
 from pydantic import Field
 from tars_settings import Settings, join
-from tars_settings.connection import client
 
 class Api(Settings, service="api"):
     rate: int = Field(100, le=1000)
@@ -24,7 +24,7 @@ def wait_for_push():
     live.wait_until_ready()
     worker = live._worker.client
     worker.signal.wait(lambda: not worker.has_new_settings)
-    client.REPORT_DELAY_S = 3600  # The process exits before its regular status is due.
+    worker.runtime = replace(worker.runtime, report_delay_s=3600)  # The process exits before its regular status is due.
     changes = live.watch()
     print("ready", flush=True)
     next(changes)
@@ -115,7 +115,7 @@ def leave_after_push(worker, joined, leave=module.leave_worker, **options):
 module.leave_worker = leave_after_push
 with join(Api) as live:
     live.wait_until_ready()
-    client.REPORT_DELAY_S = 0
+    live._worker.client.runtime = replace(live._worker.client.runtime, report_delay_s=0)
 """
     start(code)
     result = operator.push("api", {"rate": 2}, force=True)

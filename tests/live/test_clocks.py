@@ -1,15 +1,11 @@
 """Workers whose clock is wrong for a while, as operators see them."""
 
-import time
-from types import SimpleNamespace
-
 import pytest
 
 from tars_settings import Fleet, Settings, join
 from tars_settings.connection import client
-from tars_settings.fleet import fleet
-from tars_settings.live import worker
 from tars_settings.testing import InMemoryFleet
+from tests.support.runtimes import SetRuntime, SkewedClock, change_runtime
 from tests.support.waiting import wait_until
 
 
@@ -18,27 +14,20 @@ class SttSettings(Settings, service="stt-worker"):
     volume: int = 0
 
 
-def clock(error_s: int) -> SimpleNamespace:
-    """Return what a module finds as `time` on a computer whose clock is wrong."""
-    return SimpleNamespace(time=lambda: time.time() + error_s, monotonic=time.monotonic)
-
-
 def find_problems() -> list[str]:
     """Return the problems that a new command shows."""
     with Fleet() as operator:
         return [problem for worker in operator.workers() for problem in operator.find_problems(worker)]
 
 
-def test_operators_see_which_temporary_values_a_wrong_clock_has_ended(
-    tars_fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_operators_see_which_temporary_values_a_wrong_clock_has_ended(tars_fleet: InMemoryFleet) -> None:
     with join(SttSettings) as live:
         tars_fleet.push("stt-worker", {"language": "fr"}, for_s=3600)
         tars_fleet.push("stt-worker@test", {"volume": 1}, for_s=3600)
-        monkeypatch.setattr(client, "time", clock(7200))
+        change_runtime(live, clock=SkewedClock(7200))
         tars_fleet.push("stt-worker@test", {"volume": 2})
         assert live.current == SttSettings(language="en", volume=2)
-        monkeypatch.setattr(client, "time", time)
+        change_runtime(live, clock=SkewedClock(0))
         tars_fleet.push("stt-worker@test", {"volume": 3})
         advice = "it has ended temporary values early: push language to stt-worker again"
         wait_until(lambda: find_problems() == [f"its clock was wrong, so {advice}"])
@@ -48,25 +37,25 @@ def test_operators_see_which_temporary_values_a_wrong_clock_has_ended(
 
 
 def test_a_worker_reports_again_when_its_clock_has_been_corrected(
-    tars_fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch
+    tars_fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch, set_runtime: SetRuntime
 ) -> None:
     monkeypatch.setattr(client, "MAX_WAIT_S", 0.05)
-    monkeypatch.setattr(worker, "time", clock(-3600))
-    with join(SttSettings):
+    url = tars_fleet.config.broker
+    set_runtime(url, clock=SkewedClock(-3600))
+    with join(SttSettings) as live:
+        set_runtime(url, clock=SkewedClock(0))  # for operators
         wait_until(lambda: "has not reported for more than 25 minutes" in str(find_problems()))
-        monkeypatch.setattr(worker, "time", time)
+        change_runtime(live, clock=SkewedClock(0))
         wait_until(lambda: find_problems() == [])
 
 
-def test_an_open_fleet_names_an_older_push_that_wins_until_the_next_push(
-    tars_fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_an_open_fleet_names_an_older_push_that_wins_until_the_next_push(tars_fleet: InMemoryFleet) -> None:
     with Fleet() as operator:
         for error_s in (600, 0):
-            monkeypatch.setattr(fleet, "time", clock(error_s))
+            change_runtime(operator, clock=SkewedClock(error_s))
             assert "has replaced the later push" not in str(operator.problems)
             operator.push("stt-worker", {"volume": error_s}, force=True)
         assert "has replaced the later push" in str(operator.problems)
-        monkeypatch.setattr(fleet, "time", clock(1200))
+        change_runtime(operator, clock=SkewedClock(1200))
         operator.push("stt-worker", {"volume": 3}, force=True)
         assert "has replaced the later push" not in str(operator.problems)

@@ -4,8 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tars_settings.connection.address import BrokerAddress, connection_types
-from tars_settings.connection.mqtt import Connection
+from tars_settings.connection.address import BrokerAddress
+from tars_settings.connection.runtime import resolve_runtime
+from tars_settings.connection.transport import Transport
 from tars_settings.errors import BrokerError
 from tars_settings.protocol.events import Connected, Event, Publish, Received, Subscribed
 from tars_settings.testing.broker import InMemoryBroker
@@ -23,15 +24,15 @@ def url(request: pytest.FixtureRequest) -> Iterator[str]:
             yield mosquitto.url
 
 
-def connect(url: str, name: str, will: Publish | None = None) -> Connection:
+def connect(url: str, name: str, will: Publish | None = None) -> Transport:
     address = BrokerAddress.parse(url)
-    connection = connection_types.get(address.scheme, Connection)(address, name, will)
+    connection = resolve_runtime(url).transport(address, name, will)
     connection.open(5)
     assert connection.poll(5) == [Connected()]
     return connection
 
 
-def receive(connection: Connection, count: int) -> list[Event]:
+def receive(connection: Transport, count: int) -> list[Event]:
     """Return this many messages, without the answers to subscriptions."""
     messages: list[Event] = []
     while len(messages) < count:

@@ -4,14 +4,14 @@ import os
 import threading
 import time
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 from pydantic import Field, SecretStr
 
 from tars_settings import Fleet, PushError, Settings, fetch, join
-from tars_settings.fleet import fleet
 from tars_settings.testing import InMemoryFleet
+from tars_settings.testing.clock import FakeClock
+from tests.support.runtimes import SkewedClock, change_runtime
 from tests.support.waiting import wait_until
 
 
@@ -48,14 +48,9 @@ def test_equal_pushes_of_two_people_with_one_key_are_taken_back_one_by_one(tars_
     assert tars_fleet.values("stt-worker") == {"volume": 6}
 
 
-def test_a_worker_whose_clock_is_ahead_does_not_use_a_temporary_value(
-    tars_fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_worker_whose_clock_is_ahead_does_not_use_a_temporary_value(tars_fleet: InMemoryFleet) -> None:
     with join(SttSettings) as live:
-        now = time.time()
-        monkeypatch.setattr(
-            fleet, "time", SimpleNamespace(time=lambda: now - 3600, monotonic=time.monotonic)
-        )  # The operator's clock is behind.
+        change_runtime(tars_fleet, clock=SkewedClock(-3600))  # The operator's clock is behind.
         result = tars_fleet.push("stt-worker", {"vad_threshold": 0.6}, for_s=600)
         assert live.current.vad_threshold == 0.5
     assert not result.applied
@@ -63,15 +58,15 @@ def test_a_worker_whose_clock_is_ahead_does_not_use_a_temporary_value(
 
 
 def test_a_temporary_value_that_was_taken_back_does_not_return_if_the_operators_clock_is_ahead(
-    tars_fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch
+    tars_fleet: InMemoryFleet,
 ) -> None:
-    now = time.time() + 3600
-    monkeypatch.setattr(fleet, "time", SimpleNamespace(time=lambda: now, monotonic=time.monotonic))
+    now = int(time.time()) + 3600
+    change_runtime(tars_fleet, clock=FakeClock(stopped_at=now))
     with join(SttSettings) as live:
         tars_fleet.push("stt-worker", {"vad_threshold": 0.6}, for_s=600)
         assert live.current.vad_threshold == 0.6
         tars_fleet.roll_back("stt-worker")
-    assert [push.at for push in tars_fleet.history("stt-worker")] == [int(now)] * 2
+    assert [push.at for push in tars_fleet.history("stt-worker")] == [now] * 2
     with join(SttSettings) as live:
         seen = [live.current.vad_threshold]
         live.on_change(lambda change: seen.append(change.new.vad_threshold))

@@ -9,7 +9,6 @@ from playwright.sync_api import Page, expect
 
 from tars_settings import join
 from tars_settings.connection.address import BrokerAddress
-from tars_settings.fleet import questions
 from tars_settings.protocol.crypto import Cipher
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import encode_status
@@ -17,6 +16,7 @@ from tars_settings.testing import InMemoryFleet
 from tars_settings.testing.broker import InMemoryConnection
 from tars_settings.ui import create_app, streams
 from tars_settings.ui.page_state import describe_page
+from tests.support.runtimes import change_runtime
 from tests.support.waiting import wait_until
 from tests.support.web import serve_app
 from tests.ui.conftest import control, push
@@ -28,8 +28,8 @@ NUMBER = 3000
 @pytest.fixture(scope="module")
 def workers() -> Iterator[InMemoryFleet]:
     """A fleet with one real worker in each of two services."""
-    with pytest.MonkeyPatch.context() as patch, InMemoryFleet() as fleet, join(SttSettings) as live, join(TtsSettings):
-        patch.setattr(questions, "TIMEOUT_S", 0.2)  # The 3,000 workers never answer.
+    with InMemoryFleet() as fleet, join(SttSettings) as live, join(TtsSettings):
+        change_runtime(fleet, query_timeout_s=0.2)  # The 3,000 workers never answer.
         live.wait_until_ready()
         wait_until(lambda: [worker.status.state for worker in fleet.workers()] == ["ready", "ready"])
         yield fleet

@@ -1,0 +1,84 @@
+"""The clocks, timings, transport and durability that a worker or an operator runs with.
+
+TTLs, revisions, timestamps, protocol timers and the report and save delays use the runtime's clock. Timeouts of
+blocking calls and the reconnect backoff use real time, so they elapse even if a test has stopped that clock.
+"""
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Protocol
+
+from tars_settings.connection.address import BrokerAddress, extra_schemes
+from tars_settings.connection.mqtt import Connection
+from tars_settings.connection.transport import Transport
+from tars_settings.protocol.events import Now, Publish
+
+
+class Clock(Protocol):
+    """A source of time. The `time` module is one."""
+
+    def time(self) -> float:
+        """Return the wall time as a Unix timestamp."""
+
+    def monotonic(self) -> float:
+        """Return a time in seconds that never decreases."""
+
+
+@dataclass(frozen=True)
+class Runtime:
+    """What a test can replace. The defaults are the production values."""
+
+    clock: Clock = time
+    revision_clock: Clock | None = None
+    """The clock that revisions are derived from, if it differs from `clock`."""
+    report_delay_s: float = 0.03
+    """The mean delay before a worker reports new settings."""
+    save_delay_s: float = 0.1
+    """The mean delay before new messages are written to disk."""
+    query_timeout_s: float = 1.0
+    """How long an operator waits for workers to respond to a query."""
+    transport: Callable[[BrokerAddress, str, Publish | None], Transport] = Connection
+    """Creates a session from the broker's address, a client id and a will."""
+    sync_to_disk: bool = True
+    """Whether cached messages and values are flushed, so that they survive a power loss."""
+
+    def now(self) -> Now:
+        """Return the monotonic and the wall time."""
+        return Now(self.clock.monotonic(), self.clock.time())
+
+    def revision_time(self) -> int:
+        """Return the Unix timestamp that the next revision is derived from."""
+        return int((self.revision_clock or self.clock).time())
+
+
+_PRODUCTION = Runtime()
+_by_url: dict[str, Runtime] = {}
+_by_scheme: dict[str, Runtime] = {}
+
+
+def resolve_runtime(broker_url: str | None) -> Runtime:
+    """Return the runtime registered for a broker URL or its scheme, or else the production runtime."""
+    url = (broker_url or "").strip()
+    return _by_url.get(url) or _by_scheme.get(url.partition(":")[0].lower(), _PRODUCTION)
+
+
+def register_scheme(scheme: str, runtime: Runtime) -> None:
+    """Accept broker URLs with another scheme, and set their default runtime."""
+    extra_schemes.add(scheme)
+    _by_scheme[scheme] = runtime
+
+
+@contextmanager
+def use_runtime(broker_url: str, runtime: Runtime) -> Iterator[None]:
+    """Register a runtime for the workers and operators that connect to exactly this URL inside the block."""
+    previous = _by_url.get(broker_url)
+    _by_url[broker_url] = runtime
+    try:
+        yield
+    finally:
+        if previous:
+            _by_url[broker_url] = previous
+        else:
+            del _by_url[broker_url]

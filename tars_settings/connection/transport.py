@@ -1,0 +1,42 @@
+"""The interface between a client and its broker."""
+
+from collections.abc import Mapping, Sequence
+from typing import Protocol
+
+from tars_settings.protocol.events import Event
+
+
+class Transport(Protocol):
+    """One session with a broker. Only `wake` is thread-safe."""
+
+    @property
+    def denied(self) -> Mapping[str, str]:
+        """The topics that the broker does not let this session publish to, with the reason."""
+
+    @property
+    def unanswered(self) -> Sequence[str]:
+        """The topics of subscriptions that the broker has not acknowledged."""
+
+    def open(self, timeout_s: float) -> None:
+        """Connect, or raise BrokerError. The first `poll` then returns `Connected`."""
+
+    def poll(self, timeout_s: float) -> list[Event]:
+        """Block until events arrive and return them. Return an empty list after *timeout_s* or `wake`."""
+
+    def wake(self) -> None:
+        """Make `poll` return immediately."""
+
+    def subscribe(self, topics: Sequence[str], *, skip_own: bool = False) -> None:
+        """Subscribe to topics and request their retained messages. *skip_own* omits this session's messages."""
+
+    def publish(self, topic: str, payload: bytes, *, retain: bool = True) -> None:
+        """Publish a message."""
+
+    def max_payload_bytes(self, topic: str) -> int:
+        """Return the size of the largest message that the broker accepts on a topic."""
+
+    def close(self) -> None:
+        """Disconnect gracefully, so that the broker does not publish the will."""
+
+    def abandon(self) -> None:
+        """Release all resources without notifying the broker."""
