@@ -8,6 +8,7 @@ It also takes milliseconds. So a process that saves keeps one cache open, and st
 diskcache is slow to import. Import this module only when it is needed.
 """
 
+import hashlib
 import hmac
 import logging
 import os
@@ -68,6 +69,8 @@ class LastKnownGood:
         self._keys = keys
         self._own_name = f"tars-settings-{short_hash(f'{directory} {process_name}'.encode())}"
         self._cache: Any = None
+        self._written: dict[str, tuple[bytes, bytes]] = {}
+        """The digests of the content and of the file from the last save, by name."""
 
     def load(self, name: str) -> bytes | None:
         """Return the saved content, or None if it does not exist.
@@ -83,12 +86,14 @@ class LastKnownGood:
             return None
 
     def save(self, name: str, content: bytes) -> None:
-        """Replace the saved content. A process that begins to save does not write equal content again.
+        """Replace the saved content. Equal content is not written again.
 
         Raises StorageError. Then the saved content is unchanged.
         """
         if len(content) > MAX_CONTENT_BYTES:
             raise StorageError(f"{len(content)} bytes are too many for the last known good settings")
+        if self._is_saved(name, content):
+            return
         try:
             if self._cache is not None and not Path(self._cache.directory, DBNAME).exists():
                 self.close()  # Many systems delete temporary files after some days.
@@ -104,7 +109,18 @@ class LastKnownGood:
         except Exception as error:  # diskcache also raises errors of sqlite3.
             self.close()
             raise StorageError(f"the last known good settings cannot be saved: {error}") from error
-        write_private_file(self._path(name), _seal(self._keys[0], data) + data, sync=self._sync)
+        sealed = _seal(self._keys[0], data) + data
+        write_private_file(self._path(name), sealed, sync=self._sync)
+        self._written[name] = _digest(content), _digest(sealed)
+
+    def _is_saved(self, name: str, content: bytes) -> bool:
+        """Return whether the last save stored this content, and the file is unchanged since."""
+        content_digest, file_digest = self._written.get(name, (b"", b""))
+        with suppress(OSError):
+            if content_digest == _digest(content):
+                with self._path(name).open("rb") as file:
+                    return file_digest == _digest(file.read(SEAL_BYTES + MAX_FILE_BYTES))
+        return False
 
     def close(self) -> None:
         """Delete the temporary files."""
@@ -151,6 +167,10 @@ def _replace_directory(path: Path) -> Path:
 
 def _topic(name: str) -> str:
     return f"last known good/{name}"
+
+
+def _digest(data: bytes) -> bytes:
+    return hashlib.sha256(data).digest()
 
 
 def _seal(key: bytes, data: bytes) -> bytes:

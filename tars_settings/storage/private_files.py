@@ -58,8 +58,9 @@ def write_private_file(path: Path, content: bytes, *, sync: bool = True) -> None
     """Write a file with mode 0600. After a crash or a power cut it has the old content or the new one.
 
     A link stays, and the file to which it leads is written. A pipe or a device also stays, and receives the content.
-    Without *sync*, the write is atomic but may not survive a power loss.
     Raises StorageError. Then an ordinary file is unchanged.
+
+    Tests can turn off *sync* for speed. The write is then neither durable nor atomic: the file is briefly missing.
     """
     try:
         if _is_ordinary(path):
@@ -86,6 +87,8 @@ def _replace_content(path: Path, content: bytes, *, sync: bool) -> None:
             if sync:
                 file.flush()
                 os.fsync(file.fileno())
+        if not sync:
+            path.unlink(missing_ok=True)  # ext4 flushes a file that is renamed over another one.
         replace_file(temporary, path)
     finally:
         temporary.unlink(missing_ok=True)

@@ -25,8 +25,10 @@ class InMemoryBroker:
     def __init__(self, name: str) -> None:
         self.retained: dict[str, bytes] = {}
         self.connections: list[InMemoryConnection] = []
-        self.changed = threading.Condition()
+        self.lock = threading.RLock()
         """Guards the state of the broker and of its connections."""
+        self.changed = threading.Condition(self.lock)
+        """Notified when a connection closes, or when all connections are idle."""
         _brokers[name] = self
 
     def publish(self, message: Publish) -> None:
@@ -38,15 +40,14 @@ class InMemoryBroker:
                 self.retained.pop(message.topic, None)
             for connection in self.connections:
                 if any(_matches(topic, message.topic) for topic in connection.subscriptions):
-                    connection.events.append(Received(message.topic, message.payload))
-            self.changed.notify_all()
+                    connection.deliver(Received(message.topic, message.payload))
 
     def crash(self) -> None:
         """Forget everything, and end all connections."""
         with self.changed:
             self.retained = {}
             for connection in self.connections:
-                connection.events.append(Disconnected("the broker has crashed"))
+                connection.deliver(Disconnected("the broker has crashed"))
             self.connections = []
             self.changed.notify_all()
 
@@ -69,6 +70,7 @@ class InMemoryConnection:
         self.denied: dict[str, str] = {}
         self._broker = _brokers[address.host]
         self._changed = self._broker.changed
+        self._has_work = threading.Condition(self._broker.lock)  # A shared condition would wake all clients.
         self._will = will
         self._is_polling = self._is_woken = False
 
@@ -76,6 +78,11 @@ class InMemoryConnection:
     def is_waiting(self) -> bool:
         """Whether this client has handled everything and waits for the next message."""
         return self._is_polling and not self.events and not self._is_woken
+
+    def deliver(self, event: Event) -> None:
+        """Queue an event for `poll`. The caller holds the broker's lock."""
+        self.events.append(event)
+        self._has_work.notify()
 
     def open(self, timeout_s: float) -> None:
         with self._changed:
@@ -85,8 +92,9 @@ class InMemoryConnection:
     def poll(self, timeout_s: float) -> list[Event]:
         with self._changed:
             self._is_polling = True
-            self._changed.notify_all()
-            self._changed.wait_for(lambda: not self.is_waiting, timeout_s)
+            if all(connection.is_waiting for connection in self._broker.connections):
+                self._changed.notify_all()
+            self._has_work.wait_for(lambda: not self.is_waiting, timeout_s)
             self._is_polling = self._is_woken = False
             events, self.events = self.events, []
             return events
@@ -94,7 +102,7 @@ class InMemoryConnection:
     def wake(self) -> None:
         with self._changed:
             self._is_woken = True
-            self._changed.notify_all()
+            self._has_work.notify()
 
     def subscribe(self, topics: Sequence[str], *, skip_own: bool = False) -> None:
         if skip_own:  # Only a worker asks for this, about its own name.

@@ -58,6 +58,17 @@ def test_the_next_process_does_not_write_equal_settings_again(directory: Path, s
     assert (file.stat().st_ino, file.stat().st_mtime_ns) == (before.st_ino, before.st_mtime_ns)
 
 
+def test_equal_content_is_written_again_only_if_the_file_has_changed(directory: Path, store: LastKnownGood) -> None:
+    store.save("stt", SETTINGS)
+    (file,) = directory.iterdir()
+    before = file.read_bytes(), file.stat().st_ino
+    store.save("stt", SETTINGS)
+    assert (file.read_bytes(), file.stat().st_ino) == before
+    file.write_bytes(b"corrupt")
+    store.save("stt", SETTINGS)
+    assert store.load("stt") == SETTINGS
+
+
 def test_no_plain_text_is_on_the_disk(directory: Path, store: LastKnownGood, monkeypatch: pytest.MonkeyPatch) -> None:
     written: list[bytes] = []
     remove = shutil.rmtree
