@@ -66,7 +66,7 @@ def test_workers_have_their_own_identity_and_disk(fleet: InMemoryFleet) -> None:
         ("app@one", "ready"),
         ("app@two", "ready"),
     ]
-    assert list(fleet.schema("app")["properties"]) == ["rate"]
+    assert [setting.info.key for setting in fleet.settings("app")] == ["rate"]
     fleet.push("app@east", {"rate": 5})
     assert (settings.rate, two.current.rate) == (5, 1)
     for instance, rate in {"one": 5, "two": 1}.items():
