@@ -303,6 +303,7 @@ def test_a_value_of_its_own_is_no_problem(page: Page, ben: Fleet) -> None:
 
 def test_a_reset_for_a_time_says_when_the_value_returns(page: Page, ben: Fleet) -> None:
     ben.push("stt-worker", {"microphone.gain": 3})
+    expect(control(page, "microphone.gain")).to_have_value("3")
     row(page, "microphone.gain").get_by_role("button", name="Reset").click()
     page.get_by_label("How long").select_option("For 10 minutes")
     page.get_by_text("As a command").click()
