@@ -171,7 +171,9 @@ class JoinedClass(Generic[S]):
         if are_equal(assigned, local.assigned):
             return local, None
         attempt = Attempt(self._model, None, replace(local, assigned=assigned), built.assignments, {})
-        if attempt.error is None:
+        # At startup, stored values that conflict with the application's own ones are rejected like any push.
+        alone = None if self.snapshot else Attempt(self._model, None, replace(local, assigned=assigned), (), {})
+        if attempt.error is None or (alone and alone.error is None):
             return replace(local, assigned=assigned), None
         if Attempt(self._model, None, local, built.assignments, {}).error is not None:
             return local, None  # The assignments are not the cause.

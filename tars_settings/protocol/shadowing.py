@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec import UNSET
 
-from tars_settings.protocol.merge import Assignment, look_up, merge_effective
+from tars_settings.protocol.merge import Assignment, find_origins, look_up, merge_effective, origins_at
 from tars_settings.protocol.names import overlap
 
 
@@ -17,17 +17,18 @@ def find_shadowed(assignments: Sequence[Assignment]) -> list[tuple[Assignment, A
     result = []
     for number, own in enumerate(scopes[:-1]):
         others = [assignment for scope in scopes[number + 1 :] for assignment in scope]
-        stronger: dict[str, list[Assignment]] = {}
-        for assignment in others:
-            stronger.setdefault(_field(assignment), []).append(assignment)
-        contested = [assignment for assignment in own if _field(assignment) in stronger]
-        wanted, in_effect = merge_effective(contested), merge_effective([*contested, *others] if contested else ())
+        fields = set(map(_field, others))
+        contested = [assignment for assignment in own if _field(assignment) in fields]
+        if not contested:
+            continue
+        wanted, in_effect = merge_effective(contested), merge_effective([*contested, *others])
+        origins, places = find_origins([*contested, *others]), {a.push: n for n, a in enumerate(others)}
         for assignment in contested:
             if not _contains(look_up(in_effect, assignment.key), look_up(wanted, assignment.key)):
-                rivals = reversed(stronger[_field(assignment)])
-                result.append(
-                    (assignment, next(a for a in rivals if overlap(a.key, assignment.key) and not a.is_unset))
-                )
+                winners = [a for a in origins_at(origins, assignment.key).values() if a.push in places]
+                # An empty object leaves no trace in the origins if it is merged with another one.
+                winners = winners or [a for a in others if overlap(a.key, assignment.key) and not a.is_unset]
+                result.append((assignment, max(winners, key=lambda a: places[a.push])))
     return result
 
 

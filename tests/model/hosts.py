@@ -1,0 +1,148 @@
+"""The workers of the model test: what their applications hold, and what plain pydantic-settings would give them."""
+
+import os
+from dataclasses import dataclass
+from functools import cache, reduce
+from typing import Annotated, Any
+from unittest.mock import patch
+
+from pydantic import AfterValidator, BaseModel, SecretStr, ValidationError
+from pydantic_settings import BaseSettings
+
+from tars_settings import Live, Settings
+from tests.model.reference import UNSET, Whole, flatten, look_up, overlay
+from tests.model.shapes import SHAPES, Shape
+
+
+class Plain(BaseSettings, env_prefix="MODEL_", env_nested_delimiter="__"):
+    pass
+
+
+class Joinable(Settings, service="app", env_prefix="MODEL_", env_nested_delimiter="__"):
+    pass
+
+
+@cache
+def define(name, base, limit, is_renamed):
+    def fits(number):
+        if number > limit:
+            raise ValueError("too much for this host")
+        return number
+
+    shape = next(shape for shape in SHAPES if shape.name == name)
+    return shape.define(base, Annotated[int, AfterValidator(fits)], **({"renamed": True} if is_renamed else {}))
+
+
+def to_key(text):
+    return tuple(text.split("."))
+
+
+@dataclass(frozen=True)
+class State:
+    """What an application can observe of its settings. Renamed fields have their old names."""
+
+    tree: dict
+    fields_set: dict
+    probe: Any
+    generated: dict
+
+    @property
+    def comparable(self):
+        """Everything that two objects with the same values have in common."""
+        fields = {key: value for key, value in flatten(self.tree).items() if key not in self.generated}
+        return fields, self.fields_set, self.probe
+
+    @property
+    def values(self):
+        return set(flatten(self.tree).values())
+
+
+@dataclass
+class Host:
+    shape: Shape
+    name: str
+    groups: tuple[str, ...]
+    limit: int
+    """The highest `Number` that is valid here."""
+    joins_instance: bool
+    has_environment: bool = False
+    is_renamed: bool = False
+    live: Live | None = None
+    settings: Any = None
+
+    @property
+    def scopes(self):
+        return tuple(dict.fromkeys(["_all", "app", *(f"app@{name}" for name in (*self.groups, self.name))]))
+
+    @property
+    def environment(self):
+        return self.shape.environment if self.has_environment else {}
+
+    def start(self, fleet):
+        variables = {"MODEL_" + "__".join(key).upper(): str(it) for key, it in flatten(self.environment).items()}
+        target = define(self.shape.name, Joinable, self.limit, self.is_renamed)
+        with patch.dict(os.environ, variables | fleet.environment(self.name, self.groups)):
+            self.settings = target() if self.joins_instance or self.shape.copy else None
+            if self.shape.copy:
+                self.settings = self.settings.model_copy(update=self.shape.copy)
+            self.live = fleet.join(self.settings or target, instance=self.name, groups=self.groups)
+
+    def stop(self, fleet):
+        self.live.close()
+        self.live = None
+        fleet.settle()
+
+    def state(self):
+        """Return what the application holds."""
+        state = self._observe(self.settings or self.live.current)
+        if self.settings:
+            assert state.comparable == self._observe(self.live.current).comparable, "live.current differs"
+            assert not _mutable_parts(self.settings) & _mutable_parts(self.live.current), "mutable state is shared"
+        return state
+
+    def twin(self, tree):
+        """Return what plain pydantic-settings makes of the fleet's merged values, or None if they are invalid."""
+        values = overlay(tree, self.environment)
+        for text, default in self.shape.defaults.items():
+            pushed = look_up(values, key := to_key(text))
+            if isinstance(pushed, dict) and (text in self.shape.models or not isinstance(pushed, Whole)):
+                values = overlay(reduce(lambda inner, name: {name: inner}, reversed(key), default), values)
+        values = {self.shape.aliases.get(name, name): value for name, value in values.items()}
+        model = define(self.shape.name, Plain, self.limit, self.is_renamed)
+        try:
+            return self._observe(model(**values, **self.shape.copy or {}))
+        except ValidationError:
+            return None
+
+    def _observe(self, settings):
+        old_names = {new: old for old, new in self.shape.renames.items()}
+        fields_set = {}
+
+        def dump(value, key):
+            if isinstance(value, BaseModel):
+                fields_set[key] = {old_names.get(name, name) for name in value.model_fields_set}
+                value = {old_names.get(name, name): getattr(value, name) for name in type(value).model_fields}
+            if isinstance(value, dict):
+                return {name: dump(inner, (*key, name)) for name, inner in value.items()}
+            return value.get_secret_value() if isinstance(value, SecretStr) else value
+
+        tree = dump(settings, ())
+        generated = {key: reduce(getattr, key, settings) for key in map(to_key, self.shape.generated)}
+        is_pushed = {key for key, value in generated.items() if isinstance(value, str) and value.startswith("text")}
+        generated = {key: value for key, value in generated.items() if key not in is_pushed}
+        return State(tree, fields_set, self.shape.probe(settings), generated)
+
+
+def _mutable_parts(value):
+    inner = vars(value) if isinstance(value, BaseModel) else value
+    if not isinstance(inner, dict) or getattr(value, "model_config", {}).get("frozen"):
+        return set()
+    return {id(value)}.union(*map(_mutable_parts, inner.values()))
+
+
+def holds(state, key, value):
+    """Return whether an application has a pushed value. An object may have more entries than were pushed."""
+    present = look_up(state.tree, key)
+    if isinstance(value, dict):
+        return isinstance(present, dict) and all(holds(state, (*key, name), inner) for name, inner in value.items())
+    return present is not UNSET and present == value

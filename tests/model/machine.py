@@ -1,0 +1,299 @@
+"""Random histories of a fleet, checked against the guarantees in the manual after every step.
+
+The checks look at the application's own object, never at a worker's report of itself.
+"""
+
+import math
+from contextlib import ExitStack
+from functools import reduce
+from itertools import count
+
+from hypothesis import strategies as st
+from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
+
+from tars_settings import PushError
+from tars_settings.errors import ObjectionError
+from tars_settings.testing import InMemoryFleet
+from tests.model.hosts import Host, holds, to_key
+from tests.model.reference import UNSET, Entry, Scope, flatten, is_under, look_up, overlaps, overlay
+from tests.model.shapes import NUMBER, TEXT
+
+SCOPES = ("app", "app@east", "app@one", "_all", "app@west")
+SMALL_HOST, LARGE_HOST = 4999, 5999
+THOUSANDS = (1, 2, 3, 4, 4, 5, 6)
+"""Numbers from 5,000 are invalid on small hosts, and from 6,000 everywhere."""
+TTL_S = 50
+
+scopes = st.sampled_from(SCOPES)
+ttls = st.sampled_from([0, 0, 0, TTL_S])
+choices = st.integers(0, 11)
+changes = st.lists(st.tuples(choices, st.sampled_from([*THOUSANDS, None, None]), choices), min_size=1, max_size=2)
+"""Each change is the number of a key, the thousands of the new value (None unsets), and the number of a pattern."""
+
+
+def pick(options, number):
+    return list(options)[number % len(options)]
+
+
+class FleetMachine(RuleBasedStateMachine):
+    """Three workers. `one` stops and restarts, and `witness`, which has the same scopes, runs throughout."""
+
+    def __init__(self, shape):
+        super().__init__()
+        self.shape, self.now, self.serial = shape, 0, count(1)
+        self.scopes = {name: Scope() for name in SCOPES}
+        self.pushed = set()
+        self.one = Host(shape, "one", ("east",), SMALL_HOST, joins_instance=True)
+        self.witness = Host(shape, "witness", ("east", "one"), SMALL_HOST, joins_instance=False)
+        self.other = Host(shape, "other", ("west", "east"), LARGE_HOST, joins_instance=True, has_environment=True)
+        self.hosts = self.one, self.witness, self.other
+        self.stack = ExitStack()
+        self.fleet = self.stack.enter_context(InMemoryFleet(manual_clock=True))
+        for host in self.hosts:
+            host.start(self.fleet)
+        self.states = {host.name: host.state() for host in self.hosts}
+        self.first_generated = {name: state.generated for name, state in self.states.items()}
+        self.was_valid = dict.fromkeys(self.states, True)
+
+    def teardown(self):
+        self.stack.close()
+
+    # Operations
+
+    @rule(scope=scopes, changes=changes, ttl=ttls, force=st.sampled_from([True, True, False]))
+    def push(self, scope, changes, ttl, force):
+        self._push(scope, changes, ttl, force)
+
+    @rule(first=scopes, second=scopes, changes=st.lists(changes, min_size=2, max_size=4))
+    def push_to_two_scopes(self, first, second, changes):
+        for number, some in enumerate(changes):
+            self._push((first, second)[number % 2], some, 0, force=True)
+
+    @rule(scope=scopes, changes=changes, ttl=ttls, form=st.sampled_from(["last", "revision", "to"]))
+    def push_and_roll_back(self, scope, changes, ttl, form):
+        before, own = dict(self.states), self.scopes[scope]
+        temporary = [entry.key for entry in own.log if self.now < entry.expires < math.inf]
+        if not self._push(scope, changes, ttl, force=True):
+            return
+        keys = [entry.key for entry in own.pushes[-1].entries]
+        if form == "to" and len(own.pushes) > 1:
+            self._return_to(scope, own.pushes[-2])
+        else:
+            self._undo(scope, own.pushes[-1], by_revision=form == "revision")
+        if not any(overlaps(key, *temporary) for key in keys):  # A temporary value that was cancelled does not return.
+            for host in self._online():
+                assert self.states[host.name].comparable == before[host.name].comparable, f"{host.name} not restored"
+
+    @precondition(lambda self: self._undoable())
+    @rule(number=choices)
+    def roll_back(self, number):
+        self._undo(*pick(self._undoable(), number), by_revision=True)
+
+    @precondition(lambda self: self._restorable())
+    @rule(number=choices)
+    def roll_back_to(self, number):
+        self._return_to(*pick(self._restorable(), number))
+
+    @rule(seconds=st.sampled_from([1, 30, 60]))
+    def wait(self, seconds):
+        expiring = [e.key for s in self.scopes.values() for e in s.log if self.now < e.expires <= self.now + seconds]
+        self.now += seconds
+        self.fleet.advance(seconds)
+        self._check(expiring, is_undo=True)
+
+    @rule()
+    def stop_or_start(self):
+        if self.one.live:
+            self.one.stop(self.fleet)
+        else:
+            self._start(self.one)
+        self._check([])
+
+    @rule()
+    def restart(self):
+        before = self.states["other"]
+        self.other.stop(self.fleet)
+        self._start(self.other)
+        assert self.states["other"].comparable == before.comparable, "a restart has changed the settings"
+        self._check([])
+
+    @precondition(lambda self: self.shape.renames and not all(host.is_renamed for host in self.hosts))
+    @rule(everywhere=st.booleans())
+    def deploy_rename(self, everywhere):
+        for host in self.hosts if everywhere else [self.other]:
+            host.is_renamed = True
+            if host.live:
+                host.stop(self.fleet)
+                self._start(host)
+        self._check([])
+
+    # The steps that operations consist of
+
+    def _start(self, host):
+        host.start(self.fleet)
+        self.states[host.name] = host.state()
+        self.first_generated[host.name] = dict(self.states[host.name].generated)
+
+    def _push(self, scope, changes, ttl, force):
+        """Return whether something was published."""
+        expires, entries, spelled = self.now + ttl if ttl else math.inf, {}, {}
+        for key_number, thousands, variant in changes:
+            text = pick(self.shape.keys, key_number)
+            value = UNSET if thousands is None else self._fill(pick(self.shape.keys[text], variant), thousands)
+            if not overlaps(to_key(text), *entries):
+                entries[to_key(text)] = Entry(to_key(text), value, expires)
+                is_renamed = variant % 3 and all(host.is_renamed for host in self.hosts)
+                spelled[self.shape.renames.get(text, text) if is_renamed else text] = value
+        own = self.scopes[scope]
+        if own.pushes and [entry[:2] for entry in entries.values()] == [entry[:2] for entry in own.pushes[-1].entries]:
+            return False  # The operator would take it for the same command again.
+        values = {key: value for key, value in spelled.items() if value is not UNSET}
+        force |= any(host.is_renamed for host in self.hosts)  # Otherwise an old name is taken for a typo.
+        try:
+            result = self.fleet.push(scope, values, unset=spelled.keys() - values.keys(), for_s=ttl, force=force)
+        except PushError as error:
+            if force or not isinstance(error, ObjectionError) or error.is_mistake:
+                raise
+            trial = self.scopes | {scope: Scope([*own.log, *entries.values()])}
+            assert any(self._twin(host, trial) is None for host in self._online(scope)), "a valid push was refused"
+            self._check([])
+            return False
+        if result.is_unchanged:
+            return False
+        own.push(result.epoch, list(entries.values()))
+        self._check_push(scope, result)
+        return True
+
+    def _fill(self, pattern, thousands):
+        if isinstance(pattern, dict):
+            return {name: self._fill(inner, thousands) for name, inner in pattern.items()}
+        if pattern not in (NUMBER, TEXT):
+            return pattern
+        number = 1000 * thousands + next(self.serial)
+        self.pushed.add(value := number if pattern == NUMBER else f"text{number}")
+        return value
+
+    def _undoable(self):
+        """Return the pushes that still have all their effect."""
+        return [
+            (name, push)
+            for name, scope in self.scopes.items()
+            for position, push in enumerate(scope.pushes)
+            for later in [[entry.key for other in scope.pushes[position + 1 :] for entry in other.entries]]
+            if all(entry.expires > self.now and not overlaps(entry.key, *later) for entry in push.entries)
+        ]
+
+    def _restorable(self):
+        return [(name, push) for name, scope in self.scopes.items() for push in scope.pushes[:-1]]
+
+    def _undo(self, scope, push, by_revision):
+        result = self.fleet.roll_back(scope, push.revision if by_revision else None)
+        self.scopes[scope].undo(result.epoch, push)
+        self._check_push(scope, result)
+
+    def _return_to(self, scope, push):
+        result = self.fleet.roll_back(scope, to=push.revision)
+        if not result.is_unchanged and not self._repeats(scope, result):
+            self.scopes[scope].return_to(result.epoch, push)
+            self._check_push(scope, result)
+
+    def _repeats(self, scope, result):
+        return result.epoch == self.scopes[scope].pushes[-1].revision
+
+    # The guarantees
+
+    def _online(self, scope="_all"):
+        return [host for host in self.hosts if host.live and scope in host.scopes]
+
+    def _tree(self, host, scopes=None):
+        scopes = scopes or self.scopes
+        return reduce(overlay, (scopes[name].tree(self.now) for name in host.scopes if name in scopes))
+
+    def _twin(self, host, scopes=None):
+        return host.twin(self._tree(host, scopes))
+
+    def _check_push(self, scope, result):
+        push = self.scopes[scope].pushes[-1]
+        before = dict(self.states)
+        self._check([entry.key for entry in push.entries], is_undo=push.is_rollback)
+        assert not result.waiting
+        assert result.online == {f"app@{host.name}" for host in self._online(scope)}
+        for host in self._online(scope):
+            self._check_report(host, scope, push, result, before[host.name])
+
+    def _check_report(self, host, scope, push, result, before):
+        """Everything that a push reports about a worker is true."""
+        name, state, own = f"app@{host.name}", self.states[host.name], self.scopes[scope]
+        old_names = {new: old for old, new in self.shape.renames.items()}
+        wanted = {e.key: look_up(own.tree(self.now), e.key) for e in push.entries if e.expires > self.now}
+        notes = [note for note in result.notes if note.worker == name]
+        assert (name in result.applied) != bool(notes)
+        if name in result.applied:
+            assert all(value is UNSET or holds(state, key, value) for key, value in wanted.items()), "not applied"
+            removed = before.values & state.values & self.pushed - self._live_values()
+            named = {value for key, value in flatten(state.tree).items() if is_under(key, *wanted)}
+            assert not removed & named & {v for e in push.before for v in flatten(e.value).values()}, "not removed"
+        for note in notes:
+            key = to_key(old_names.get(note.key, note.key))
+            value = look_up(own.tree(self.now), key)
+            if note.kind == "refused":
+                assert self._twin(host) is None, "a valid push was reported as rejected"
+            elif note.kind == "hidden":
+                assert look_up(host.environment, key) is not UNSET, "the environment does not set it"
+            else:
+                assert note.kind == "stronger"
+                held = look_up(state.tree, key)
+                assert value is UNSET or not holds(state, key, value) or overlaps(key, *flatten(host.environment))
+                if isinstance(held, int) and held in self.pushed:
+                    assert note.message.startswith(f"{held},"), "the worker holds another value"
+
+    def _live_values(self):
+        return {value for scope in self.scopes.values() for value in scope.live_values(self.now)}
+
+    def _check(self, named, is_undo=False):
+        """Check all workers after a step that names some keys."""
+        gone = self.pushed - self._live_values()
+        expired = {
+            value
+            for scope in self.scopes.values()
+            for entry in scope.log
+            if 0 < entry.expires <= self.now
+            for value in flatten(entry.value).values()
+        }
+        for host in self._online():
+            before, state, twin = self.states[host.name], host.state(), self._twin(host)
+            if twin:
+                assert state.comparable == twin.comparable, f"{host.name} differs from plain pydantic-settings"
+            assert not (state.values - before.values) & gone, f"a removed value has returned on {host.name}"
+            assert not state.values & expired & gone, f"an expired value is in effect on {host.name}"
+            self._check_unnamed(host, before, state, named, is_undo)
+            self.states[host.name], self.was_valid[host.name] = state, twin is not None
+        if self.one.live:
+            assert self.states["one"].comparable == self.states["witness"].comparable, "a restarted worker differs"
+
+    def _check_unnamed(self, host, before, state, named, is_undo):
+        """A push changes nothing that it does not name, except that it can make a rejected value valid.
+
+        An expiry or a rollback can in turn make such a value invalid again.
+        """
+        for key, value in state.generated.items():
+            first = self.first_generated[host.name].setdefault(key, value)
+            sources = [to_key(text) for text in self.shape.generated[".".join(key)] if to_key(text) != key]
+            if any(look_up(before.tree, source) != look_up(state.tree, source) for source in sources):
+                self.first_generated[host.name][key] = value
+            else:
+                assert value == first, f"{key} was generated again on {host.name}"
+        if is_undo and named:
+            return
+        old, new, tree = flatten(before.tree), flatten(state.tree), self._tree(host)
+        ignored = [*named, *map(to_key, (*self.shape.derived, *self.shape.generated))]
+        for key in (key for key in old.keys() & new.keys() if old[key] != new[key] and not overlaps(key, *ignored)):
+            assert not self.was_valid[host.name], f"{key} has changed on {host.name}"
+            is_later = new[key] in self.pushed and self._is_preferred(host, new[key], old[key])
+            assert is_later or look_up(tree, key) in (UNSET, new[key]), f"{key} was reset on {host.name}"
+
+    def _is_preferred(self, host, value, other):
+        """Return whether a value comes after another one in the order of the host's scopes and their pushes."""
+        logs = (self.scopes[name].log for name in host.scopes if name in self.scopes)
+        values = [leaf for log in logs for entry in log for leaf in flatten(entry.value).values()]
+        return other not in values or value in values[values.index(other) :]

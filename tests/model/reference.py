@@ -1,0 +1,135 @@
+"""What a fleet's values mean, written from the manual. This module imports nothing from the package.
+
+A key is a tuple of names. Every pushed number is unique, so a number that a worker holds identifies its push.
+"""
+
+import math
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+UNSET = object()
+
+
+class Whole(dict):
+    """An object that was pushed as a whole. It replaces the default of a dict."""
+
+
+class Entry(NamedTuple):
+    key: tuple[str, ...]
+    value: Any
+    expires: float = math.inf
+
+
+class Push(NamedTuple):
+    revision: int
+    entries: list[Entry]
+    before: list[Entry]
+    is_rollback: bool = False
+
+
+def is_under(key, *roots):
+    return any(key[: len(root)] == root for root in roots)
+
+
+def overlaps(key, *others):
+    return any(is_under(key, other) or is_under(other, key) for other in others)
+
+
+def flatten(value, key=()):
+    """Return the leaves of nested dicts by key."""
+    if not isinstance(value, dict):
+        return {key: value}
+    return {path: leaf for name, inner in value.items() for path, leaf in flatten(inner, (*key, name)).items()}
+
+
+def look_up(tree, key):
+    for name in key:
+        tree = tree.get(name, UNSET) if isinstance(tree, dict) else UNSET
+    return tree
+
+
+def overlay(lower, upper):
+    if not (isinstance(lower, dict) and isinstance(upper, dict)):
+        return upper
+    kind = Whole if Whole in (type(lower), type(upper)) else dict
+    return kind(lower | {name: overlay(lower.get(name), value) for name, value in upper.items()})
+
+
+def _whole(value):
+    return Whole({name: _whole(inner) for name, inner in value.items()}) if isinstance(value, dict) else value
+
+
+def _put(tree, key, value):
+    if not key:
+        return _whole(value)
+    if not isinstance(tree, dict):
+        return tree if value is UNSET else _put({}, key, value)
+    inner = _put(tree.get(key[0], UNSET), key[1:], value)
+    return type(tree)({name: it for name, it in (tree | {key[0]: inner}).items() if it is not UNSET})
+
+
+def effective(log, now):
+    """A later entry replaces those at and below its key, except that a temporary one spares permanent ones."""
+    return [
+        entry
+        for position, entry in enumerate(log)
+        if entry.expires > now
+        if not any(
+            is_under(entry.key, later.key) and (later.expires == math.inf or entry.expires < math.inf)
+            for later in log[position + 1 :]
+        )
+    ]
+
+
+def to_tree(entries):
+    tree = {}
+    for entry in entries:
+        tree = _put(tree, entry.key, entry.value)
+    return tree
+
+
+@dataclass
+class Scope:
+    log: list[Entry] = field(default_factory=list)
+    """Everything that was pushed and not rolled back, oldest first."""
+    pushes: list[Push] = field(default_factory=list)
+
+    def push(self, revision, entries):
+        self.pushes.append(Push(revision, entries, self.log))
+        self.log = [*self.log, *sorted(entries, key=lambda entry: entry.key)]
+
+    def undo(self, revision, push):
+        if push.entries[0].expires == math.inf:
+            self._restore(revision, push.before, {entry.key for entry in push.entries})
+        else:
+            cancelled = [entry._replace(expires=0) for entry in push.entries]
+            self.pushes.append(Push(revision, cancelled, self.log, is_rollback=True))
+            self.log = [*(entry for entry in self.log if entry not in push.entries), *cancelled]
+
+    def return_to(self, revision, push):
+        later = self.pushes[self.pushes.index(push) + 1 :]
+        self._restore(revision, later[0].before, {entry.key for other in later for entry in other.entries})
+
+    def _restore(self, revision, log, keys):
+        roots = [key for key in keys if not is_under(key, *keys - {key})]
+        permanent = effective([entry for entry in log if entry.expires == math.inf], 0)
+        inside = [entry for entry in permanent if is_under(entry.key, *roots) and entry.key not in roots]
+        outside = to_tree(entry for entry in permanent if entry not in inside)
+        entries = [*(Entry(root, look_up(outside, root)) for root in roots), *inside]
+        self.pushes.append(Push(revision, entries, self.log, is_rollback=True))
+        kept = [entry for entry in self.log if not is_under(entry.key, *roots)]
+        self.log = [*kept, *(entry for entry in log if is_under(entry.key, *roots)), *entries]
+
+    def tree(self, now):
+        return to_tree(effective(self.log, now))
+
+    def live_values(self, now):
+        """Return the values that were not unset, rolled back or expired. Replaced ones remain as fallbacks."""
+        unsets = [(n, it.key) for n, it in enumerate(self.log) if it.value is UNSET and it.expires == math.inf]
+        return {
+            value
+            for position, entry in enumerate(self.log)
+            if entry.expires > now
+            for key, value in flatten(entry.value, entry.key).items()
+            if not is_under(key, *(unset for n, unset in unsets if n > position))
+        }

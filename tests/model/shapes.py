@@ -1,0 +1,418 @@
+"""Settings classes as applications really write them. Add a shape for each new bug report.
+
+A shape is a function that defines a class on a given base: `Settings` for workers, `BaseSettings` for their twins.
+`Number` is an int that the host can reject.
+"""
+
+import re
+import secrets
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import Literal
+
+from pydantic import (
+    AliasChoices,
+    BaseModel,
+    ConfigDict,
+    Field,
+    PrivateAttr,
+    SecretStr,
+    computed_field,
+    field_validator,
+    model_validator,
+)
+
+# ruff: noqa: N803 - `Number` is a type.
+
+NUMBER = "number"
+TEXT = "text"
+"""In the pattern of a value, these stand for a new number, and for one as a string."""
+
+
+@dataclass(frozen=True)
+class Shape:
+    name: str
+    define: Callable
+    keys: dict
+    """The patterns of the values to push, by key."""
+    defaults: dict = field(default_factory=dict)
+    """What a push of a part extends, by key: the defaults of dicts, and the arguments of default models."""
+    models: tuple = ()
+    """The keys in `defaults` that are models. Pushing a whole object does not replace their defaults."""
+    derived: tuple = ()
+    """Keys that may change because another key is pushed."""
+    generated: dict = field(default_factory=dict)
+    """Attributes that differ between any two objects, each with the keys that it may change with."""
+    probe: Callable = lambda settings: None
+    """Reads derived state that is not a field."""
+    environment: dict = field(default_factory=dict)
+    """What the environment of one host sets."""
+    aliases: dict = field(default_factory=dict)
+    """The names under which the plain class takes top-level fields."""
+    copy: dict | None = None
+    """If set, the application joins `model_copy(update=...)` of its object."""
+    renames: dict = field(default_factory=dict)
+    """The new names of fields in the next release, which `define` returns for `renamed=True`."""
+
+
+SHAPES: list[Shape] = []
+
+
+def shape(keys, **options):
+    return lambda define: SHAPES.append(Shape(define.__name__, define, keys, **options))
+
+
+class Client:
+    """Like a connection, it is equal only to itself."""
+
+    def __init__(self, address):
+        self.address = address
+
+
+@shape({"rate": [NUMBER], "name": [TEXT]}, environment={"name": "local"})
+def flat(base, Number):
+    class App(base):
+        rate: Number = 1
+        name: str = "app"
+
+    return App
+
+
+@shape({"low": [NUMBER], "high": [NUMBER], "backend": [TEXT]})
+def cross_field(base, Number):
+    class App(base):
+        low: int = 0
+        high: int = 2999
+        backend: str = "production"
+
+        @model_validator(mode="after")
+        def _check(self):
+            if self.low > self.high:
+                raise ValueError("low is above high")
+            return self
+
+    return App
+
+
+@shape({"low": [NUMBER], "high": [NUMBER]}, environment={"low": 1500})
+def field_validator_reads_another_field(base, Number):
+    class App(base):
+        low: Number = 0
+        high: Number = 3999
+
+        @field_validator("high")
+        @classmethod
+        def _check(cls, high, info):
+            if high < info.data.get("low", 0):
+                raise ValueError("high is below low")
+            return high
+
+    return App
+
+
+@shape(
+    {"db": [{"port": NUMBER}, {"port": NUMBER, "pool": NUMBER}], "db.port": [NUMBER], "db.pool": [NUMBER]},
+    environment={"db": {"pool": 7}},
+)
+def nested(base, Number):
+    class Db(BaseModel):
+        port: Number = 5
+        pool: Number = 2
+
+    class App(base):
+        db: Db = Db()
+
+    return App
+
+
+@shape(
+    {"db": [{"pool": NUMBER}], "db.pool": [NUMBER], "db.port": [NUMBER]}, defaults={"db": {"port": 6}}, models=("db",)
+)
+def frozen_default_with_arguments(base, Number):
+    class Db(BaseModel):
+        model_config = ConfigDict(frozen=True)
+        port: Number = 5
+        pool: Number = 2
+
+    class App(base):
+        db: Db = Db(port=6)
+
+    return App
+
+
+@shape({"pool.low": [NUMBER], "pool.high": [NUMBER], "pool": [{"low": NUMBER, "high": NUMBER}]})
+def nested_cross_field(base, Number):
+    class Pool(BaseModel):
+        low: int = 0
+        high: int = 2999
+
+        @model_validator(mode="after")
+        def _check(self):
+            if self.low > self.high:
+                raise ValueError("low is above high")
+            return self
+
+    class App(base):
+        pool: Pool = Field(default_factory=Pool)
+
+    return App
+
+
+@shape({"proxy": [None, {"port": NUMBER}], "proxy.port": [NUMBER], "spare.port": [NUMBER], "spare": [None]})
+def optional_models(base, Number):
+    class Proxy(BaseModel):
+        host: str = "proxy"
+        port: Number = 80
+
+    class App(base):
+        proxy: Proxy | None = Proxy()
+        spare: Proxy | None = None
+
+    return App
+
+
+def _entries(name):
+    return {"quotas": [{"hall": NUMBER}, {name: NUMBER}, {}], f"quotas.{name}": [NUMBER], "quotas.staff": [NUMBER]}
+
+
+@shape(_entries("kitchen"), defaults={"quotas": {"guests": 5, "staff": 9}})
+def dict_with_plain_names(base, Number):
+    class App(base):
+        quotas: dict[str, Number] = {"guests": 5, "staff": 9}
+
+    return App
+
+
+SHAPES.append(replace(SHAPES[-1], name="dict_with_odd_names", keys=_entries("living-room")))
+
+
+@shape(
+    {
+        "db": [{"port": NUMBER}, {"options": {"a": NUMBER}}],
+        "db.options": [{"b": NUMBER}],
+        "db.options.timeout": [NUMBER],
+    },
+    defaults={"db.options": {"sslmode": 1, "timeout": 10}},
+)
+def dict_in_a_model(base, Number):
+    class Db(BaseModel):
+        port: Number = 5
+        options: dict[str, Number] = {"sslmode": 1, "timeout": 10}
+
+    class App(base):
+        db: Db = Db()
+
+    return App
+
+
+@shape(
+    {
+        "devices": [{"a-1": {"rate": NUMBER}}, {"b": {"gain": NUMBER}}],
+        "devices.a-1": [{"gain": NUMBER}],
+        "devices.a-1.rate": [NUMBER],
+        "devices.b.rate": [NUMBER],
+    }
+)
+def models_in_a_dict(base, Number):
+    class Device(BaseModel):
+        rate: Number = 1
+        gain: Number = 2
+
+    class App(base):
+        devices: dict[str, Device] = {}
+
+    return App
+
+
+@shape({"rate": [NUMBER], "db.port": [NUMBER], "db": [{"port": NUMBER}]}, aliases={"rate": "RATE_LIMIT"})
+def aliases(base, Number):
+    class Db(BaseModel):
+        port: Number = Field(default=5, validation_alias=AliasChoices("portNumber", "port"))
+
+    class App(base):
+        rate: Number = Field(default=1, alias="RATE_LIMIT")
+        db: Db = Db()
+
+    return App
+
+
+@shape({"threshold": [NUMBER], "rate": [NUMBER]}, renames={"threshold": "gate"})
+def renamed_setting(base, Number, renamed=False):
+    class Old(base):
+        threshold: Number = 50
+        rate: Number = 1
+
+    class New(base):
+        gate: Number = Field(default=50, validation_alias=AliasChoices("gate", "threshold"))
+        rate: Number = 1
+
+    return New if renamed else Old
+
+
+@shape({"token": [TEXT], "db.password": [TEXT], "db.port": [NUMBER]})
+def secret_values(base, Number):
+    class Db(BaseModel):
+        password: SecretStr = SecretStr("default")
+        port: Number = 5
+
+    class App(base):
+        token: SecretStr | None = None
+        db: Db = Db()
+
+    return App
+
+
+@shape(
+    {"port": [NUMBER], "rate": [NUMBER]}, generated={"pool": ["port"]}, probe=lambda app: (app.url, app.pool.address)
+)
+def cached_properties(base, Number):
+    class App(base):
+        port: Number = 80
+        rate: Number = 1
+
+        @cached_property
+        def url(self):
+            return f"http://host:{self.port}"
+
+        @cached_property
+        def pool(self):
+            return Client(self.url)
+
+    return App
+
+
+@shape(
+    {"blocked": [TEXT], "rate": [NUMBER], "db.port": [NUMBER]},
+    generated={"_lock": [], "_salt": [], "_client": ["rate"]},
+    probe=lambda app: (app._pattern.pattern, app.db._dsn, app._client.address),
+)
+def private_attributes(base, Number):
+    class Db(BaseModel):
+        port: Number = 5
+        _dsn: str = ""
+
+        def model_post_init(self, context):
+            self._dsn = f"db:{self.port}"
+
+    class App(base):
+        blocked: str = "spam"
+        rate: Number = 1
+        db: Db = Db()
+        _lock = PrivateAttr(default_factory=threading.Lock)
+
+        def model_post_init(self, context):
+            self._pattern = re.compile(self.blocked)
+            self._salt = secrets.token_hex()
+            self._client = Client(self.rate)
+
+    return App
+
+
+@shape(
+    {"rate": [NUMBER], "auth.lifetime": [NUMBER], "auth": [{"lifetime": NUMBER}], "key": [TEXT]},
+    generated={"key": ["key"], "run": [], "auth.key": [], "auth.salt": []},
+    probe=lambda app: app.topic == f"{app.rate}/{app.run}",
+)
+def generated_values(base, Number):
+    class Auth(BaseModel):
+        key: str = Field(default_factory=secrets.token_hex)
+        salt: str = ""
+        lifetime: Number = 60
+
+        @model_validator(mode="after")
+        def _generate(self):
+            self.salt = self.salt or secrets.token_hex()
+            return self
+
+    class App(base):
+        rate: Number = 1
+        run: str = Field(default_factory=secrets.token_hex)
+        key: str = ""
+        auth: Auth = Field(default_factory=Auth)
+        _topic: str = ""
+
+        @model_validator(mode="after")
+        def _generate(self):
+            if not self.key:
+                self.key = secrets.token_hex()
+            self._topic = f"{self.rate}/{self.run}"
+            return self
+
+        @property
+        def topic(self):
+            return self._topic
+
+    return App
+
+
+@shape({"name": [TEXT], "cache.ttl": [NUMBER], "cache.prefix": [TEXT]}, derived=("cache.prefix", "cache.url"))
+def inherit_unless_set(base, Number):
+    class Cache(BaseModel):
+        ttl: Number = 60
+        prefix: str | None = None
+        url: str = ""
+
+        @model_validator(mode="after")
+        def _derive(self):
+            self.url = self.url or f"cache?ttl={self.ttl}"
+            return self
+
+    class App(base):
+        name: str = "shop"
+        cache: Cache = Field(default_factory=Cache)
+
+        @model_validator(mode="after")
+        def _inherit(self):
+            if "prefix" not in self.cache.model_fields_set:
+                self.cache.prefix = f"{self.name}:"
+            return self
+
+    return App
+
+
+@shape({"rate": [NUMBER], "burst": [NUMBER]}, derived=("burst",), probe=lambda app: app.model_dump()["total"])
+def computed_fields(base, Number):
+    class App(base):
+        rate: Number = 1
+        burst: int = Field(default_factory=lambda values: -values["rate"])
+
+        @computed_field
+        @property
+        def total(self) -> int:
+            return self.rate + self.burst
+
+    return App
+
+
+@shape({"rate": [NUMBER], "api_rate": [NUMBER]}, derived=("api_rate",))
+def own_init(base, Number):
+    class App(base):
+        rate: Number = 1
+        api_rate: Number | None = None
+        mode: Literal["plain", "strict"] = "plain"
+
+        def __init__(self, **values):
+            super().__init__(**{"mode": "strict", **values})
+            if self.api_rate is None:
+                self.api_rate = -self.rate
+
+    return App
+
+
+@shape({"low": [NUMBER], "rate": [NUMBER]}, copy={"high": 2999, "dry_run": True})
+def copied_object(base, Number):
+    class App(base):
+        low: int = 0
+        high: int = 9999
+        rate: Number = 1
+        dry_run: bool = False
+
+        @model_validator(mode="after")
+        def _check(self):
+            if self.low > self.high:
+                raise ValueError("low is above high")
+            return self
+
+    return App

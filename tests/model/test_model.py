@@ -1,0 +1,26 @@
+"""The model test. `tox -e model` runs 10,000 histories, and shrinks a failing one."""
+
+import os
+
+import pytest
+from hypothesis import HealthCheck, Phase, seed, settings
+from hypothesis.stateful import run_state_machine_as_test
+
+from tests.model.machine import FleetMachine
+from tests.model.shapes import SHAPES
+
+HISTORIES = int(os.environ.get("MODEL_HISTORIES", "0"))
+"""For all shapes together."""
+
+
+@pytest.mark.parametrize("shape", SHAPES, ids=lambda shape: shape.name)
+def test_workers_hold_what_the_manual_guarantees(shape):
+    options = settings(
+        max_examples=-(-(HISTORIES or 300) // len(SHAPES)),
+        stateful_step_count=10,
+        phases=[Phase.generate, Phase.shrink] if HISTORIES else [Phase.generate],
+        suppress_health_check=list(HealthCheck),
+        report_multiple_bugs=False,
+    )
+    machine = seed(f"{shape.name} {os.environ.get('MODEL_SEED', '')}")(lambda: FleetMachine(shape))
+    run_state_machine_as_test(machine, settings=options)
