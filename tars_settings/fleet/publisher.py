@@ -102,8 +102,7 @@ class Publisher:
                 repaired |= self._repaired_topics & {topics.trust}
             # After the broker has lost messages, workers can have newer pushes than this host.
             last = None if repaired else find_repeated(store, scope, signer.key_id, delta)
-            # Workers try a refused value again when they get a new push. A missing file can exist now.
-            if last and last.epoch not in {epoch for epoch, _ in self._observer.look().refusals(scope)}:
+            if last and not self._observer.look().is_worth_repeating(scope, last):
                 return Push(self._observer, signer, scope, last), True
             epoch = next_epoch(
                 journals, signer.key_id, delta.keys, self._client.runtime.revision_time(), store.trust.document

@@ -23,8 +23,9 @@ from tars_settings.fleet.setting_names import find_keys, suggest
 from tars_settings.fleet.typed_text import parse_texts
 from tars_settings.fleet.worker import Note, Worker, describe_problems, find_notes, has_received
 from tars_settings.protocol.entries import as_ordinary_keys
+from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment, effective, merge
-from tars_settings.protocol.names import ALL, scopes_above, service_of
+from tars_settings.protocol.names import ALL, KeySet, scopes_above, service_of
 from tars_settings.settings.schema import Schema, describe_message
 from tars_settings.text import list_names
 
@@ -192,7 +193,11 @@ class View:
         that has ended in order has no problem either. A push has ten seconds to reach all workers.
         """
         report, notes = self.report(worker.service), list(find_notes(worker, self.pushes.store, self.pushes.now()))
-        names = {note: report.find_variables(worker, note.key) for note in notes if note.kind == "hidden"}
+        names = {
+            note: "the application" if note.key in worker.status.assigned else report.find_variables(worker, note.key)
+            for note in notes
+            if note.kind == "hidden"
+        }
         return [replace(note, variable=names[note]) if names.get(note) else note for note in notes]
 
     def find_problems(self, worker: Worker) -> list[str]:
@@ -203,6 +208,15 @@ class View:
         """Return the pushed values of a scope that workers refuse, each as an epoch and a key."""
         refusals = (refusal for worker in self.workers(scope) for refusal in worker.status.refused)
         return set(islice(((other.epoch, other.key) for other in refusals if other.scope == scope), MAX_REFUSALS))
+
+    def is_worth_repeating(self, scope: str, push: Delta) -> bool:
+        """Return whether publishing a push again can change a worker.
+
+        Workers retry a rejected value with each new push, and a new push replaces what an application has assigned.
+        """
+        keys = KeySet(push.keys)
+        assigned = (key for worker in self.workers(scope) for key in worker.status.assigned)
+        return any(epoch == push.epoch for epoch, _ in self.refusals(scope)) or any(map(keys.overlaps, assigned))
 
     # Settings, as the workers describe them
 

@@ -17,7 +17,7 @@ from tars_settings.live.watch import differ
 from tars_settings.mask import mask_passwords
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.status import hash_schema
-from tars_settings.settings.assigned import record_assigned
+from tars_settings.settings.assigned import overwritten_keys, record_assigned
 from tars_settings.settings.attempt import Attempt
 from tars_settings.settings.config import FleetConfig
 from tars_settings.settings.fields import fields_of, variables
@@ -211,6 +211,10 @@ class JoinedClass(Generic[S]):
         """Remember the present settings, because the program now reads those that need a restart."""
         if self.snapshot:
             self._in_use = self.snapshot.settings
+
+    def overwritten_keys(self) -> list[str]:
+        """Return the pushed keys whose values the application has overwritten in its own object."""
+        return overwritten_keys(self.follower, self.snapshot.assignments) if self.follower and self.snapshot else []
 
     def restart_keys(self) -> list[str]:
         """Return the settings whose new value needs a restart of the program."""

@@ -95,7 +95,8 @@ class LocalWorker(Delegate):
         # The newest rejections of each class come first, because an operator may be waiting for them.
         refused = dict.fromkeys(filter(None, chain(*zip_longest(*(reversed(s.refused) for s in snapshots)))))
         shadowed = tuple(dict.fromkeys(shadow for snapshot in snapshots for shadow in snapshot.shadowed))
-        hidden = dict.fromkeys(key for snapshot in snapshots for key in snapshot.hidden)
+        assigned = dict.fromkeys(key for joined in classes for key in joined.overwritten_keys())
+        hidden = dict.fromkeys(key for snapshot in snapshots for key in snapshot.hidden) | assigned
         unknown = [key for key in snapshots[0].unknown if all(key in s.unknown for s in snapshots)] if snapshots else []
         return Status(
             state,
@@ -104,6 +105,7 @@ class LocalWorker(Delegate):
             refused=tuple(refused)[:MAX_STATUS_ITEMS],
             shadowed=shadowed if len(shadowed) <= MAX_SHADOWS else None,
             hidden=shorten_texts(hidden, MAX_STATUS_KEYS),
+            assigned=shorten_texts(assigned, MAX_STATUS_KEYS),
             unknown=shorten_texts(unknown, MAX_STATUS_KEYS),
             restart=shorten_texts([key for joined in classes for key in joined.restart_keys()], MAX_STATUS_KEYS),
             problems=shorten_texts((*self._own_problems(), *problems, *store.skipped_pushes())),

@@ -86,6 +86,8 @@ class Status(Struct, frozen=True, omit_defaults=True):
     """The worker's status just before a clean exit (H6). Only in a message that announces such an exit."""
     shadowed: Annotated[tuple[Shadow, ...], Meta(max_length=MAX_SHADOWS)] | None = None
     """Pushed values that a stronger scope overrides. None if there are too many, and before version 0.5.0."""
+    assigned: Annotated[tuple[Text, ...], Meta(max_length=MAX_STATUS_KEYS)] = ()
+    """The keys in `hidden` that the application has overwritten by an assignment. A new push replaces such a value."""
 
     def uses(self, journal_ids: Collection[str]) -> bool:
         """Return whether the worker uses one of these journals."""

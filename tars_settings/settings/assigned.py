@@ -21,7 +21,7 @@ from tars_settings.settings.object_tree import (
     leaves,
     value_at,
 )
-from tars_settings.settings.provenance import Assigned
+from tars_settings.settings.provenance import Assigned, Provenance
 
 
 def record_assigned(
@@ -43,6 +43,21 @@ def record_assigned(
 def active(assigned: Mapping[Path, Assigned], origins: Mapping[str, Any]) -> dict[Path, Any]:
     """Return the assigned values that no push has replaced. *origins* is a result of `find_origins`."""
     return {path: it.value for path, it in assigned.items() if it.overrides == _pushes_at(origins, path)}
+
+
+def assigned_paths(settings: BaseModel) -> list[Path]:
+    """Return where a joined object holds values that the application has assigned, recorded or not."""
+    provenance: Provenance | None = getattr(settings, "__provenance__", None)
+    if provenance is None:
+        return []
+    return [*provenance.pinned, *(() if provenance.built is None else changed_fields(provenance.built, settings))]
+
+
+def overwritten_keys(settings: BaseModel, assignments: Iterable[Assignment]) -> list[str]:
+    """Return the pushed keys whose values the application has overwritten in a joined object."""
+    paths = assigned_paths(settings)
+    origins = find_origins(assignments) if paths else {}
+    return sorted({key for path in paths for key in origins_at(origins, join_names(path))})
 
 
 def changed_fields(old: Any, new: Any, path: Path = ()) -> Iterator[Path]:

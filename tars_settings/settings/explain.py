@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
-from itertools import chain, groupby
+from itertools import groupby
 from operator import attrgetter
 from typing import Any
 
@@ -14,8 +14,8 @@ from pydantic_core import PydanticUndefined
 
 from tars_settings.limits import LATEST_UNIX_S
 from tars_settings.protocol.merge import Assignment, find_origins, look_up, merge, origins_at
-from tars_settings.protocol.names import keys_above
-from tars_settings.settings.assigned import changed_fields
+from tars_settings.protocol.names import join_names, keys_above, overlap
+from tars_settings.settings.assigned import assigned_paths
 from tars_settings.settings.fields import Field, find_key, input_at, path_to, variables
 from tars_settings.settings.local_files import LocalFiles
 from tars_settings.settings.model import FleetSettingsSource, Settings
@@ -101,22 +101,13 @@ def explain(settings: Settings, key: str) -> Explanation:
     if value is PydanticUndefined:
         value = None  # The key is below an optional model or in a dict.
     found = list(_find_origins(settings, key, path))
-    if _is_assigned(settings, tuple(field.name for field in path)):
+    if any(overlap(join_names(other), join_names(field.name for field in path)) for other in assigned_paths(settings)):
         found.insert(0, Origin("assignment", value, "by the application"))
     if found and found[0].source == "default":
         # If another source sets a part of a nested model, the rest has the defaults of the nested class.
         found[0] = replace(found[0], value=value)
     hide = partial(mask_setting, path, key)
     return Explanation(key, hide(value), tuple(replace(origin, value=hide(origin.value)) for origin in found))
-
-
-def _is_assigned(settings: Settings, path: tuple[str, ...]) -> bool:
-    """Return whether the application has assigned a value of a joined object, or a part of that value."""
-    provenance: Provenance | None = getattr(settings, "__provenance__", None)
-    if provenance is None:
-        return False
-    recent = () if provenance.built is None else changed_fields(provenance.built, settings)
-    return any(other[: len(path)] == path[: len(other)] for other in chain(provenance.pinned, recent))
 
 
 def _find_origins(settings: Settings, key: str, path: list[Field]) -> Iterator[Origin]:

@@ -17,6 +17,7 @@ from tests.compatibility.later_release import LaterRelease
 from tests.compatibility.released_fleet import FOLDERS, ReleasedFleet, read_fleet
 from tests.compatibility.settings import SttSettings
 from tests.support.brokers import Mosquitto
+from tests.support.clocks import fixed_clock
 from tests.support.command_line import Person
 from tests.support.fleets import BrokerFleet
 from tests.support.old_release import OldRelease, OldWorker
@@ -219,3 +220,22 @@ def test_a_revocation_since_today_does_not_keep_what_the_thief_has_just_pushed(f
     lost = fleet.ann.read("keys", "revoke", "ben", "--since", time.strftime("%Y-%m-%d"))
     assert "volume" in {value["key"] for value in lost}
     assert fleet.ann.read("get", "stt-worker@hall", "volume", "--reveal") == 1
+
+
+@each_release
+def test_both_releases_read_pushes_that_are_ordered_across_scopes(
+    old: OldRelease, fleet: ReleasedFleet, old_worker: OldWorker, new_worker: Live[SttSettings]
+) -> None:
+    """Within one second, the second push carries an `order`. Only the new worker reports what is overridden."""
+    with fixed_clock():
+        for scope in ("stt-worker@attic", "stt-worker@cellar"):
+            fleet.ann.type("push", scope, "language=fr")
+        result = fleet.ann.read("push", "stt-worker", "language=en", "audio.gain=7")
+    assert b'"order":' in fleet.ann.run("export").stdout.encode().replace(b" ", b"")
+    assert [(answer["worker"], answer["key"]) for answer in result["stronger"]] == [
+        ("stt-worker@attic", "language"),
+        ("stt-worker@cellar", "language"),
+    ]
+    assert new_worker.current.model_dump() == old_worker.settings
+    assert (new_worker.current.language, new_worker.current.audio.gain) == ("fr", 7)
+    assert old.read(fleet.ben, "push", "stt-worker", "audio.gain=8")["is_ok"]

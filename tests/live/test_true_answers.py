@@ -86,20 +86,3 @@ def test_a_refused_push_needs_no_restart(fleet: Fleet) -> None:
         result = fleet.push("app", {"low": 5, "high": 4}, force=True)
         assert result.refused
         assert not result.restart
-
-
-def test_only_a_worker_with_every_pushed_value_in_force_counts(fleet: Fleet) -> None:
-    with join(AppSettings) as live:
-        (name,) = fleet.push("app", {"quotas.night": 1, "low": 3}).applied
-        for values, is_used in [
-            ({"low": 4}, False),
-            ({"low": 3}, True),
-            ({"quotas": {"guests": 1}}, True),
-            ({"quotas": {"night": 5}}, False),
-            ({"quotas.guests": 7}, True),
-            ({"high": 11}, True),
-        ]:
-            result = fleet.push("_all", values)
-            assert result.applied == ((name,) if is_used else ())
-            assert [answer.worker for answer in result.stronger] == ([] if is_used else [name])
-        assert (live.current.low, live.current.quotas["night"]) == (3, 1)

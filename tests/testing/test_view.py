@@ -12,6 +12,7 @@ import pytest
 from tars_settings import Settings, join
 from tars_settings.fleet.fleet import look
 from tars_settings.fleet.view import View
+from tars_settings.protocol.journal import Delta
 from tars_settings.storage.replica import Replica
 from tars_settings.testing import InMemoryFleet
 from tests.support.waiting import wait_until
@@ -59,6 +60,7 @@ def test_no_question_sends_waits_or_writes(
         "worker": view.workers()[0],
         "scopes": ["app", "_all"],
         "assignments": [],
+        "push": Delta(1, 0),
         "keys": ["volume"],
         "names": ["VOLUME"],
         "texts": {"volume": "8"},
