@@ -231,7 +231,8 @@ def test_both_releases_read_pushes_that_are_ordered_across_scopes(
         for scope in ("stt-worker@attic", "stt-worker@cellar"):
             fleet.ann.type("push", scope, "language=fr")
         result = fleet.ann.read("push", "stt-worker", "language=en", "audio.gain=7")
-    assert b'"order":' in fleet.ann.run("export").stdout.encode().replace(b" ", b"")
+    fleet.ann.type("export", export := fleet.ann.state_dir / "after.jsonl")
+    assert '"order":' in export.read_text()
     assert [(answer["worker"], answer["key"]) for answer in result["stronger"]] == [
         ("stt-worker@attic", "language"),
         ("stt-worker@cellar", "language"),

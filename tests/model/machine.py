@@ -8,6 +8,7 @@ from contextlib import ExitStack
 from functools import reduce
 from itertools import count
 
+import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
 
@@ -93,6 +94,21 @@ class FleetMachine(RuleBasedStateMachine):
     @rule(number=choices)
     def roll_back_to(self, number):
         self._return_to(*pick(self._restorable(), number))
+
+    @precondition(lambda self: self._gaps())
+    @rule(number=choices)
+    def roll_back_to_a_gap(self, number):
+        scope, revision = pick(self._gaps(), number)
+        with pytest.raises(PushError, match="there is no push"):
+            self.fleet.roll_back(scope, to=revision)
+
+    @precondition(lambda self: self.shape.compacts and all(len(it.pushes) < 10 for it in self.scopes.values()))
+    @rule(scope=scopes, key=choices, thousands=st.lists(st.sampled_from(THOUSANDS), min_size=13, max_size=13))
+    def push_until_compaction_and_roll_back(self, scope, key, thousands):
+        """A journal keeps only its last ten pushes complete."""
+        for number in thousands:
+            self._push(scope, [(key, number, 0)], 0, force=True)
+        self._return_to(scope, self.scopes[scope].pushes[-13])
 
     @rule(seconds=st.sampled_from([1, 30, 60]))
     def wait(self, seconds):
@@ -186,6 +202,10 @@ class FleetMachine(RuleBasedStateMachine):
     def _restorable(self):
         return [(name, push) for name, scope in self.scopes.items() for push in scope.pushes[:-1]]
 
+    def _gaps(self):
+        revisions = {name: {push.revision for push in scope.pushes} for name, scope in self.scopes.items()}
+        return [(name, n + 1) for name, own in revisions.items() for n in sorted(own) if n + 1 not in own]
+
     def _undo(self, scope, push, by_revision):
         result = self.fleet.roll_back(scope, push.revision if by_revision else None)
         self.scopes[scope].undo(result.epoch, push)
@@ -193,12 +213,9 @@ class FleetMachine(RuleBasedStateMachine):
 
     def _return_to(self, scope, push):
         result = self.fleet.roll_back(scope, to=push.revision)
-        if not result.is_unchanged and not self._repeats(scope, result):
+        if not result.is_unchanged:
             self.scopes[scope].return_to(result.epoch, push)
             self._check_push(scope, result)
-
-    def _repeats(self, scope, result):
-        return result.epoch == self.scopes[scope].pushes[-1].revision
 
     # The guarantees
 

@@ -51,6 +51,8 @@ class Shape:
     """What the environment of one host sets."""
     aliases: dict = field(default_factory=dict)
     """The names under which the plain class takes top-level fields."""
+    compacts: bool = False
+    """Whether histories can be long enough for a journal to be compacted. They take several times as long."""
     copy: dict | None = None
     """If set, the application joins `model_copy(update=...)` of its object."""
     renames: dict = field(default_factory=dict)
@@ -71,7 +73,7 @@ class Client:
         self.address = address
 
 
-@shape({"rate": [NUMBER], "name": [TEXT]}, environment={"name": "local"})
+@shape({"rate": [NUMBER], "name": [TEXT]}, environment={"name": "local"}, compacts=True)
 def flat(base, Number):
     class App(base):
         rate: Number = 1
@@ -80,7 +82,7 @@ def flat(base, Number):
     return App
 
 
-@shape({"low": [NUMBER], "high": [NUMBER], "backend": [TEXT]})
+@shape({"low": [NUMBER], "high": [NUMBER], "backend": [TEXT]}, compacts=True)
 def cross_field(base, Number):
     class App(base):
         low: int = 0
