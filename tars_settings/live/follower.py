@@ -16,7 +16,7 @@ from tars_settings.settings.model import Settings
 from tars_settings.settings.object_tree import (
     MISSING,
     Path,
-    are_equal,
+    are_same,
     cached_names,
     children,
     detached,
@@ -41,9 +41,12 @@ def check_object(settings: object) -> None:
 def rebuild(settings: S, local: LocalValues) -> Snapshot[S]:
     """Return an object as this one was built, with its generated values but without the application's assignments.
 
-    *local* stands in for the sources of a copy. If the values are no longer valid, return a copy of the object.
+    *local* stands in for the sources of a copy. If the values are no longer valid, or if the object's origin is
+    unknown, as after unpickling, return a copy of it.
     """
     copy = detached(settings)
+    if not hasattr(settings, "__provenance__") and not hasattr(settings, "__copied__"):
+        return Snapshot(copy)
     provenance = getattr(settings, "__provenance__", None) or Provenance(local, getattr(settings, "__copied__", ()))
     local = replace(provenance.local, values=detached(provenance.local.values), assigned={})
     object.__setattr__(copy, "__provenance__", provenance)
@@ -77,16 +80,19 @@ class _Update:
         self._replaced = {path[:depth] for path in replaced for depth in range(len(path) + 1)}
         self._models: list[tuple[Path, BaseModel, dict[str, Any], set[str]]] = []
         self._changed: set[Path] = set()
+        self._copies: dict[int, Any] = {}
+        """The application's counterpart of each part of the snapshot, so that references between parts stay intact."""
 
     def plan(self, model: BaseModel, seen: Any, before: Any, new: Any, path: Path) -> None:
         own, present, old, values = children(model), children(seen), children(before), children(new)
-        changes = {}
+        changes, self._copies[id(new)] = {}, model
         for name in old.keys() | values.keys():
             place, value, previous = (*path, name), values.get(name, MISSING), old.get(name, MISSING)
-            if _can_change(value) and type(own.get(name)) is type(present.get(name)) is type(value):
+            is_nested = _can_change(value) and not name.startswith("_")
+            if is_nested and type(own.get(name)) is type(present.get(name)) is type(value):
                 self.plan(own[name], present[name], previous, value, place)  # A module may hold this nested model.
-            elif place in self._different and (place in self._replaced or not are_equal(previous, value)):
-                changes[name] = detached(value)
+            elif place in self._different and (place in self._replaced or not are_same(previous, value)):
+                changes[name] = detached(value, self._copies)
                 self._changed.add(place)
         assigned = seen.model_fields_set - getattr(before, "model_fields_set", set()) - changes.keys()
         self._models.append((path, model, changes, new.model_fields_set | assigned))

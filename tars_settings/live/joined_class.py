@@ -5,6 +5,7 @@ import threading
 import traceback
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
@@ -39,6 +40,7 @@ Source = Callable[[Sequence[Assignment]], Sequence[Assignment]]
 """See `JoinedClass.find_assignments`."""
 
 MAX_FORMER_SECRETS = 100
+CONFLICT = "pushes are validated without them, because they conflict with the fleet's values"
 
 _log = logging.getLogger("tars_settings")
 
@@ -155,7 +157,11 @@ class JoinedClass(Generic[S]):
         else:
             seen, before = detached(self.follower), self.snapshot or rebuild(self.follower, local)
             local, problem = self._with_assigned(local, before, seen)
-            snapshot = build(local, previous=self.snapshot, former=before.settings)
+            build = partial(build, previous=self.snapshot, former=before.settings)
+            if not (candidate := _build_with_assigned(build, local, before)):
+                problem = CONFLICT if local.assigned else problem
+                local = replace(local, assigned={})
+            snapshot = candidate or build(local)
             replaced = local.assigned.keys() - snapshot.settings.__provenance__.pinned
             follow(self.follower, seen, before.settings, snapshot.settings, replaced)
             self._set_problem("assigned values", problem)
@@ -214,7 +220,7 @@ class JoinedClass(Generic[S]):
 
     def overwritten_keys(self) -> list[str]:
         """Return the pushed keys whose values the application has overwritten in its own object."""
-        return overwritten_keys(self.follower, self.snapshot.assignments) if self.follower and self.snapshot else []
+        return overwritten_keys(self.follower) if self.follower else []
 
     def restart_keys(self) -> list[str]:
         """Return the settings whose new value needs a restart of the program."""
@@ -257,6 +263,16 @@ class JoinedClass(Generic[S]):
         self.problems = {subject: text for subject, text in self.problems.items() if subject == "__init__"}
         for start in self._threads:
             start()
+
+
+def _build_with_assigned(
+    build: Callable[[LocalValues], Snapshot[S]], local: LocalValues, before: Snapshot[S]
+) -> Snapshot[S] | None:
+    """Return new settings with the application's assigned values. None if there are none, or no valid such settings."""
+    with suppress(Exception):  # Validators can raise anything.
+        if local.assigned and (snapshot := build(local)).settings is not before.settings:
+            return snapshot
+    return None
 
 
 def log_error(text: str, classes: Iterable[JoinedClass[Any]]) -> None:

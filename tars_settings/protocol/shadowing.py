@@ -26,7 +26,7 @@ def find_shadowed(assignments: Sequence[Assignment]) -> list[tuple[Assignment, A
         for assignment in contested:
             if not _contains(look_up(in_effect, assignment.key), look_up(wanted, assignment.key)):
                 winners = [a for a in origins_at(origins, assignment.key).values() if a.push in places]
-                # An empty object leaves no trace in the origins if it is merged with another one.
+                # A weaker object can have taken the place of a null in between.
                 winners = winners or [a for a in others if overlap(a.key, assignment.key) and not a.is_unset]
                 result.append((assignment, max(winners, key=lambda a: places[a.push])))
     return result

@@ -40,9 +40,19 @@ def record_assigned(
     return result
 
 
-def active(assigned: Mapping[Path, Assigned], origins: Mapping[str, Any]) -> dict[Path, Any]:
-    """Return the assigned values that no push has replaced. *origins* is a result of `find_origins`."""
-    return {path: it.value for path, it in assigned.items() if it.overrides == _pushes_at(origins, path)}
+def active(assigned: Mapping[Path, Assigned], origins: Mapping[str, Any]) -> dict[Path, list[Assignment]]:
+    """Return where assigned values apply, each with the later pushes that change only a part of it.
+
+    *origins* is a result of `find_origins`.
+    """
+    result = {}
+    for path, it in assigned.items():
+        key = join_names(path)
+        current = origins_at(origins, key)
+        later = [a for leaf, a in current.items() if it.overrides.get(leaf) != a.push]
+        if it.overrides.keys() <= current.keys() and all(a.key.startswith(f"{key}.") for a in later):
+            result[path] = later
+    return result
 
 
 def assigned_paths(settings: BaseModel) -> list[Path]:
@@ -53,11 +63,27 @@ def assigned_paths(settings: BaseModel) -> list[Path]:
     return [*provenance.pinned, *(() if provenance.built is None else changed_fields(provenance.built, settings))]
 
 
-def overwritten_keys(settings: BaseModel, assignments: Iterable[Assignment]) -> list[str]:
+def overwritten_keys(settings: BaseModel) -> list[str]:
     """Return the pushed keys whose values the application has overwritten in a joined object."""
-    paths = assigned_paths(settings)
-    origins = find_origins(assignments) if paths else {}
-    return sorted({key for path in paths for key in origins_at(origins, join_names(path))})
+    provenance: Provenance | None = getattr(settings, "__provenance__", None)
+    if provenance is None:
+        return []
+    recent = [] if provenance.built is None else list(changed_fields(provenance.built, settings))
+    origins = find_origins(provenance.assignments) if recent or provenance.pinned else {}
+    keys = {key for path in recent for key in origins_at(origins, join_names(path))}
+    return sorted(keys.union(overridden_leaves(provenance.local.assigned, provenance.pinned, origins)))
+
+
+def overridden_leaves(
+    assigned: Mapping[Path, Assigned], paths: Iterable[Path], origins: Mapping[str, Any]
+) -> list[str]:
+    """Return the pushed keys that the assigned values at some paths override."""
+    return [
+        leaf
+        for path in paths
+        for leaf, assignment in origins_at(origins, join_names(path)).items()
+        if assigned[path].overrides.get(leaf) == assignment.push
+    ]
 
 
 def changed_fields(old: Any, new: Any, path: Path = ()) -> Iterator[Path]:
@@ -73,5 +99,5 @@ def changed_fields(old: Any, new: Any, path: Path = ()) -> Iterator[Path]:
             yield (*path, name)
 
 
-def _pushes_at(origins: Mapping[str, Any], path: Path) -> frozenset[object]:
-    return frozenset(assignment.push for assignment in origins_at(origins, join_names(path)).values())
+def _pushes_at(origins: Mapping[str, Any], path: Path) -> dict[str, object]:
+    return {leaf: assignment.push for leaf, assignment in origins_at(origins, join_names(path)).items()}

@@ -14,6 +14,7 @@ from types import CodeType, FunctionType
 from typing import Any, Literal, NamedTuple
 
 from pydantic import BaseModel
+from pydantic_settings import BaseSettings
 
 EVERYTHING = "*"
 """Stands for all attributes in a set of dependencies."""
@@ -48,8 +49,10 @@ def attribute_dependencies(model: type[BaseModel], name: str) -> Dependencies:
     direct, possible = _named_by_raw_validators(model, name)
     info = model.__private_attributes__.get(name) or model.__pydantic_fields__.get(name)
     has_factory = info is not None and info.default_factory is not None
-    for steps in _initialisers(model):
-        everything = _reads(steps)
+    for function, steps in _initialisers(model):
+        # The `__init__` of a nested model also gets the fields as arguments.
+        has_fields = function == "__init__" and not issubclass(model, BaseSettings)
+        everything = {EVERYTHING} if has_fields else _reads(steps)
         for position, step in enumerate(steps):
             if step.name == name and step.kind == "store":
                 statement = list(takewhile(lambda other: other.line >= step.line, steps[position::-1]))  # noqa: B023
@@ -69,7 +72,10 @@ def _named_by_raw_validators(model: type[BaseModel], name: str) -> tuple[set[str
     of_model = [_strings(it.func) for it in decorators.model_validators.values() if it.info.mode != "after"]
     direct = {string for function in own for string in _strings(function)}
     possible = {string for strings in of_model if name in strings for string in strings}
-    return direct & model.__pydantic_fields__.keys(), possible & model.__pydantic_fields__.keys()
+    # A wrap validator has the instance in a local variable, so what it reads is unknown.
+    wraps = [it.func for it in decorators.model_validators.values() if it.info.mode == "wrap"]
+    unknown = {EVERYTHING for function in wraps for step in _steps(function) if step[:2] == ("store", name)}
+    return direct & model.__pydantic_fields__.keys(), possible & model.__pydantic_fields__.keys() | unknown
 
 
 def _strings(function: Any) -> set[str]:
@@ -77,11 +83,11 @@ def _strings(function: Any) -> set[str]:
 
 
 @lru_cache(maxsize=256)
-def _initialisers(model: type[BaseModel]) -> list[Sequence[_Step]]:
-    """Return the code that runs on a new instance, and the methods that it calls."""
+def _initialisers(model: type[BaseModel]) -> list[tuple[str, Sequence[_Step]]]:
+    """Return the methods that run on a new instance, and those that they call, with their names."""
     validators = model.__pydantic_decorators__.model_validators
     names = {*_INITIALISERS, *(name for name, validator in validators.items() if validator.info.mode == "after")}
-    return [_steps(function) for name in _reachable(model, names) for function in _definitions(model, name)]
+    return [(name, _steps(function)) for name in _reachable(model, names) for function in _definitions(model, name)]
 
 
 def _resolve(model: type[BaseModel], names: set[str]) -> frozenset[str]:

@@ -6,7 +6,7 @@ fields, extras and private attributes, but not its cached properties.
 
 import copy
 import dataclasses
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Set
 from functools import cached_property
 from typing import Any, TypeVar
 
@@ -24,6 +24,14 @@ def are_equal(value: Any, other: Any) -> bool:
     try:
         return value is other or bool(value == other)
     except Exception:  # User types can raise anything, and numpy's arrays do.
+        return False
+
+
+def are_same(value: Any, other: Any) -> bool:
+    """Return whether two values are equal and look alike. `1` and `True` do not, nor `Decimal("0.1")` and `"0.10"`."""
+    try:
+        return value is other or (are_equal(value, other) and (isinstance(value, Set) or repr(value) == repr(other)))
+    except Exception:  # User types can raise anything.
         return False
 
 
@@ -71,7 +79,7 @@ def models(value: Any) -> dict[Path, BaseModel]:
 
 def differences(old: Mapping[Path, Any], new: Mapping[Path, Any]) -> set[Path]:
     """Return the paths at which two results of `leaves` differ."""
-    return {path for path in old.keys() | new.keys() if not are_equal(old.get(path, MISSING), new.get(path, MISSING))}
+    return {path for path in old.keys() | new.keys() if not are_same(old.get(path, MISSING), new.get(path, MISSING))}
 
 
 def value_at(value: Any, path: Path) -> Any:

@@ -1,5 +1,6 @@
 """Changing a part of a default: after a push of `audio.gain`, the rest of `audio` is as before."""
 
+import dataclasses
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import lru_cache
@@ -7,6 +8,7 @@ from typing import Any, Literal, get_origin
 
 from pydantic import BaseModel
 from pydantic_core import SchemaValidator, core_schema
+from pydantic_settings import BaseSettings
 
 from tars_settings.settings.fields import fields_of
 from tars_settings.settings.object_tree import are_equal, detached
@@ -22,6 +24,9 @@ def update_object(present: Any, changes: dict[str, Any]) -> Any:
     if isinstance(present, Mapping):
         return {**present, **changes}
     fields = [field for field in fields_of(type(present)).values() if field.inputs and hasattr(present, field.name)]
+    if dataclasses.is_dataclass(present):
+        derived = {field.name for field in dataclasses.fields(present) if not field.init}
+        fields = [field for field in fields if field.name not in derived]
     if not fields:
         return changes
     values = {field.inputs[0]: getattr(present, field.name) for field in fields}
@@ -74,11 +79,13 @@ def _build(
     default: BaseModel, given: tuple[str, ...], values: Mapping[str, Any], changes: Mapping[str, Any]
 ) -> BaseModel:
     """Return a new model from the *given* fields of *values*, which are not validated again, and from the changes."""
-    fields, new = fields_of(type(default)), type(default).__new__(type(default))
-    inputs = {name: detached(values[name]) for field in given for name in fields[field].inputs[:1]}
-    partial_validator(type(default), given).validate_python(
-        {**(default.model_extra or {}), **inputs, **changes}, self_instance=new
-    )
+    model = type(default)
+    inputs = {name: detached(values[name]) for field in given for name in fields_of(model)[field].inputs[:1]}
+    inputs = {**(default.model_extra or {}), **inputs, **changes}
+    if model.__pydantic_custom_init__ and not isinstance(default, BaseSettings):  # That one would read its sources.
+        return model(**inputs)
+    new = model.__new__(model)
+    partial_validator(model, given).validate_python(inputs, self_instance=new)
     return new
 
 

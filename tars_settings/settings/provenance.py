@@ -15,8 +15,8 @@ class Assigned(NamedTuple):
     """A value that the application has assigned to its settings object."""
 
     value: Any
-    overrides: frozenset[object]
-    """The pushes that had set this key at the time. The value applies as long as exactly these do."""
+    overrides: Mapping[str, object]
+    """The pushes that had set this key or parts of it at the time, by key."""
 
 
 @dataclass(frozen=True)

@@ -152,10 +152,13 @@ class Selection(Generic[S]):
     def _replay_without_removed(self, excluded: Excluded, position: int) -> Excluded:
         """Replay the timeline through a removal, without the values that it and the removals since then remove."""
         removed: dict[AssignmentId, None] = {}
+        gone = {id_ for id_, refusal in excluded.items() if refusal is None}
         start, cursor = position, position + 1
         while cursor > start:  # Newest first: a removal that was itself rolled back removes nothing.
             cursor -= 1
+            # A rejected rollback has still removed a value if the worker fell back to the one before it.
             ids = self._timeline.removed_by(cursor, {*excluded, *removed})
+            ids += [id_ for id_ in self._timeline.removed_by(cursor, removed) if id_ in gone]
             removed |= dict.fromkeys(ids)
             start = min([start, *map(self._timeline.position, ids)])
         result: Excluded = {**self._excluded_before(start), **removed}

@@ -1,7 +1,11 @@
 """The application's own assignments and constructors, beside pushes."""
 
+import pickle
+from decimal import Decimal
+from typing import Literal
+
 import pytest
-from pydantic import BaseModel, model_validator
+from pydantic import BaseModel, Field, model_validator
 from pydantic_settings import BaseSettings
 
 from tars_settings import PushError, Settings, explain, fetch, join
@@ -122,3 +126,69 @@ def test_a_constructor_that_cannot_run_is_reported_and_the_worker_starts(tars_fl
         tars_fleet.push("app", {"host": "new"})
         assert live.current.host == "new"
         assert f"{name}.__init__" in live.status.problems[0]
+
+
+class Cat(BaseModel):
+    kind: Literal["cat"] = "cat"
+    age: int = 1
+
+
+class Dog(BaseModel):
+    kind: Literal["dog"] = "dog"
+    age: int = 1
+    barks: bool = True
+
+
+class PetSettings(Settings, service="app"):
+    pet: Cat | Dog = Field(default=Cat(), discriminator="kind")
+    limits: dict[str, int] = {"a": 1, "b": 2}
+    price: Decimal = Decimal("0.1")
+    hosts: list[str] = []
+
+    def __init__(self, **values):
+        super().__init__(**values)
+        self.hosts.append("localhost")
+
+
+def test_a_push_to_a_part_applies_on_top_of_an_assigned_value(tars_fleet):
+    settings = PetSettings()
+    with join(settings) as live:
+        settings.pet = Dog()
+        del settings.limits["a"]
+        settings.hosts.append("own")
+        assert tars_fleet.push("app", {"pet.age": 3, "limits.b": 5}).applied
+        for it in (settings, live.current):
+            assert (it.pet, it.limits, it.hosts) == (Dog(age=3), {"b": 5}, ["localhost", "own"])
+
+
+def test_a_field_of_another_union_member_is_not_reported_as_applied(tars_fleet):
+    with join(PetSettings):
+        result = tars_fleet.push("app", {"pet.barks": False})
+        assert (result.applied, [answer.key for answer in result.unknown]) == ((), ["pet.barks"])
+
+
+def test_an_equal_value_of_another_form_reaches_the_object(tars_fleet):
+    settings = PetSettings()
+    with join(settings):
+        tars_fleet.push("app", {"price": "0.10"})
+        assert str(settings.price) == "0.10"
+
+
+def test_an_expiry_wins_over_an_assignment_that_depends_on_it(tars_fleet):
+    settings = AppSettings()
+    with join(settings) as live:
+        tars_fleet.push("app", {"high": 100}, for_s=60)
+        settings.low = 50
+        tars_fleet.advance(61)
+        assert settings.high == 10
+        assert "assigned values: " in live.status.problems[0]
+        assert tars_fleet.push("app", {"db.port": 1}).applied
+
+
+def test_an_unpickled_object_does_not_keep_a_value_that_was_rolled_back(tars_fleet):
+    with join(AppSettings) as live:
+        tars_fleet.push("app", {"low": 5})
+        pickled = pickle.dumps(live.current)
+        tars_fleet.roll_back("app")
+    with join(settings := pickle.loads(pickled)):
+        assert settings.low == 1

@@ -1,7 +1,7 @@
 """The workers of the model test: what their applications hold, and what plain pydantic-settings would give them."""
 
 import os
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass, is_dataclass
 from functools import cache, reduce
 from typing import Annotated, Any
 from unittest.mock import patch
@@ -85,7 +85,11 @@ class Host:
             self.settings = target() if self.joins_instance or self.shape.copy else None
             if self.shape.copy:
                 self.settings = self.settings.model_copy(update=self.shape.copy)
+            generated = self._observe(self.settings).generated if self.settings else {}
             self.live = fleet.join(self.settings or target, instance=self.name, groups=self.groups)
+        # What is made from a pushed value changes if that value arrives only now.
+        kept = [to_key(text) for text, sources in self.shape.generated.items() if not sources]
+        assert all(self.state().generated[key] == generated[key] for key in kept if generated), "generated at join"
 
     def stop(self, fleet):
         self.live.close()
@@ -122,6 +126,8 @@ class Host:
             if isinstance(value, BaseModel):
                 fields_set[key] = {old_names.get(name, name) for name in value.model_fields_set}
                 value = {old_names.get(name, name): getattr(value, name) for name in type(value).model_fields}
+            if is_dataclass(value):
+                value = asdict(value)
             if isinstance(value, dict):
                 return {name: dump(inner, (*key, name)) for name, inner in value.items()}
             return value.get_secret_value() if isinstance(value, SecretStr) else value
@@ -134,7 +140,7 @@ class Host:
 
 
 def _mutable_parts(value):
-    inner = vars(value) if isinstance(value, BaseModel) else value
+    inner = {name: getattr(value, name) for name in type(value).model_fields} if isinstance(value, BaseModel) else value
     if not isinstance(inner, dict) or getattr(value, "model_config", {}).get("frozen"):
         return set()
     return {id(value)}.union(*map(_mutable_parts, inner.values()))

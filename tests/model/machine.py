@@ -9,6 +9,7 @@ from functools import reduce
 from itertools import count
 
 import pytest
+from hypothesis import note
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
 
@@ -26,6 +27,8 @@ THOUSANDS = (1, 2, 3, 4, 4, 5, 6)
 TTL_S = 50
 
 scopes = st.sampled_from(SCOPES)
+pairs = st.sampled_from([("app", "app@east"), ("_all", "app"), ("app@east", "app@one")])
+"""A scope, and a stronger one."""
 ttls = st.sampled_from([0, 0, 0, TTL_S])
 choices = st.integers(0, 11)
 changes = st.lists(st.tuples(choices, st.sampled_from([*THOUSANDS, None, None]), choices), min_size=1, max_size=2)
@@ -72,7 +75,7 @@ class FleetMachine(RuleBasedStateMachine):
 
     @rule(scope=scopes, changes=changes, ttl=ttls, form=st.sampled_from(["last", "revision", "to"]))
     def push_and_roll_back(self, scope, changes, ttl, form):
-        before, own = dict(self.states), self.scopes[scope]
+        before, was_valid, own = dict(self.states), dict(self.was_valid), self.scopes[scope]
         temporary = [entry.key for entry in own.log if self.now < entry.expires < math.inf]
         if not self._push(scope, changes, ttl, force=True):
             return
@@ -83,7 +86,21 @@ class FleetMachine(RuleBasedStateMachine):
             self._undo(scope, own.pushes[-1], by_revision=form == "revision")
         if not any(overlaps(key, *temporary) for key in keys):  # A temporary value that was cancelled does not return.
             for host in self._online():
-                assert self.states[host.name].comparable == before[host.name].comparable, f"{host.name} not restored"
+                old, new = before[host.name], self.states[host.name]
+                # A rollback pushes the earlier value again. If the worker had rejected it, it may accept it now.
+                is_retried = not was_valid[host.name] and (new.values - old.values) & self.pushed & self._live_values()
+                assert is_retried or new.comparable == old.comparable, f"{host.name} was not restored"
+
+    @rule(pair=pairs, key=choices, variant=choices, thousands=st.tuples(*2 * [st.sampled_from([1, 2, 3])]))
+    def override_then_push_below(self, pair, key, variant, thousands):
+        """Two pushes that can be valid alone and invalid together, of which the newer one has the weaker scope."""
+        for scope, own_key, number in zip(reversed(pair), (key + 1, key), sorted(thousands), strict=True):
+            self._push(scope, [(own_key, number, variant)], 0, force=True)
+
+    @rule(pair=pairs, key=choices, thousands=st.sampled_from(THOUSANDS[-3:]), ttl=ttls)
+    def hide_a_value_and_roll_back(self, pair, key, thousands, ttl):
+        self._push(pair[0], [(key, thousands, 0)], 0, force=True)
+        self.push_and_roll_back(pair[1], [(key, 1, 0)], ttl, "last")
 
     @precondition(lambda self: self._undoable())
     @rule(number=choices)
@@ -232,6 +249,9 @@ class FleetMachine(RuleBasedStateMachine):
     def _check_push(self, scope, result):
         push = self.scopes[scope].pushes[-1]
         before = dict(self.states)
+        changes = {".".join(entry.key): "unset" if entry.value is UNSET else entry.value for entry in push.entries}
+        kind = "rollback" if push.is_rollback else "push"
+        note(f"  {kind} {result.epoch} to {scope}: {changes}, expires {push.entries[0].expires}: {result.summary}")
         self._check([entry.key for entry in push.entries], is_undo=push.is_rollback)
         assert not result.waiting
         assert result.online == {f"app@{host.name}" for host in self._online(scope)}
@@ -243,26 +263,26 @@ class FleetMachine(RuleBasedStateMachine):
         name, state, own = f"app@{host.name}", self.states[host.name], self.scopes[scope]
         old_names = {new: old for old, new in self.shape.renames.items()}
         wanted = {e.key: look_up(own.tree(self.now), e.key) for e in push.entries if e.expires > self.now}
-        notes = [note for note in result.notes if note.worker == name]
+        notes = [remark for remark in result.notes if remark.worker == name]
         assert (name in result.applied) != bool(notes)
         if name in result.applied:
             assert all(value is UNSET or holds(state, key, value) for key, value in wanted.items()), "not applied"
             removed = before.values & state.values & self.pushed - self._live_values()
             named = {value for key, value in flatten(state.tree).items() if is_under(key, *wanted)}
             assert not removed & named & {v for e in push.before for v in flatten(e.value).values()}, "not removed"
-        for note in notes:
-            key = to_key(old_names.get(note.key, note.key))
+        for remark in notes:
+            key = to_key(old_names.get(remark.key, remark.key))
             value = look_up(own.tree(self.now), key)
-            if note.kind == "refused":
+            if remark.kind == "refused":
                 assert self._twin(host) is None, "a valid push was reported as rejected"
-            elif note.kind == "hidden":
+            elif remark.kind == "hidden":
                 assert look_up(host.environment, key) is not UNSET, "the environment does not set it"
             else:
-                assert note.kind == "stronger"
+                assert remark.kind == "stronger"
                 held = look_up(state.tree, key)
                 assert value is UNSET or not holds(state, key, value) or overlaps(key, *flatten(host.environment))
                 if isinstance(held, int) and held in self.pushed:
-                    assert note.message.startswith(f"{held},"), "the worker holds another value"
+                    assert remark.message.startswith(f"{held},"), "the worker holds another value"
 
     def _live_values(self):
         return {value for scope in self.scopes.values() for value in scope.live_values(self.now)}
@@ -279,6 +299,8 @@ class FleetMachine(RuleBasedStateMachine):
         }
         for host in self._online():
             before, state, twin = self.states[host.name], host.state(), self._twin(host)
+            if state.tree != before.tree:
+                note(f"    {host.name} holds {state.tree}")
             if twin:
                 assert state.comparable == twin.comparable, f"{host.name} differs from plain pydantic-settings"
             assert not (state.values - before.values) & gone, f"a removed value has returned on {host.name}"

@@ -418,3 +418,48 @@ def copied_object(base, Number):
             return self
 
     return App
+
+
+@shape({"db.port": [NUMBER], "rate": [NUMBER]}, probe=lambda app: (app.db._client.address, app.db._parent is app))
+def nested_init_and_parent_reference(base, Number):
+    class Db(BaseModel):
+        port: Number = 5
+
+        def __init__(self, **values):
+            super().__init__(**values)
+            self._client = Client(values.get("port", 5))
+
+    class App(base):
+        rate: Number = 1
+        db: Db = Db()
+
+        def model_post_init(self, context):
+            self.db._parent = self
+
+    return App
+
+
+@shape(
+    {"port": [NUMBER], "db.port": [NUMBER]}, derived=("db.url",), probe=lambda app: (app._client.address, app.db.url)
+)
+def wrap_validator_and_dataclass(base, Number):
+    @dataclass
+    class Db:
+        port: int = 5
+        url: str = field(init=False, default="")
+
+        def __post_init__(self):
+            self.url = f"db:{self.port}"
+
+    class App(base):
+        port: Number = 80
+        db: Db = Field(default_factory=Db)
+
+        @model_validator(mode="wrap")
+        @classmethod
+        def _connect(cls, values, handler):
+            app = handler(values)
+            app._client = Client(app.port)
+            return app
+
+    return App

@@ -77,6 +77,14 @@ CASES = {
         {"rate": 300},
         [2, 4],
     ),
+    "a value stays gone although its rollback was rejected": (
+        [
+            *(push(GROUP, rate=600), push(GROUP, rate=7), push(SERVICE, rate=2), push(GROUP, 2, rate=600)),
+            *(push(SERVICE, rate=700), push(SERVICE, rate=3), push(SERVICE, 6, rate=700)),
+        ],
+        {"rate": 2},
+        [1, 4, 5, 7],
+    ),
     "an expiry does not revive an unset value": (
         [push(SERVICE, high=500), push(SERVICE, low=200), push(GROUP, ttl=15, high=600), push(SERVICE, high=UNSET)],
         {},
