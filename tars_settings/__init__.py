@@ -12,10 +12,10 @@ if TYPE_CHECKING:
     from tars_settings.errors import TarsSettingsError as TarsSettingsError
     from tars_settings.fleet.fleet import Fleet as Fleet
     from tars_settings.fleet.fleet import Setting as Setting
-    from tars_settings.fleet.history import PastPush as PastPush
-    from tars_settings.fleet.push import PushResult as PushResult
-    from tars_settings.fleet.push import WorkerKey as WorkerKey
-    from tars_settings.fleet.worker import Worker as Worker
+    from tars_settings.fleet.history.log import PastPush as PastPush
+    from tars_settings.fleet.push.pending import PushResult as PushResult
+    from tars_settings.fleet.push.pending import WorkerKey as WorkerKey
+    from tars_settings.fleet.snapshot.workers import Worker as Worker
     from tars_settings.live.fetch import fetch as fetch
     from tars_settings.live.live import Live as Live
     from tars_settings.live.live import join as join
@@ -32,9 +32,9 @@ if TYPE_CHECKING:
 _NAMES = {
     "errors": "BrokerError ConfigurationError ConflictError PushError StorageError TarsSettingsError",
     "fleet.fleet": "Fleet Setting",
-    "fleet.history": "PastPush",
-    "fleet.push": "PushResult WorkerKey",
-    "fleet.worker": "Worker",
+    "fleet.history.log": "PastPush",
+    "fleet.push.pending": "PushResult WorkerKey",
+    "fleet.snapshot.workers": "Worker",
     "live.fetch": "fetch",
     "live.live": "Live join",
     "live.watch": "Change",

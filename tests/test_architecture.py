@@ -56,7 +56,7 @@ LATE = {
     "dotenv",  # not needed without a .env file
     "pydantic_core",  # not needed by commands that read values
     "tars_settings.protocol.crypto",  # not needed without a fleet
-    "tars_settings.settings.validation_input",
+    "tars_settings.settings.validation.inputs",
     "tars_settings.settings.stored_values",
     "tars_settings.storage.private_files",
     "tars_settings.storage.last_known_good",  # not needed by most starts
@@ -66,7 +66,7 @@ LATE = {
 
 
 def test_only_a_few_modules_are_imported_late() -> None:
-    paths = [path for path in PACKAGE.rglob("*.py") if path.parent != PACKAGE / "cli"]
+    paths = [path for path in PACKAGE.rglob("*.py") if PACKAGE / "cli" not in path.parents]
     functions = [
         node for path in paths for node in ast.walk(ast.parse(path.read_text())) if isinstance(node, FUNCTIONS)
     ]
@@ -99,7 +99,7 @@ def test_a_push_loads_no_library_that_it_does_not_need() -> None:
         "tomllib",
         "yaml",
     }
-    assert libraries.isdisjoint(libraries_after("import tars_settings.cli.push"))
+    assert libraries.isdisjoint(libraries_after("import tars_settings.cli.commands.push"))
 
 
 def libraries_after(program: str) -> list[str]:

@@ -1,7 +1,7 @@
 """The services and settings with values that this host has stored. A shell proposes them after Tab, also offline."""
 
 from tars_settings.errors import TarsSettingsError
-from tars_settings.fleet.operator_config import MESSAGES_FILE, load_operator_config
+from tars_settings.fleet.credentials import MESSAGES_FILE, load_operator_config
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.store import JournalStore
 from tars_settings.storage.replica import Replica

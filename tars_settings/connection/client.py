@@ -12,11 +12,11 @@ from functools import partial
 from random import SystemRandom
 
 from tars_settings.connection.address import BrokerAddress
-from tars_settings.connection.delegate import Delegate, Link
 from tars_settings.connection.fork import clients, find_fork_problem, process_lock
+from tars_settings.connection.handler import Delegate, Link
+from tars_settings.connection.notifier import Signal
 from tars_settings.connection.problems import INCOMPLETE_READ, NO_THREAD
 from tars_settings.connection.runtime import Runtime
-from tars_settings.connection.signal import Signal
 from tars_settings.connection.transport import Transport
 from tars_settings.errors import BrokerError, LoginRefusedError, StorageError
 from tars_settings.limits import MAX_PACKET_BYTES

@@ -16,7 +16,7 @@ from paho.mqtt.properties import Properties
 from paho.mqtt.subscribeoptions import SubscribeOptions
 
 from tars_settings.connection.address import BrokerAddress, tls_context
-from tars_settings.connection.paho_versions import OldClient, create_client
+from tars_settings.connection.paho_compat import OldClient, create_client
 from tars_settings.connection.problems import explain
 from tars_settings.errors import BrokerError, LoginRefusedError
 from tars_settings.limits import MAX_PACKET_BYTES

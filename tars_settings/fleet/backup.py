@@ -8,8 +8,8 @@ from msgspec import Raw, Struct
 from msgspec.structs import replace
 
 from tars_settings.errors import ConfigurationError
-from tars_settings.fleet.change_log import ChangeLog
-from tars_settings.fleet.pushes import Pushes
+from tars_settings.fleet.history.archive import ChangeLog
+from tars_settings.fleet.history.journals import Pushes
 from tars_settings.protocol.crypto import FleetKey
 from tars_settings.protocol.lines import parse_json, parse_lines, parse_with_source
 from tars_settings.protocol.names import Topics

@@ -10,23 +10,23 @@ from typing import NamedTuple
 import msgspec
 from msgspec import Struct
 
+from tars_settings.config import PREFIX, load_config
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
+from tars_settings.connection.retained import TIMEOUT_S, read_retained, write_retained
 from tars_settings.connection.runtime import Clock
 from tars_settings.errors import ConfigurationError
-from tars_settings.fleet.operator_config import (
+from tars_settings.fleet.credentials import (
     ENVIRONMENT_FILE,
     ROOT_KEY_FILE,
     save_operator_config,
     without_login,
     worker_environment,
 )
-from tars_settings.fleet.retained import TIMEOUT_S, read_retained, write_retained
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
 from tars_settings.protocol.lines import sign_line
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.trust import ALL_GRANTS, TrustDocument, Writer
-from tars_settings.settings.config import PREFIX, load_config
 from tars_settings.storage.private_files import private_directory, write_private_file
 
 QUIET_S = 0.5

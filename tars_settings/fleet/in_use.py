@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from tars_settings.fleet.fleet import Fleet
-from tars_settings.protocol.question import InUse
+from tars_settings.protocol.query import InUse
 
 
 def ask_worker(fleet: Fleet, scope: str, keys: Iterable[str] = ()) -> dict[str, InUse]:

@@ -11,18 +11,19 @@ from pathlib import Path
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from tars_settings.config import PREFIX, FleetConfig
 from tars_settings.errors import BrokerError, ConfigurationError, PushError, StorageError
-from tars_settings.fleet.observer import MAX_NAMES, Observer
-from tars_settings.fleet.operator_config import (
+from tars_settings.fleet.credentials import (
     ENVIRONMENT_FILE,
     ROOT_KEY_FILE,
     load_root_key,
     load_writer_key,
     save_operator_config,
 )
-from tars_settings.fleet.push import write_journal
-from tars_settings.fleet.record import Record
-from tars_settings.fleet.worker import Worker
+from tars_settings.fleet.history.roster import Record
+from tars_settings.fleet.observer import MAX_NAMES, Observer
+from tars_settings.fleet.push.pending import write_journal
+from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
 from tars_settings.protocol.epochs import last_epoch
 from tars_settings.protocol.journal import Delta
@@ -33,7 +34,6 @@ from tars_settings.protocol.names import ALL, is_name
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.takeover import take_over
 from tars_settings.protocol.trust import FREE_VERSIONS, TrustDocument, Writer, encode_document, is_grant
-from tars_settings.settings.config import PREFIX, FleetConfig
 from tars_settings.storage.private_files import read_private_file, replace_file, write_private_file
 from tars_settings.text import list_names
 

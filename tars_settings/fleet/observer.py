@@ -9,14 +9,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from tars_settings.connection.client import Client
-from tars_settings.connection.delegate import Delegate
-from tars_settings.fleet.pushes import Memory, Pushes
-from tars_settings.fleet.reports import Reports
-from tars_settings.fleet.view import View
-from tars_settings.fleet.worker import Worker as Worker  # Earlier releases had it here.
+from tars_settings.connection.handler import Delegate
+from tars_settings.fleet.history.journals import Memory, Pushes
+from tars_settings.fleet.snapshot.index import Reports
+from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.workers import Worker as Worker  # Earlier releases had it here.
 from tars_settings.protocol.crypto import Mailbox
 from tars_settings.protocol.events import Publish, Received
-from tars_settings.protocol.question import Answer, open_answer
+from tars_settings.protocol.query import Answer, open_answer
 from tars_settings.protocol.status import hash_schema, parse_status
 from tars_settings.protocol.store import JournalStore
 

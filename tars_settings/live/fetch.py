@@ -4,7 +4,7 @@ import logging
 from functools import partial
 from typing import TypeVar
 
-from tars_settings.connection.delegate import Delegate
+from tars_settings.connection.handler import Delegate
 from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.errors import BrokerError
 from tars_settings.live.worker import log_absence, new_client
@@ -16,9 +16,9 @@ from tars_settings.settings.model import (
     require_fleet_source,
     service_name,
 )
-from tars_settings.settings.snapshot import build_snapshot
 from tars_settings.settings.stored_values import load_last_known_good
 from tars_settings.settings.testing_state import objects
+from tars_settings.settings.validation.snapshot import build_snapshot
 
 S = TypeVar("S", bound=Settings)
 

@@ -8,15 +8,15 @@ from collections.abc import Callable
 from functools import partial
 from typing import Generic, Self, TypeVar, cast
 
+from tars_settings.config import FleetConfig
 from tars_settings.connection.fork import notice_fork
-from tars_settings.connection.signal import Signal
+from tars_settings.connection.notifier import Signal
 from tars_settings.errors import NotReady
-from tars_settings.live.follower import check_object
-from tars_settings.live.joined_class import JoinedClass, log_error
+from tars_settings.live.binding import JoinedClass, log_error
+from tars_settings.live.in_place import check_object
 from tars_settings.live.watch import Change, Watch
 from tars_settings.live.worker import AbsentWorker, LocalWorker, join_worker, leave_worker, log_absence
 from tars_settings.protocol.status import Status
-from tars_settings.settings.config import FleetConfig
 from tars_settings.settings.fields import find_key
 from tars_settings.settings.model import Settings
 from tars_settings.settings.testing_state import joined_classes, lives

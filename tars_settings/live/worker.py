@@ -11,19 +11,19 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from tars_settings.config import FleetConfig, note_host
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.client import Client
-from tars_settings.connection.delegate import Delegate
 from tars_settings.connection.fork import process_lock
+from tars_settings.connection.handler import Delegate
 from tars_settings.connection.runtime import Runtime
 from tars_settings.limits import MAX_SHADOWS, MAX_STATUS_ITEMS, MAX_STATUS_KEYS
-from tars_settings.live.answer import Questions
-from tars_settings.live.joined_class import JoinedClass, log_error
+from tars_settings.live.binding import JoinedClass, log_error
+from tars_settings.live.responder import Questions
 from tars_settings.protocol.events import Disconnected, Publish, Received
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import Status, encode_status, parse_status, shorten_texts
-from tars_settings.settings.config import FleetConfig, note_host
 from tars_settings.settings.model import Settings
 from tars_settings.settings.stored_values import (
     fill_gaps,

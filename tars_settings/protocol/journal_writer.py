@@ -8,6 +8,7 @@ from msgspec import Raw
 
 from tars_settings.errors import PushError
 from tars_settings.limits import MAX_CONTENT_BYTES, MAX_INTEGER, MAX_JOURNAL_BYTES
+from tars_settings.protocol.compaction import Entry, EpochAndKey, shorten
 from tars_settings.protocol.crypto import Signer, sealed_size
 from tars_settings.protocol.journal import (
     Delta,
@@ -20,7 +21,6 @@ from tars_settings.protocol.journal import (
 )
 from tars_settings.protocol.lines import Line, is_nested_too_deeply, sign_line
 from tars_settings.protocol.names import is_key, is_plain, to_journal_key
-from tars_settings.protocol.pruning import Entry, EpochAndKey, shorten
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.takeover import NO_TAKEOVER, Takeover
 from tars_settings.protocol.trust import Writer

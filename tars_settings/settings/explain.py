@@ -15,12 +15,12 @@ from pydantic_core import PydanticUndefined
 from tars_settings.limits import LATEST_UNIX_S
 from tars_settings.protocol.merge import Assignment, find_origins, look_up, merge, origins_at
 from tars_settings.protocol.names import join_names, keys_above, overlap
-from tars_settings.settings.assigned import assigned_paths
 from tars_settings.settings.fields import Field, find_key, input_at, path_to, variables
 from tars_settings.settings.local_files import LocalFiles
 from tars_settings.settings.model import FleetSettingsSource, Settings
 from tars_settings.settings.provenance import Provenance
 from tars_settings.settings.redact import mask_setting
+from tars_settings.settings.state.assigned import assigned_paths
 from tars_settings.text import author
 
 _SOURCES = {

@@ -12,15 +12,15 @@ from pydantic.fields import FieldInfo
 from pydantic_settings import BaseSettings, DotEnvSettingsSource, EnvSettingsSource, PydanticBaseSettingsSource
 from typing_extensions import Unpack
 
+from tars_settings.config import PREFIX, FleetConfig, resolve_config
 from tars_settings.errors import ConfigurationError, FrozenSettingsError
 from tars_settings.protocol.names import is_name
-from tars_settings.settings.config import PREFIX, FleetConfig, resolve_config
 from tars_settings.settings.constructor import STEP, Call, find_arguments
 from tars_settings.settings.fields import fields_of, settings_classes_in
 from tars_settings.settings.local_files import LOCAL_FILES, LocalFiles, LocalFilesSource, record_local_files
-from tars_settings.settings.object_tree import detached
 from tars_settings.settings.provenance import LocalValues, Provenance
 from tars_settings.settings.redact import Redactor
+from tars_settings.settings.state.object_tree import detached
 from tars_settings.settings.testing_state import objects, overrides
 from tars_settings.text import printable
 
@@ -261,7 +261,7 @@ def _initialise(settings: Settings) -> Exception | None:
 
             log_refused(load_snapshot(settings, local, config, service_name(model)).refused)
         elif overrides:
-            from tars_settings.settings.validation_input import build_input  # only tests need it
+            from tars_settings.settings.validation.inputs import build_input  # only tests need it
 
             BaseModel.__init__(settings, **build_input(model, {}, local).values)
         else:

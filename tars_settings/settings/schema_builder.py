@@ -14,8 +14,8 @@ from pydantic_core import CoreSchema, PydanticSerializationError
 from pydantic_settings import ForceDecode, NoDecode
 
 from tars_settings.limits import MAX_SCHEMA_BYTES, MAX_SCHEMA_PARTS
+from tars_settings.schema.model import EnvOptions, Schema, mask_defaults
 from tars_settings.settings.fields import Field, is_secret, path_to, variables
-from tars_settings.settings.schema import EnvOptions, Schema, mask_defaults
 
 _log = logging.getLogger("tars_settings")
 

@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from tars_settings.config import FleetConfig
 from tars_settings.protocol.lines import parse_json
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import Topics, scopes_above
 from tars_settings.protocol.store import JournalStore
-from tars_settings.settings.attempt import S
-from tars_settings.settings.config import FleetConfig
 from tars_settings.settings.provenance import LocalValues
-from tars_settings.settings.snapshot import Snapshot, build_snapshot
+from tars_settings.settings.validation.attempt import S
+from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot
 from tars_settings.storage.replica import Replica
 
 if TYPE_CHECKING:

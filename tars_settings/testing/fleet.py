@@ -11,16 +11,16 @@ from tempfile import TemporaryDirectory
 from typing import Any, Self, TypeVar
 from unittest.mock import patch
 
+from tars_settings.config import DEFAULT_TOPIC_PREFIX, PREFIX, resolve_config
 from tars_settings.connection.client import Client
 from tars_settings.connection.fork import clients, process_lock
 from tars_settings.connection.runtime import Runtime, use_runtime
 from tars_settings.fleet.create import create_keys
 from tars_settings.fleet.fleet import Fleet
-from tars_settings.fleet.publisher import TIMEOUT_S
-from tars_settings.fleet.push import PushResult
+from tars_settings.fleet.push.pending import PushResult
+from tars_settings.fleet.push.publisher import TIMEOUT_S
 from tars_settings.live.live import Live
 from tars_settings.protocol.names import Topics
-from tars_settings.settings.config import DEFAULT_TOPIC_PREFIX, PREFIX, resolve_config
 from tars_settings.settings.model import Settings
 from tars_settings.settings.testing_state import lives
 from tars_settings.testing.broker import InMemoryBroker, InMemoryConnection

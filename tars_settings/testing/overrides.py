@@ -9,12 +9,12 @@ from pydantic import BaseModel, ValidationError
 from tars_settings.protocol.merge import Assignment, merge
 from tars_settings.settings.fields import find_key
 from tars_settings.settings.model import Settings
-from tars_settings.settings.object_tree import are_equal
 from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.redact import Redactor, error_id
-from tars_settings.settings.snapshot import build_snapshot
+from tars_settings.settings.state.object_tree import are_equal
 from tars_settings.settings.testing_state import joined_classes, objects, overrides
-from tars_settings.settings.validation_input import build_input
+from tars_settings.settings.validation.inputs import build_input
+from tars_settings.settings.validation.snapshot import build_snapshot
 
 S = TypeVar("S", bound=Settings)
 

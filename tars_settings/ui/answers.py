@@ -9,18 +9,18 @@ from msgspec import UNSET, Struct
 from msgspec.structs import asdict, replace
 
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.history import Changes, PastPush
-from tars_settings.fleet.masking import mask_pushes, read_history, read_settings
-from tars_settings.fleet.push import PushResult
-from tars_settings.fleet.setting import Setting
-from tars_settings.fleet.typed_text import write_text
-from tars_settings.fleet.view import View
-from tars_settings.fleet.worker import Note, Worker, describe_problems
+from tars_settings.fleet.history.log import Changes, PastPush
+from tars_settings.fleet.push.pending import PushResult
+from tars_settings.fleet.snapshot.masking import mask_pushes, read_history, read_settings
+from tars_settings.fleet.snapshot.settings import Setting
+from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.workers import Note, Worker, describe_problems
 from tars_settings.protocol.merge import Assignment, look_up
 from tars_settings.protocol.names import ALL, service_of
-from tars_settings.protocol.question import InUse
+from tars_settings.protocol.query import InUse
 from tars_settings.protocol.status import Refusal
-from tars_settings.settings.schema import Schema, SettingInfo
+from tars_settings.schema.model import Schema, SettingInfo
+from tars_settings.schema.parsing import write_text
 from tars_settings.text import has_words
 
 MAX_NAMES = 4

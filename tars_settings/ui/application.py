@@ -23,7 +23,8 @@ from tars_settings.errors import BrokerError, ConflictError, TarsSettingsError
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.ui.answers import PushAnswer, describe_error
 from tars_settings.ui.openapi import describe_routes
-from tars_settings.ui.protection import (
+from tars_settings.ui.routes import OPERATIONS, Operation, Routes
+from tars_settings.ui.security import (
     GetUser,
     add_headers,
     audited,
@@ -32,7 +33,6 @@ from tars_settings.ui.protection import (
     require_login,
     while_logged_in,
 )
-from tars_settings.ui.routes import OPERATIONS, Operation, Routes
 from tars_settings.ui.streams import JSON_LINES, stream_push
 
 

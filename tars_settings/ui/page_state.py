@@ -7,16 +7,16 @@ from typing import Any
 from msgspec.structs import asdict, replace
 
 from tars_settings.errors import ConfigurationError, ObjectionError, PushError
+from tars_settings.fleet.credentials import without_login
 from tars_settings.fleet.fleet import Fleet, look
-from tars_settings.fleet.history import for_all_at
+from tars_settings.fleet.history.log import for_all_at
 from tars_settings.fleet.in_use import ask_worker
-from tars_settings.fleet.operator_config import without_login
-from tars_settings.fleet.typed_text import write_text
-from tars_settings.fleet.view import View
-from tars_settings.fleet.worker import Note, to_note
+from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.workers import Note, to_note
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, service_of
+from tars_settings.schema.parsing import write_text
 from tars_settings.text import to_text
 from tars_settings.ui.answers import (
     MAX_PUSHES,

@@ -15,16 +15,16 @@ from starlette.exceptions import HTTPException
 from starlette.responses import StreamingResponse
 
 from tars_settings.errors import PushError
-from tars_settings.fleet.differences import parse_edits
 from tars_settings.fleet.fleet import Fleet, look, look_at
-from tars_settings.fleet.history import PastPush
+from tars_settings.fleet.history.log import PastPush
 from tars_settings.fleet.in_use import ask_worker
-from tars_settings.fleet.masking import read_history, read_settings
-from tars_settings.fleet.typed_text import write_text
+from tars_settings.fleet.snapshot.diff import parse_edits
+from tars_settings.fleet.snapshot.masking import read_history, read_settings
 from tars_settings.limits import MAX_INTEGER
 from tars_settings.protocol.names import ALL
-from tars_settings.protocol.question import InUse
+from tars_settings.protocol.query import InUse
 from tars_settings.protocol.reasons import as_free_text
+from tars_settings.schema.parsing import write_text
 from tars_settings.ui.answers import (
     MAX_PUSHES,
     PushAnswer,

@@ -17,10 +17,10 @@ from starlette.routing import Mount, Route
 from uvicorn import Config, Server
 
 from tars_settings.errors import TarsSettingsError
+from tars_settings.fleet.credentials import login_name
 from tars_settings.fleet.fleet import Fleet
-from tars_settings.fleet.operator_config import login_name
 from tars_settings.ui.application import create_app
-from tars_settings.ui.protection import HEADERS
+from tars_settings.ui.security import HEADERS
 
 LOOPBACK_HOST = re.compile(r"(127\.0\.0\.1|localhost|\[::1\])(:\d+)?")
 

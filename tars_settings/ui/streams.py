@@ -18,8 +18,8 @@ from starlette.responses import StreamingResponse
 
 from tars_settings.errors import TarsSettingsError
 from tars_settings.fleet.fleet import Fleet, look
-from tars_settings.fleet.masking import read_history
-from tars_settings.fleet.push import PushResult
+from tars_settings.fleet.push.pending import PushResult
+from tars_settings.fleet.snapshot.masking import read_history
 from tars_settings.ui.answers import PushAnswer, describe_error, describe_result, list_workers
 
 JSON_LINES = "application/x-ndjson"

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tars_settings.connection.client import Client
-from tars_settings.fleet.differences import find_changes, find_surplus
+from tars_settings.fleet.snapshot.diff import find_changes, find_surplus
 from tests.support.assignments import push
 from tests.support.command_line import OldSttSettings, Person, SttSettings
 

@@ -12,9 +12,9 @@ import pytest
 from pydantic import field_validator
 
 from tars_settings import Live, PushError, PushResult, join
-from tars_settings.fleet.history import Changes
-from tars_settings.fleet.trial import Trial, find_new_problems
-from tars_settings.fleet.worker import Worker
+from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.rollout import Trial, find_new_problems
+from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.status import Status
 from tars_settings.testing import InMemoryFleet
 from tests.support.brokers import Mosquitto

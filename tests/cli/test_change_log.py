@@ -13,8 +13,8 @@ from types import SimpleNamespace
 import pytest
 
 from tars_settings import Fleet
-from tars_settings.fleet import change_log
-from tars_settings.fleet.change_log import ChangeLog
+from tars_settings.fleet.history import archive as change_log
+from tars_settings.fleet.history.archive import ChangeLog
 from tars_settings.protocol.journal import Delta
 from tars_settings.storage.replica import Replica
 from tars_settings.testing import InMemoryFleet

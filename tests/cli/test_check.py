@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from pydantic import AliasChoices, Field, create_model
 
 from tars_settings import Settings, join
-from tars_settings.fleet.next_release import rehearse_release
+from tars_settings.cli.compat_check import rehearse_release
 from tars_settings.settings.model import read_local_values
 from tars_settings.testing import InMemoryFleet
 from tests.support.command_line import Person, TtsSettings, Workers

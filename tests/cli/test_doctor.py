@@ -13,7 +13,7 @@ import httpx
 import pytest
 
 from tars_settings import Fleet
-from tars_settings.cli import doctor
+from tars_settings.cli.commands import doctor
 from tars_settings.protocol.status import Status
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, Workers, invent_worker

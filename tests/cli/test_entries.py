@@ -15,7 +15,7 @@ import tars_settings
 from tars_settings import Live, Settings
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.errors import ConflictError, PushError
-from tars_settings.fleet.worker import Worker
+from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.crypto import Cipher
 from tars_settings.protocol.names import (
     MAX_KEY_LENGTH,

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from tars_settings import explain
+from tars_settings.config import load_config
 from tars_settings.errors import ConfigurationError
-from tars_settings.settings.config import load_config
 from tests.support.command_line import Person
 
 Join = Callable[..., Any]

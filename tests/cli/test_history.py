@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tars_settings import BrokerError, Fleet
-from tars_settings.fleet.history import list_assignments
+from tars_settings.fleet.history.log import list_assignments
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.journal_writer import REVISION_KEY
 from tests.simulator.fleet import OPS, sign_deltas

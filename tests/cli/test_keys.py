@@ -12,7 +12,8 @@ import pytest
 
 from tars_settings import Fleet, Settings
 from tars_settings.connection import client
-from tars_settings.fleet import keys, record
+from tars_settings.fleet import keys
+from tars_settings.fleet.history import roster as record
 from tars_settings.protocol import journal_writer
 from tars_settings.protocol.crypto import Cipher, FleetKey
 from tars_settings.protocol.status import Status

@@ -8,9 +8,9 @@ from unittest.mock import Mock
 import pytest
 
 from tars_settings.errors import StorageError
-from tars_settings.fleet import publisher
-from tars_settings.fleet.history import find_gaps
-from tars_settings.fleet.order import find_order_problems
+from tars_settings.fleet.history.inversions import find_order_problems
+from tars_settings.fleet.history.log import find_gaps
+from tars_settings.fleet.push import publisher
 from tars_settings.protocol.journal import Delta
 from tests.protocol.test_journal_writer import journals_of
 from tests.simulator.fleet import COLLEAGUE, OPS

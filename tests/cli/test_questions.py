@@ -17,14 +17,14 @@ from pydantic import BaseModel, SecretStr, field_validator
 from tars_settings import Fleet, PushError, Settings, SettingsConfigDict
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
-from tars_settings.fleet.questions import mask_answer
-from tars_settings.fleet.scope_report import ScopeReport
-from tars_settings.live import answer
+from tars_settings.fleet.queries import mask_answer
+from tars_settings.fleet.snapshot.schemas import ScopeReport
+from tars_settings.live import responder as answer
 from tars_settings.mask import MASK
 from tars_settings.protocol.crypto import Cipher, FleetKey, Mailbox, Signer
 from tars_settings.protocol.events import Received
 from tars_settings.protocol.lines import parse_lines
-from tars_settings.protocol.question import Answer, InUse, Question, open_answer, sign_question
+from tars_settings.protocol.query import Answer, InUse, Question, open_answer, sign_question
 from tars_settings.ui.page_state import check_text
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import TOPICS, Person, SttSettings, TtsSettings, invent_worker

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from tars_settings import ConflictError, Settings, join
-from tars_settings.cli import apply
-from tars_settings.cli import edit as edit_command
-from tars_settings.cli import push as push_command
+from tars_settings.cli.commands import apply
+from tars_settings.cli.commands import edit as edit_command
+from tars_settings.cli.commands import push as push_command
 from tars_settings.testing import InMemoryFleet
 from tests.support.command_line import Person
 from tests.support.waiting import wait_for_worker

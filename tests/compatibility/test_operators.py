@@ -11,9 +11,9 @@ from typing import Any, Literal
 import pytest
 
 from tars_settings import Settings
-from tars_settings.fleet.python_value import is_ambiguous
-from tars_settings.fleet.typed_text import parse_text
-from tars_settings.settings.schema import parse_schema
+from tars_settings.schema.encoding import is_ambiguous
+from tars_settings.schema.model import parse_schema
+from tars_settings.schema.parsing import parse_text
 from tars_settings.settings.schema_builder import encode_schema
 from tars_settings.testing import InMemoryFleet
 from tests.support.brokers import Mosquitto
@@ -54,7 +54,7 @@ class PriceSettings(Settings, service="shop"):
 OLD_SCHEMA = """
 from decimal import Decimal
 from tars_settings import Settings
-from tars_settings.settings.schema import encode_schema
+from tars_settings.schema.model import encode_schema
 
 class PriceSettings(Settings, service="shop"):
     price: Decimal = Decimal(1)
@@ -63,7 +63,7 @@ print(encode_schema(PriceSettings).decode())
 """
 OLD_CHECK = """
 import sys
-from tars_settings.settings.schema import parse_schema
+from tars_settings.schema.model import parse_schema
 from tars_settings.settings.values import check_value
 
 print(check_value(parse_schema(sys.stdin.buffer.read()), "price", "2.50"))

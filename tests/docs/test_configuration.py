@@ -11,11 +11,11 @@ import pytest
 import yaml
 
 from tars_settings import Fleet, Settings, join
-from tars_settings.cli.metrics import METRICS
+from tars_settings.cli.formats.prometheus import METRICS
+from tars_settings.config import NAMES, PREFIX
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
 from tars_settings.protocol.events import Connected, Event, PublishDenied
-from tars_settings.settings.config import NAMES, PREFIX
 from tars_settings.testing import InMemoryFleet
 from tests.docs.reader import DOCS, read_blocks, read_file
 from tests.support.brokers import Mosquitto, free_port

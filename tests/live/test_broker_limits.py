@@ -51,7 +51,7 @@ def fleet(broker: Mosquitto, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
 @pytest.fixture(autouse=True)
 def _patience(monkeypatch: pytest.MonkeyPatch) -> None:
     """Wait longer for late messages, because a busy machine delays them too."""
-    monkeypatch.setattr("tars_settings.fleet.publisher.LATE_FACTOR", 25)
+    monkeypatch.setattr("tars_settings.fleet.push.publisher.LATE_FACTOR", 25)
 
 
 def random_text(seed: int, length: int) -> str:

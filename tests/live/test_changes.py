@@ -15,7 +15,7 @@ from pydantic import AliasPath, BaseModel, Field, SecretStr, model_validator
 
 from tars_settings import Change, Fleet, Settings, join
 from tars_settings.errors import FrozenSettingsError
-from tars_settings.live import joined_class
+from tars_settings.live import binding as joined_class
 from tars_settings.live.live import Live
 from tests.support.fleets import BrokerFleet
 from tests.support.waiting import wait_for_worker, wait_until

@@ -15,8 +15,9 @@ import pytest
 from pydantic import ValidationError, model_validator
 
 from tars_settings import Settings, join
-from tars_settings.connection import client, delegate
-from tars_settings.connection.delegate import Delegate, Link
+from tars_settings.connection import client
+from tars_settings.connection import handler as delegate
+from tars_settings.connection.handler import Delegate, Link
 from tars_settings.errors import BrokerError
 from tars_settings.protocol import catchup
 from tars_settings.protocol.crypto import FleetKey, Signer

@@ -20,7 +20,8 @@ import pytest
 from tars_settings import Fleet, PushResult, Settings
 from tars_settings.connection.client import Client
 from tars_settings.errors import BrokerError, PushError
-from tars_settings.fleet import publisher, push
+from tars_settings.fleet.push import pending as push
+from tars_settings.fleet.push import publisher
 from tars_settings.limits import MAX_JOURNAL_BYTES
 from tests.support.brokers import Mosquitto
 from tests.support.clocks import fixed_clock

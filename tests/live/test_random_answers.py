@@ -12,7 +12,7 @@ from tars_settings import Live, Settings, join
 from tars_settings.errors import PushError
 from tars_settings.fleet.fleet import look
 from tars_settings.fleet.in_use import ask_worker
-from tars_settings.fleet.masking import read_settings
+from tars_settings.fleet.snapshot.masking import read_settings
 from tars_settings.testing import InMemoryFleet
 from tests.support.waiting import wait_until
 

@@ -15,11 +15,11 @@ from pydantic import BaseModel, Field, FilePath, ValidationError, field_validato
 
 from tars_settings import Fleet, Settings, WorkerKey, join
 from tars_settings.errors import PushError
-from tars_settings.fleet import questions
-from tars_settings.fleet.questions import ask
-from tars_settings.live.joined_class import JoinedClass
+from tars_settings.fleet import queries as questions
+from tars_settings.fleet.queries import ask
+from tars_settings.live.binding import JoinedClass
 from tars_settings.protocol.journal_writer import COMPLETE_DELTAS
-from tars_settings.protocol.question import Answer
+from tars_settings.protocol.query import Answer
 from tests.support.fleets import WorkerProcess
 from tests.support.waiting import wait_for_worker, wait_until
 

@@ -14,7 +14,7 @@ from unittest.mock import Mock
 import pytest
 
 from tars_settings import Fleet, Settings, fetch, join
-from tars_settings.connection import signal as connection_signal
+from tars_settings.connection import notifier as connection_signal
 from tars_settings.errors import ConfigurationError
 from tars_settings.live.worker import KEEPS_VALUES
 from tars_settings.storage.last_known_good import LastKnownGood

@@ -46,7 +46,7 @@ from tars_settings.protocol.names import Topics
 from tars_settings.protocol.peer import Peer
 from tars_settings.protocol.status import Status, encode_status, parse_status
 from tars_settings.protocol.store import JournalStore
-from tars_settings.settings.schema import describe, parse_schema
+from tars_settings.schema.model import describe, parse_schema
 from tests.vectors.make import (
     AUDIO_TEAM,
     FLEET_KEY,

@@ -13,7 +13,7 @@ from tars_settings.protocol.crypto import decrypt
 from tars_settings.protocol.events import Received
 from tars_settings.protocol.merge import merge
 from tars_settings.protocol.store import JournalStore
-from tars_settings.settings.schema import describe, parse_schema
+from tars_settings.schema.model import describe, parse_schema
 from tests.long import fuzz
 from tests.vectors.make import FLEET_KEY, OPS_1, encrypt, journal_topic, line
 from tests.vectors.scopes import journal, push

@@ -27,14 +27,14 @@ from pydantic import BaseModel, BeforeValidator, Field, HttpUrl, SecretStr, Stri
 from pydantic_settings import NoDecode
 
 from tars_settings import Settings
-from tars_settings.cli.value_file import read_object_file
+from tars_settings.cli.formats.load import read_object_file
 from tars_settings.errors import StorageError
-from tars_settings.fleet.setting_type import SettingType
-from tars_settings.fleet.typed_text import parse_text, parse_texts
+from tars_settings.schema.model import Schema, parse_schema
+from tars_settings.schema.parsing import parse_text, parse_texts
+from tars_settings.schema.validation import SettingType
 from tars_settings.settings.model import read_local_values
-from tars_settings.settings.schema import Schema, parse_schema
 from tars_settings.settings.schema_builder import encode_schema
-from tars_settings.settings.snapshot import build_snapshot
+from tars_settings.settings.validation.snapshot import build_snapshot
 from tests.support.assignments import push
 
 

@@ -10,11 +10,11 @@ from msgspec.structs import replace
 
 from tars_settings.errors import PushError
 from tars_settings.limits import MAX_JOURNAL_BYTES
+from tars_settings.protocol.compaction import Entry, find_refused, prune
 from tars_settings.protocol.epochs import next_epoch
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.journal_writer import sign_journal
 from tars_settings.protocol.merge import merge
-from tars_settings.protocol.pruning import Entry, find_refused, prune
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.takeover import take_over
 from tests.simulator.fleet import COLLEAGUE, DAY_S, LEAVER, NARROW, NEWCOMER, OPS, sign_deltas

@@ -1,7 +1,7 @@
 from pathlib import Path
 from random import Random
 
-from tars_settings.fleet.history import list_pushes
+from tars_settings.fleet.history.log import list_pushes
 from tars_settings.protocol.events import Connected, Now, SettingsChanged, TimerElapsed
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.names import Topics, scopes_above

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from tars_settings import ConfigurationError, Settings, SettingsConfigDict, join
+from tars_settings.config import default_instance, load_config
 from tars_settings.protocol.crypto import FleetKey, Signer
 from tars_settings.protocol.names import is_name
-from tars_settings.settings.config import default_instance, load_config
 from tars_settings.settings.model import config_of, read_local_values
 from tars_settings.storage.locks import claim_process_number
 from tars_settings.testing import InMemoryFleet

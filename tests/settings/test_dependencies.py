@@ -6,7 +6,7 @@ from functools import cached_property
 import pytest
 from pydantic import BaseModel
 
-from tars_settings.settings.dependencies import EVERYTHING, attribute_dependencies, property_dependencies
+from tars_settings.settings.state.dependencies import EVERYTHING, attribute_dependencies, property_dependencies
 
 
 class Base(BaseModel):

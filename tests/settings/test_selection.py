@@ -6,7 +6,7 @@ from pydantic import Field, model_validator
 from tars_settings import Settings
 from tars_settings.protocol.merge import Assignment
 from tars_settings.settings.model import read_local_values
-from tars_settings.settings.snapshot import build_snapshot
+from tars_settings.settings.validation.snapshot import build_snapshot
 
 SERVICE, GROUP = "app", "app@group"
 UNSET = object()

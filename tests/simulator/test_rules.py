@@ -12,15 +12,16 @@ from unittest.mock import patch
 import pytest
 from msgspec.structs import replace
 
-from tars_settings.protocol import catchup, journal, journal_writer, lines, peer, pruning, store, takeover, temporary
+from tars_settings.protocol import catchup, journal, journal_writer, lines, peer, store, takeover, temporary
+from tars_settings.protocol import compaction as pruning
 from tars_settings.protocol import merge as merging
+from tars_settings.protocol.compaction import Entry
 from tars_settings.protocol.epochs import next_epoch
 from tars_settings.protocol.events import Effect, Event, Now, Received, Save, SettingsChanged
 from tars_settings.protocol.journal import Delta, Journal, encode_delta
 from tars_settings.protocol.lines import Line, sign_line
 from tars_settings.protocol.merge import Period, merge
 from tars_settings.protocol.peer import Peer
-from tars_settings.protocol.pruning import Entry
 from tars_settings.protocol.repair import Schedule
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.takeover import Takeover

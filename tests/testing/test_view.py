@@ -11,7 +11,7 @@ import pytest
 
 from tars_settings import Settings, join
 from tars_settings.fleet.fleet import look
-from tars_settings.fleet.view import View
+from tars_settings.fleet.snapshot.snapshot import View
 from tars_settings.protocol.journal import Delta
 from tars_settings.storage.replica import Replica
 from tars_settings.testing import InMemoryFleet

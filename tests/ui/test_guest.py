@@ -23,7 +23,8 @@ from starlette.websockets import WebSocketDisconnect
 
 from tars_settings import join
 from tars_settings.testing import InMemoryFleet
-from tars_settings.ui import create_app, protection
+from tars_settings.ui import create_app
+from tars_settings.ui import security as protection
 from tests.docs.reader import DOCS, read_blocks, read_file
 from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet, WorkerProcess

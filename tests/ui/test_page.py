@@ -15,8 +15,8 @@ from playwright.sync_api import Browser, Locator, Page, Request, Route, expect
 
 from tars_settings import Fleet, PushResult, WorkerKey
 from tars_settings.errors import PushError
-from tars_settings.fleet.history import Changes
-from tars_settings.fleet.trial import Trial
+from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.rollout import Trial
 from tars_settings.ui.answers import describe_result
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.waiting import wait_until

@@ -12,7 +12,7 @@ from uvicorn import Server
 
 from tars_settings import Settings, join
 from tars_settings.cli.output import format_time
-from tars_settings.connection.signal import Signal
+from tars_settings.connection.notifier import Signal
 from tars_settings.limits import MAX_INTEGER
 from tars_settings.storage.private_files import write_private_file
 from tars_settings.storage.replica import Replica

@@ -1,0 +1,132 @@
+"""`apply`: the wanted values of many services and groups, from files in a repository."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Annotated, Any
+
+import tars_settings
+from tars_settings.cli.arguments import Argument, Option
+from tars_settings.cli.display import Reason, Timeout, Yes, list_notes
+from tars_settings.cli.formats.key_value import read_duration
+from tars_settings.cli.formats.load import SUFFIXES, read_object_file, read_values
+from tars_settings.cli.output import DIFFERENT, Result, Table
+from tars_settings.cli.pushing import check, list_changes, push_and_wait, to_rows
+from tars_settings.errors import PushError, StorageError
+from tars_settings.fleet.fleet import Fleet, look
+from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.snapshot.diff import find_changes, find_surplus
+from tars_settings.fleet.snapshot.masking import find_masked
+from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.workers import read_report
+from tars_settings.protocol.names import KeySet, is_scope, overlap
+
+
+def apply(
+    path: Annotated[str, Argument("PATH", "A YAML, TOML or JSON file, or a directory with such files.")],
+    dry_run: Annotated[bool, Option("--dry-run", "Only show the differences. If there are any, exit with 4.")] = False,
+    prune: Annotated[bool, Option("--prune", "Remove values that the files do not have, except secrets.")] = False,
+    reason: Reason = "",
+    timeout: Timeout = "10s",
+    yes: Yes = False,
+) -> Iterator[Result]:
+    """Push what differs from files with the wanted values.
+
+    Example: tars-settings apply settings/ --dry-run
+    """
+    timeout_s = read_duration("--timeout", timeout)
+    with tars_settings.Fleet() as fleet:
+        wanted = _read_scopes(look(fleet), path)
+        view = look(fleet, *wanted)
+        compared = {scope: _compare(view, scope, wanted[scope], prune=prune) for scope in view.sort_scopes(wanted)}
+        differences = {scope: changes for scope, (changes, _) in compared.items() if changes.keys}
+        notes = [
+            f"{scope} keeps {', '.join(sorted(kept))}: secrets, or settings that no worker has. `unset` removes them."
+            for scope, (_, kept) in compared.items()
+            if kept
+        ]
+        problems = {}
+        for scope, changes in differences.items():  # A mistake in one must not be found after others were changed.
+            try:
+                problems[scope] = check(fleet, scope, changes, force=yes, ask=not dry_run)
+            except PushError as error:
+                error.add_note(f"Nothing was pushed. The mistake is at {scope} in {path}.")
+                raise
+        if dry_run:
+            yield _show(fleet, path, differences, notes)
+            return
+        for scope, changes in differences.items():
+            exit_codes = []
+            options = {"reason": reason, "seen_epoch": view.last_epoch(scope), "timeout_s": timeout_s}
+            for result in push_and_wait(fleet, scope, changes, problems[scope], **options):
+                exit_codes.append(result.exit_code)
+                yield result
+            if any(exit_codes):
+                raise PushError(f"stopped after {scope}. Correct the files, or type this again to continue")
+        notes_of_workers = (note for worker in fleet.workers() for note in read_report(worker))
+        refused = [note for note in notes_of_workers if note.kind == "refused" and note.scope in wanted]
+    text = f"{'The' if differences else 'Nothing to do: the'} fleet has the values of {path}."
+    data = {"refused": list(dict.fromkeys(note.worker for note in refused))}
+    yield Result(data, [text, list_notes("PROBLEM", refused)], notes, exit_code=1 if refused else 0)
+
+
+def _show(fleet: Fleet, path: str, differences: Mapping[str, Changes], notes: Sequence[str]) -> Result:
+    changes = {scope: list_changes(fleet, scope, different) for scope, different in differences.items()}
+    rows = [(scope, *row) for scope in changes for row in to_rows(changes[scope])]
+    return Result(
+        [{"scope": scope, "changes": changes[scope]} for scope in changes],
+        [Table(("SERVICE", "KEY", "NOW", "NEW"), rows) if rows else f"The fleet has the values of {path}."],
+        notes,
+        exit_code=DIFFERENT if rows else 0,
+    )
+
+
+def _compare(view: View, scope: str, wanted: Mapping[str, Any], *, prune: bool) -> tuple[Changes, set[str]]:
+    """Return what to push, and which keys stay although the file does not have them."""
+    secrets = KeySet(setting.info.key for setting in view.settings(scope) if setting.info.secret)
+    for key in filter(secrets.overlaps, wanted):
+        raise PushError(
+            f"{key} of {scope} is a secret: remove it from the files, and type `tars-settings push {scope} {key}`"
+        )
+    assignments = view.assignments(scope)
+    surplus = find_surplus(assignments, wanted) if prune else {}
+    kept = find_masked(view, scope, surplus)
+    return Changes(find_changes(assignments, wanted), [key for key in surplus if key not in kept]), kept
+
+
+def _read_scopes(view: View, path: str) -> dict[str, dict[str, Any]]:
+    """Return the wanted values of each scope. Raises StorageError."""
+    scopes: defaultdict[str, dict[str, Any]] = defaultdict(dict)
+    known: defaultdict[str, KeySet] = defaultdict(KeySet)
+    files: dict[tuple[str, str], str] = {}
+    """The file that sets each key of a scope."""
+    for file in _find_files(path):
+        contents = read_object_file(file)
+        if contents.get("type") == "object" and "properties" in contents:
+            continue  # The schema of these files can lie beside them.
+        for scope, content in contents.items():
+            if scope.startswith(("x-", ".")) and scope not in view.services():
+                continue  # It only holds anchors, as in Compose files.
+            if not is_scope(scope) or not isinstance(content, dict | None):
+                raise StorageError(f"{file}: {scope!r} is not a service with values. Write `gateway:` and `KEY: VALUE`")
+            for key, value in read_values(view, scope, content or {}).items():
+                if known[scope].overlaps(key):
+                    other = next(files[scope, other] for other in scopes[scope] if overlap(other, key))
+                    places = f"{other} and {file} set" if other != file else f"{file} twice sets"
+                    raise StorageError(f"{places} {key} of {scope}: remove one of the two")
+                known[scope].add(key)
+                scopes[scope][key], files[scope, key] = value, file
+            scopes[scope]  # An empty scope has no values.
+    return scopes
+
+
+def _find_files(path: str) -> Iterable[str]:
+    if not path:  # For Python, this is the present directory.
+        raise StorageError("PATH is empty: name a file or a directory")
+    if not Path(path).is_dir():
+        return [path]
+    files = [file for file in Path(path).rglob("*") if file.suffix.lower() in SUFFIXES]
+    visible = [file for file in files if not any(part.startswith(".") for part in file.relative_to(path).parts)]
+    if not visible:
+        raise StorageError(f"{path} has no YAML, TOML or JSON file")
+    return sorted(map(str, visible))

@@ -1,0 +1,171 @@
+"""`doctor`: why a fleet does not work, and what to do about it."""
+
+import difflib
+import os
+import re
+import time
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+from msgspec import Struct
+
+from tars_settings.cli.output import Result
+from tars_settings.config import NAMES, PREFIX, FleetConfig
+from tars_settings.connection.address import BrokerAddress
+from tars_settings.connection.mqtt import Connection
+from tars_settings.connection.retained import write_retained
+from tars_settings.errors import BrokerError, TarsSettingsError
+from tars_settings.fleet.credentials import ENVIRONMENT_FILE, ROOT_KEY_FILE, load_operator_config
+from tars_settings.fleet.fleet import Fleet, look
+from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.protocol.names import ALL, Topics
+from tars_settings.storage.private_files import HAS_MODES, private_directory, read_private_file
+
+CONNECT_TIMEOUT_S = 5.0
+MAX_CLOCK_DIFFERENCE_S = 60
+MAX_WORKER_PROBLEMS = 20
+"""`status` shows equal problems of many workers together."""
+MOSQUITTO_DIRECTORY = Path("/etc/mosquitto")
+
+
+class Finding(Struct, frozen=True):
+    """The result of one check."""
+
+    subject: str
+    is_ok: bool
+    text: str
+    """For a problem: what is wrong, and what to do."""
+
+
+def doctor() -> Iterator[Result]:
+    """Find out what is wrong, and what to do about it.
+
+    Example: tars-settings doctor
+    """
+    for finding in _diagnose():
+        mark = "ok     " if finding.is_ok else "PROBLEM"
+        yield Result(finding, [f"{mark}  {finding.subject}: {finding.text}"], exit_code=0 if finding.is_ok else 3)
+
+
+def _diagnose() -> Iterator[Finding]:
+    """Check everything between this process and its fleet. Checks that cannot succeed after a problem are left out."""
+    subject = "environment"
+    try:
+        yield from _check_variables()
+        config = load_operator_config()
+        yield Finding(subject, True, f"{PREFIX}BROKER and {PREFIX}FLEET_KEY are set")
+        subject = "local files"
+        yield _check_files(config)
+        subject = "broker"
+        yield from _check_broker(config)
+        subject = "fleet"
+        with Fleet(config) as fleet:
+            view = look(fleet)
+            number = len(view.workers())
+            yield Finding(subject, True, f"its list of writers is valid, and it has reports of {number} worker(s)")
+            yield _check_writer_key(fleet)
+            yield _check_clock(view)
+            yield from (Finding(subject, False, problem) for problem in fleet.problems)
+            problems = list(_find_worker_problems(view))
+            yield from problems[:MAX_WORKER_PROBLEMS]
+            if number_more := len(problems[MAX_WORKER_PROBLEMS:]):
+                yield Finding(subject, False, f"workers have {number_more} more problems: type `tars-settings status`")
+    except TarsSettingsError as error:
+        yield Finding(subject, False, str(error))
+
+
+def _find_worker_problems(view: View) -> Iterator[Finding]:
+    for worker in view.workers():
+        advice = "" if worker.is_online else ". If it will not come back, type `tars-settings status --forget`"
+        yield from (Finding(worker.name, False, problem + advice) for problem in view.find_problems(worker))
+
+
+def _check_variables() -> Iterator[Finding]:
+    known = [PREFIX + name for name in (*NAMES, "ROOT_KEY")]
+    for name in os.environ:
+        # Kubernetes sets TARS_SETTINGS_PORT and others if a Service is called tars-settings.
+        is_service = re.search("_(SERVICE_HOST|PORT)(_|$)", name)
+        if name.startswith(PREFIX) and name not in known and not is_service:
+            similar = difflib.get_close_matches(name, known, 1) or known
+            yield Finding("environment", False, f"{name} has no effect. Did you mean {similar[0]}?")
+
+
+def _check_files(config: FleetConfig) -> Finding:
+    """Raise StorageError or ConfigurationError if other users can read keys or change files."""
+    directory = private_directory(config.state_dir)
+    for name in (ENVIRONMENT_FILE, ROOT_KEY_FILE):
+        if (directory / name).exists():
+            read_private_file(directory / name)
+    text = "only you can use {}" if HAS_MODES else "they are in {}. Their permissions are not checked on this system"
+    return Finding("local files", True, text.format(directory))
+
+
+def _check_broker(config: FleetConfig) -> Iterator[Finding]:
+    """Check the connection, and the access to all kinds of topics. Raises BrokerError if the broker does not answer."""
+    assert config.broker
+    assert config.fleet_key
+    address, topics = BrokerAddress.parse(config.broker), Topics(config.prefix)
+    service = "doctor" if config.fleet_key.service == ALL else config.fleet_key.service
+    name = os.urandom(16).hex()
+    probes = {
+        "journals": topics.journal(service, name),
+        "status": topics.status(service, f"doctor-{name}"),
+        "schemas": topics.schema(service, name),
+    }
+    with closing(Connection(address, f"doctor-{name[:8]}")) as connection:
+        connection.open(CONNECT_TIMEOUT_S)
+        yield Finding("broker", True, f"{address} answers")
+        for kind, topic in probes.items():
+            try:
+                write_retained(connection, topic, b"doctor")  # Members ignore what they cannot decrypt.
+                yield Finding("broker", True, f"it keeps {kind}")
+            except BrokerError as error:
+                yield Finding("broker", False, str(error))
+            connection.publish(topic, b"")
+    if address.host in ("localhost", "127.0.0.1", "::1"):
+        yield from _check_persistence()
+
+
+def _check_persistence() -> Iterator[Finding]:
+    """Check the configuration of a local mosquitto. MQTT does not show if a broker saves its messages."""
+    texts = [
+        path.read_text(encoding="utf-8", errors="replace")
+        for path in MOSQUITTO_DIRECTORY.rglob("*.conf")
+        if os.access(path, os.R_OK)
+    ]
+    if texts and not any(re.search(r"^\s*persistence\s+true", text, re.MULTILINE) for text in texts):
+        yield Finding(
+            "broker",
+            False,
+            "mosquitto forgets all messages when it stops, and only running workers can restore them. "
+            f"Write the lines 'persistence true' and 'autosave_interval 60' to a file in {MOSQUITTO_DIRECTORY}/conf.d, "
+            "and restart it",
+        )
+
+
+def _check_writer_key(fleet: Fleet) -> Finding:
+    signer = fleet.config.writer_key
+    if signer is None:
+        return Finding("writer key", True, "you can only read. `tars-settings keys new` creates a key for changes")
+    for writer in fleet.keys.writers:
+        if writer.id == signer.key_id:
+            return Finding("writer key", True, f"you are {writer.name} and may change: {', '.join(writer.grants)}")
+    return Finding("writer key", False, "the fleet does not list your key: type `tars-settings keys new`")
+
+
+def _check_clock(view: View) -> Finding:
+    """Compare this clock with the times in messages: none of them can come from the future."""
+    times = {worker.name: worker.status.at for worker in view.workers()}
+    times |= {
+        f"push {push.epoch} to {push.scope}": push.at
+        for scope in view.scopes()
+        for push in view.history(scope)
+        if not push.is_revoked
+    }
+    name = max(times, key=times.__getitem__, default="")
+    difference_s = times.get(name, 0) - time.time()
+    if difference_s < MAX_CLOCK_DIFFERENCE_S:
+        return Finding("clock", True, "no message comes from the future")
+    text = f"{name} comes from the future, by {difference_s:.0f} s. Compare the clocks of both computers"
+    return Finding("clock", False, f"{text}, and type `timedatectl set-ntp true` where it is wrong")

@@ -1,0 +1,122 @@
+"""`history` and `watch`: what has happened in a fleet, and what happens now."""
+
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from datetime import datetime, timedelta
+from typing import Annotated
+
+from msgspec.structs import replace
+
+import tars_settings
+from tars_settings.cli.arguments import Option, UsageError
+from tars_settings.cli.commands.status import describe_temporary_values, show_temporary_values
+from tars_settings.cli.display import Reveal, Service, changes_of
+from tars_settings.cli.output import Result, Table, format_time
+from tars_settings.fleet.fleet import look, look_at
+from tars_settings.fleet.history.log import PastPush
+from tars_settings.fleet.snapshot.masking import read_history
+from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.schema.parsing import parse_duration
+from tars_settings.text import author
+
+MAX_GAPS = 5
+MIN_INTERVAL_S = 0.1
+"""Many workers that answer at the same time are read together."""
+
+
+def history(
+    service: Service = "",
+    since: Annotated[
+        str, Option("--since", "Only later pushes: yesterday, 2026-01-31, or 3d for the last three days.", "TIME")
+    ] = "",
+    by: Annotated[str, Option("--by", "Only the pushes of a person or a writer key.", "PERSON", allow_empty=True)] = "",
+    search: Annotated[str, Option("--search", "Only pushes that contain these words.", "WORDS", allow_empty=True)] = "",
+    reveal: Reveal = False,
+) -> Result:
+    """Show the pushes to a service, or to all of them, the newest first.
+
+    Example: tars-settings history stt-worker --since 3d
+    """
+    since_s = _read_since(since) if since else 0
+
+    def is_wanted(push: PastPush) -> bool:
+        return push.at >= since_s and by in ("", push.by, push.writer, *push.signers) and push.contains(search)
+
+    with tars_settings.Fleet() as fleet:
+        view = look_at(fleet, service) if service else look(fleet)
+        problems = fleet.problems  # An older push can have replaced a later one.
+    scopes = [service] if service else view.scopes()
+    pushes = [push for scope in scopes for push in read_history(view, scope, reveal) if is_wanted(push)]
+    gaps = [] if service else [gap for scope in scopes for gap in view.history_gaps(scope)]
+    # Another operator may let a group try the next value.
+    values = describe_temporary_values(view, service) if service else []
+    temporary = [value for value in values if value["scope"].startswith(f"{service}@")]
+    columns: tuple[str, ...] = ("PUSH", "TIME", "BY", "CHANGES", "REASON")
+    rows, notes = list(map(_to_row, pushes)), []
+    if not service:
+        pushes.sort(key=lambda push: push.at, reverse=True)
+        columns, rows = ("SERVICE", *columns), [(push.scope, *_to_row(push)) for push in pushes]
+        notes = [_describe_gaps(gaps)] if gaps else []
+    nothing = f"Nothing was pushed to {service}." if service and not (since or by or search) else "No push was found."
+    text = [Table(columns, rows) if rows else nothing, *show_temporary_values(temporary)]
+    return Result(pushes, text, [*notes, *problems])
+
+
+def _to_row(push: PastPush) -> tuple[object, ...]:
+    by = ", ".join([author(push), *(f"signed again by {name}" for name in push.signers)])
+    by += ", removed" if push.is_revoked else ""
+    return push.epoch, format_time(push.at), by, changes_of(push), push.reason
+
+
+def _read_since(text: str) -> float:
+    """Return when a day or a duration began, in seconds since 1970."""
+    midnight = datetime.now().replace(hour=0, minute=0, second=0, microsecond=0)
+    days = {"today": midnight, "yesterday": midnight - timedelta(days=1)}
+    with suppress(ValueError):
+        return (days.get(text.lower()) or datetime.fromisoformat(text)).timestamp()
+    with suppress(ValueError):
+        return time.time() - parse_duration(text)
+    raise UsageError("--since: write yesterday, a date such as 2026-01-31, or a time such as 3d")
+
+
+def _describe_gaps(gaps: Sequence[str]) -> str:
+    more = f", and {len(gaps) - MAX_GAPS} more" if len(gaps) > MAX_GAPS else ""
+    return (
+        f"This computer may not have seen all pushes. It lacks {', '.join(gaps[:MAX_GAPS])}{more}. "
+        "To add them, import the export of a computer that has them."
+    )
+
+
+def watch(service: Service = "_all") -> Iterator[Result]:
+    """Show pushes and the answers of workers live, until Ctrl-C.
+
+    Example: tars-settings watch stt-worker
+    """
+    with tars_settings.Fleet() as fleet:
+        view = look_at(fleet, service)
+        news, seen = None, {subject: state for subject, state, _ in _read_events(view, service)}
+        yield Result({"workers": len(view.workers(service))}, notes=["Waiting for changes. Ctrl-C ends."])
+        while True:
+            news = fleet.wait_for_news(news)
+            for subject, state, event in _read_events(look(fleet), service):
+                if seen.get(subject) != state:
+                    seen[subject] = state
+                    yield event
+            time.sleep(MIN_INTERVAL_S)
+
+
+def _read_events(view: View, service: str) -> Iterator[tuple[object, object, Result]]:
+    """Yield all pushes and workers: what each is, its state to compare, and how to show it."""
+    for scope in view.scopes(service):
+        for push in reversed(read_history(view, scope)):
+            reason = f" ({push.reason})" if push.reason else ""
+            text = f"{format_time(push.at)}  {scope}: push {push.epoch} by {author(push)}: {changes_of(push)}{reason}"
+            yield (scope, push.epoch, push.writer), push.at, Result(push, [text])
+    for worker in view.workers(service):
+        facts = view.notes(worker)
+        is_fine = worker.is_online and view.is_up_to_date(worker) and not any(fact.is_problem for fact in facts)
+        notes = ["has the newest values" if is_fine else worker.status.state, *dict.fromkeys(map(str, facts))]
+        text = f"{format_time(worker.status.at)}  {worker.name}: {', '.join(notes)}"
+        event = Result({"worker": worker.name, "state": worker.status.state, "notes": notes}, [text])
+        yield worker.name, replace(worker.status, at=0), event

@@ -1,0 +1,250 @@
+"""`keys`: who may change settings, and who can read them."""
+
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
+from datetime import date
+from itertools import groupby
+from operator import attrgetter
+from typing import Annotated, Any, Literal
+
+import tars_settings
+from tars_settings.cli.arguments import Argument, Option, UsageError
+from tars_settings.cli.display import describe_push
+from tars_settings.cli.output import UNCHANGED, Result, Table, confirm, is_interactive, warn
+from tars_settings.errors import PushError
+from tars_settings.fleet.credentials import login_name
+from tars_settings.fleet.fleet import Fleet, look
+from tars_settings.fleet.keys import Keys
+from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.protocol.crypto import FleetKey
+from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.names import to_name
+from tars_settings.text import author, list_names
+
+FLEET_KEY = "TARS_SETTINGS_FLEET_KEY"
+ROOT_ID = "TARS_SETTINGS_ROOT_ID"
+SET_VARIABLE = "Set this for all workers and operators, and restart them:"
+ROOT_STEPS = (
+    "Until then, a thief of the old key can mislead new members. Release 0.1.0 ignores the variable.",
+    "Then make a new backup: new computers do not accept older ones.",
+)
+LOGIN_NOTE = (
+    "The broker's address is shown without your login. "
+    "Add the user and password of the workers to it: mqtt://USER:PASSWORD@HOST"
+)
+UNSIGNED_NOTE = "The root key is not on this computer, so workers encrypt with the old key until you restart them."
+MISSING_WORKERS = "These workers have not been online since the broker lost their last reports"
+MAX_NAMES = 20
+
+Name = Annotated[str, Argument("NAME", "A name that `keys list` shows.")]
+
+
+def list_keys() -> Result:
+    """Show who may change settings.
+
+    Example: tars-settings keys list
+    """
+    with tars_settings.Fleet() as fleet:
+        writers = fleet.keys.writers
+    rows = [(writer.name, " ".join(writer.grants), writer.key) for writer in writers]
+    return Result(writers, [Table(("NAME", "MAY CHANGE", "PUBLIC KEY"), rows)])
+
+
+def new() -> Result:
+    """Create a key of your own, so that you can change settings.
+
+    Example: tars-settings keys new
+    """
+    with tars_settings.Fleet() as fleet:
+        key = fleet.keys.create()
+        names = [writer.name for writer in fleet.keys.writers if writer.key == key]
+    text = [
+        "Your key is ready. Ask the owner of the root key to type:",
+        f"tars-settings keys add {to_name(login_name(), 'user')} {key}",
+    ]
+    return Result({"public_key": key}, [f"You can change settings already: your key is {names[0]}."] if names else text)
+
+
+def add(
+    name: Annotated[str, Argument("NAME", "A name for the person or program.")],
+    public_key: Annotated[str, Argument("PUBLIC_KEY", "What `keys new` shows on the other computer.")],
+    grants: Annotated[
+        list[str] | None,
+        Argument("SERVICE", "What may be changed: services, or SERVICE.KEY. By default everything."),
+    ] = None,
+) -> Result:
+    """Allow another person or program to change settings. Repeat it to replace what they may change.
+
+    Example: tars-settings keys add ben PUBLIC_KEY
+    """
+    notes = []
+    with tars_settings.Fleet() as fleet:
+        fleet.keys.add(name, public_key, grants or ["*"])
+        for scope, _, key in (grant.partition(".") for grant in grants or () if grant != "*"):
+            try:
+                fleet.check(scope, {}, filter(None, [key]))
+            except PushError as error:
+                notes.append(f"Check the name: {error}")
+    grants = grants or ["*"]
+    return Result({"name": name, "grants": grants}, [f"{name} may change: {', '.join(grants)}"], notes)
+
+
+def remove(name: Name) -> Result:
+    """Remove a colleague who leaves. All settings keep their values.
+
+    Example: tars-settings keys remove ben
+    """
+    with tars_settings.Fleet() as fleet:
+        if is_interactive() and (missing := fleet.keys.missing_workers()):
+            warn(f"{MISSING_WORKERS}: {list_names(missing, MAX_NAMES)}")
+            warn(f"Values of {name} that only they have would be lost, so switch these workers on first.")
+            warn("If they will not come back, type: tars-settings status --forget")
+            if not confirm(f"Remove {name} now?"):
+                return Result(None, [UNCHANGED])
+        before = look(fleet, *look(fleet).services())
+        fleet.keys.remove(name)
+        after = look(fleet)
+        changed = [service for service in before.services() if after.values(service) != before.values(service)]
+    notes = [f"Settings of {service} changed meanwhile: look at its history." for service in changed]
+    text = f"{name} cannot change settings any more."
+    return Result({"name": name, "changed": changed}, [text], [*notes, *fleet.keys.problems, _can_read(name)])
+
+
+def revoke(
+    name: Name,
+    since: Annotated[
+        date | None,
+        Option("--since", "When it was stolen. Values from before that day stay.", "DAY"),
+    ] = None,
+) -> Iterator[Result]:
+    """Remove a stolen key at once, with all values that it has set.
+
+    Example: tars-settings keys revoke ben --since 2026-01-31
+    """
+    with tars_settings.Fleet() as fleet:
+        if is_interactive() and not (yield from _keep_values(fleet, name, since)):
+            yield Result(None, [UNCHANGED])
+            return
+        lost = _mask(look(fleet), fleet.keys.revoke(name, since))
+        notes = ["These values do not apply any more. Push those that you want to keep."] if lost else []
+        yield Result(
+            [{"key": a.key, "value": value, **describe_push(a)} for a, value in lost],
+            [f"{name} cannot change settings any more.", _list_lost("LOST VALUE", lost)],
+            [*notes, *fleet.keys.problems, _can_read(name)],
+        )
+
+
+def _keep_values(fleet: Fleet, name: str, day: date | None) -> Generator[Result, None, bool]:
+    """Show a person which values will be lost, and offer to push them before. Return whether to continue."""
+    lost = _mask(look(fleet), fleet.keys.find_lost(name, day))
+    if not lost:
+        return True
+    yield Result([], [_list_lost("WILL BE LOST", lost)])
+    # Only what the table shows is signed again. A thief may have changed a secret.
+    visible = [a for a, value in lost if value == a.value and not a.for_s]
+    if not visible:
+        return confirm("Remove the key and these values?")
+    if confirm("Keep all of them except secrets, and push them in your own name?"):
+        for scope, group in groupby(visible, key=attrgetter("scope")):
+            values, reason = {a.key: a.value for a in group}, f"keep before revoking {name}"
+            fleet.push(scope, values, reason=reason, force=True, timeout_s=0)  # Do not wait for the workers.
+    return True
+
+
+def _mask(view: View, assignments: Iterable[Assignment]) -> list[tuple[Assignment, Any]]:
+    """Return the assignments that set a value, each with this value or asterisks."""
+    return [(a, view.mask(a.scope, {a.key: a.value})[a.key]) for a in assignments if not a.is_unset]
+
+
+def _list_lost(title: str, lost: Sequence[tuple[Assignment, Any]]) -> Table:
+    rows = [(a.scope, a.key, value, author(a), a.reason) for a, value in lost]
+    return Table(("SCOPE", "KEY", title, "BY", "REASON"), rows)
+
+
+def _can_read(name: str) -> str:
+    return f"{name} can still read all settings, new ones too. `tars-settings keys rotate read` replaces the fleet key."
+
+
+def rotate(
+    kind: Annotated[
+        Literal["root", "read"],
+        Argument("root|read", "root: the key that adds writers. read: the key that decrypts messages."),
+    ],
+    finish: Annotated[bool, Option("--finish", "The second step for `read`, when all members have both keys.")] = False,
+) -> Result:
+    """Replace the root key, or the key that decrypts messages.
+
+    Example: tars-settings keys rotate read
+    """
+    if finish and kind == "root":
+        raise UsageError("the root key has no second step. Did you mean `keys rotate read --finish`?")
+    with tars_settings.Fleet() as fleet:
+        if kind == "root":
+            return _rotate_root(fleet.keys)
+        return _finish_read_rotation(fleet.keys) if finish else _begin_read_rotation(fleet.keys)
+
+
+def _rotate_root(keys: Keys) -> Result:
+    path = str(keys.rotate_root())
+    environment = {ROOT_ID: keys.root_id}
+    text = [f"The new root key is in {path}. Keep a copy in a safe place.", SET_VARIABLE, *_show(environment)]
+    return Result({"files": {path: "the new root key"}, "environment": environment}, [*text, "", *ROOT_STEPS])
+
+
+def _begin_read_rotation(keys: Keys) -> Result:
+    environment = _key_variables(keys, keys.rotate_read())
+    _warn_of_missing_keys(keys)
+    next_step = "Then type: tars-settings keys rotate read --finish"
+    return Result({"environment": environment}, [SET_VARIABLE, *_show(environment), "", next_step])
+
+
+def _key_variables(keys: Keys, fleet_key: FleetKey) -> dict[str, str]:
+    """Return the variables for a new fleet key. If the root key was replaced too, members need both at once."""
+    return {FLEET_KEY: str(fleet_key)} | ({ROOT_ID: keys.root_id} if keys.root_id else {})
+
+
+def _warn_of_missing_keys(keys: Keys) -> None:
+    """Name all who may have to do something."""
+    notes = {
+        "These workers do not have the new key, or do not say so": [w.name for w in keys.workers_without_next_key()],
+        MISSING_WORKERS: keys.missing_workers(),
+        "Operators do not report their keys, so ask these": [writer.name for writer in keys.other_writers],
+    }
+    for note, names in notes.items():
+        if names:
+            warn(f"{note}: {list_names(names, MAX_NAMES)}")
+
+
+def _finish_read_rotation(keys: Keys) -> Result:
+    _warn_of_missing_keys(keys)
+    question = "Workers without the new key will not receive pushes any more. Do all workers have it?"
+    if is_interactive() and not confirm(question):
+        return Result(None, [UNCHANGED])
+    fleet_key = keys.finish_read_rotation()
+    environment = _key_variables(keys, fleet_key)
+    return Result(
+        {"environment": environment},
+        [
+            "All values are encrypted with the new key. Set this for all workers and operators:",
+            *_show(environment),
+            "",
+            "The part after the comma is the old key. Remove it when all of them have restarted once more.",
+        ],
+        [] if keys.is_old_key_signed(fleet_key) else [UNSIGNED_NOTE],
+    )
+
+
+def _show(environment: Mapping[str, str]) -> list[str]:
+    return ["", *(f"{name}={value}" for name, value in environment.items())]
+
+
+def worker(
+    service: Annotated[str, Argument("SERVICE", "The service that can be read, or _all.")],
+) -> Result:
+    """Show the variables for workers of one service. Their key reads only this service, and the values for _all.
+
+    Example: tars-settings keys worker stt-worker
+    """
+    fleet = tars_settings.Fleet()
+    environment = fleet.worker_environment(service)
+    notes = [] if fleet.config.broker in environment.values() else [LOGIN_NOTE]
+    return Result({"environment": environment}, [f"{name}={value}" for name, value in environment.items()], notes)

@@ -1,0 +1,170 @@
+"""`push`, `unset` and `rollback`: changing settings."""
+
+from collections.abc import Iterator
+from typing import Annotated, Any
+
+import tars_settings
+from tars_settings.cli.arguments import Argument, Option, UsageError
+from tars_settings.cli.display import Reason, Service, Timeout, Yes
+from tars_settings.cli.formats.key_value import check_names, check_order, read_changes, read_duration, split_change
+from tars_settings.cli.output import UNCHANGED, Result, confirm, is_interactive, warn
+from tars_settings.cli.pushing import check, preview, push_and_wait
+from tars_settings.cli.stored_names import find_changes as find_stored_changes
+from tars_settings.cli.stored_names import find_keys
+from tars_settings.fleet.fleet import look
+from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.snapshot.diff import find_changes
+from tars_settings.protocol.names import ALL, KeySet
+from tars_settings.protocol.temporary import TAKE_BACK_S
+
+
+def push(
+    service: Service,
+    changes: Annotated[
+        list[str] | None,
+        Argument(
+            "KEY=VALUE",
+            "New values. KEY@FILE reads a text from a file, KEY:=JSON takes JSON, and KEY asks for a secret.",
+            find_stored_changes,
+        ),
+    ] = None,
+    file: Annotated[
+        list[str] | None,
+        Option(
+            "--file",
+            "Read values from a .env, JSON, YAML or TOML file, or - (stdin). If repeated, later files win.",
+            "PATH",
+        ),
+    ] = None,
+    reason: Reason = "",
+    for_: Annotated[str, Option("--for", "End the values by themselves after 10m, 2h...", "TIME")] = "",
+    first: Annotated[
+        list[str] | None, Option("--first", "Roll out to these groups first, in order. Repeat to add stages.", "GROUPS")
+    ] = None,
+    after: Annotated[str | None, Option("--after", "How long each group tries them. Without it, 10m.", "TIME")] = None,
+    dry_run: Annotated[bool, Option("--dry-run", "Only show the present and the new values.")] = False,
+    expect_epoch: Annotated[
+        int | None, Option("--expect-epoch", "Refuse unless the last push has this number.", "PUSH")
+    ] = None,
+    timeout: Timeout = "10s",
+    yes: Yes = False,
+) -> Iterator[Result]:
+    """Change settings, and wait until the workers use them.
+
+    Example: tars-settings push stt-worker threshold=0.6 --reason "noisy kitchen"
+    """
+    check_order(service, changes or ())
+    timeout_s = read_duration("--timeout", timeout)
+    for_s = _read_end(for_)
+    after_s = read_duration("--after", "10m" if after is None else after)
+    names = [name for option in first or () for name in option.split(",")]
+    groups = list(dict.fromkeys(name.strip().removeprefix(f"{service}@") for name in names))
+    if "" in groups or (after is not None and not groups):  # It must not become a push to all workers at once.
+        raise UsageError("name the groups that try the values: --first canary,berlin")
+    if groups and (for_s or expect_epoch is not None or "@" in service or service == ALL):
+        raise UsageError("--first needs a service, and cannot be combined with --for or --expect-epoch")
+    with tars_settings.Fleet() as fleet:
+        parts = [split_change(change) for change in changes or []]
+        if is_interactive() and not yes:  # before `read_changes` asks for values
+            check(fleet, service, Changes(unset=[name for name, sign, _ in parts if not sign]))
+        view, values = look(fleet), dict[str, Any]()
+        if file:
+            from tars_settings.cli.formats.load import read_value_files  # few pushes need it
+
+            values = read_value_files(view, service, file)
+        values |= read_changes(view, service, parts)
+        if not values and not file:
+            raise UsageError("there is nothing to change: write KEY=VALUE, or name a --file")
+        if not values:
+            yield Result(None, [f"Nothing to do: {name} has no value for {service}." for name in file or ()])
+            return
+        new = Changes(values, reason=reason, for_s=for_s)
+        is_rollout = bool(groups and find_changes(fleet.assignments(service), values))
+        # A rollout exposes only its first group to unchecked values, and runs the pre-flight check before it widens.
+        notes = check(fleet, service, new, force=yes, ask=not (dry_run or is_rollout))
+        for key in [key for key, value in values.items() if isinstance(value, str) and value.lower() == "null"]:
+            warn(f"{key} becomes the text {values[key]}. For no value, write {key}:=null")
+        if dry_run:
+            yield preview(fleet, service, new)
+        elif is_rollout:
+            from tars_settings.cli.rollout import push_carefully  # few pushes need it
+
+            yield from push_carefully(fleet, service, new, groups, after_s, notes, timeout_s, force=yes)
+        else:
+            yield from push_and_wait(fleet, service, new, notes, expect_epoch=expect_epoch, timeout_s=timeout_s)
+
+
+def _read_end(text: str) -> int:
+    """Return after how many seconds a push ends, or 0 if it stays. The shortest time is for taking one back."""
+    return max(TAKE_BACK_S + 1, read_duration("--for", text)) if text else 0
+
+
+def unset(
+    service: Service,
+    keys: Annotated[
+        list[str] | None,
+        Argument("KEY", "Settings, as `list` shows them.", find_keys),
+    ] = None,
+    all_: Annotated[bool, Option("--all", "Remove all values that were pushed to this service or group.")] = False,
+    for_: Annotated[str, Option("--for", "Bring the values back by themselves after 10m, 2h...", "TIME")] = "",
+    reason: Reason = "",
+    yes: Yes = False,
+) -> Iterator[Result]:
+    """Remove values, so that those of _all or the defaults apply again.
+
+    Example: tars-settings unset stt-worker threshold
+    """
+    check_names(service, keys or ())
+    if bool(keys) == all_:
+        raise UsageError("write the KEY of each setting to remove, or --all")
+    with tars_settings.Fleet() as fleet:
+        view = look(fleet, service)
+        present = [assignment.key for assignment in view.assignments(service) if not assignment.is_unset]
+        keys = present if all_ else list(view.find_keys(service, keys or ()).values())
+        changes = Changes({}, keys, reason, _read_end(for_))
+        notes = check(fleet, service, changes, force=yes)
+        if not any(map(KeySet(present).overlaps, keys)):
+            yield Result(None, [f"Nothing to do: {service} does not set {', '.join(keys) or 'anything'}."])
+            return
+        if all_ and is_interactive() and not yes:
+            yield preview(fleet, service, changes)
+            if not confirm("Remove these values?"):
+                yield Result(None, [UNCHANGED])
+                return
+        yield from push_and_wait(fleet, service, changes, notes)
+
+
+def rollback(
+    service: Service,
+    epoch: Annotated[int | None, Argument("PUSH", "A number that `history` shows. By default the last push.")] = None,
+    to: Annotated[int | None, Option("--to", "Return to all values as they were after this push.", "PUSH")] = None,
+    yes: Annotated[bool, Option("--yes", "Do not ask.")] = False,
+) -> Iterator[Result]:
+    """Take back a push, or return to former values.
+
+    Example: tars-settings rollback stt-worker
+    """
+    if epoch is not None and to is not None:
+        raise UsageError(f"{epoch} and --to {to} cannot be combined: write one of them")
+    with tars_settings.Fleet() as fleet:
+        view = look(fleet, service)
+        undo, last = view.plan_rollback(service, epoch, to), view.history(service)[0]
+        is_repeated = epoch is None and to is None and last.is_rollback
+        if is_interactive() and not yes and not is_repeated:
+            # The values of a temporary push end, and those below them apply again.
+            yield preview(fleet, service, Changes(unset=undo.keys) if undo.for_s else undo)
+            if not confirm("Push these values?"):
+                yield Result(None, [UNCHANGED])
+                return
+        notes = check(fleet, service, undo, force=True)
+        yield from push_and_wait(fleet, service, undo, notes, seen_epoch=view.last_epoch(service))
+        if is_repeated:
+            warn(
+                f"The last push, {last.epoch}, was a rollback already. "
+                f"To take that one back: tars-settings rollback {service} {last.epoch}"
+            )
+        elif epoch is None and to is None and look(fleet, service).values(service) == view.values(service):
+            warn(
+                "All values are as before, because the last push had changed nothing. "
+                f"To take back another one, add its number, which `tars-settings history {service}` shows."
+            )

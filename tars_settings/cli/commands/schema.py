@@ -1,0 +1,94 @@
+"""`schema`: the settings of a service for editors and other programs."""
+
+import json
+from typing import Annotated, Any
+
+from msgspec import structs, to_builtins
+
+import tars_settings
+from tars_settings.cli.arguments import Option, UsageError
+from tars_settings.cli.display import Service, describe_type
+from tars_settings.cli.formats.dump import write_variable
+from tars_settings.cli.output import Result
+from tars_settings.fleet.fleet import look, look_at
+from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.mask import MASK
+from tars_settings.protocol.names import ALL
+from tars_settings.schema.model import Schema, SettingInfo
+from tars_settings.text import printable
+
+_EASIER_FORMATS = ("duration", "time", "date-time")
+"""Formats of which `apply` accepts other texts too, such as `10m` and `12:30`."""
+
+
+def schema(
+    service: Service = "",
+    env: Annotated[bool, Option("--env", "Print a .env.example with the variables of the workers.")] = False,
+) -> Result:
+    """Show the JSON Schema of a service, for editors and other programs.
+
+    Without a SERVICE, show the one of files for `apply`.
+
+    Example: tars-settings schema stt-worker --env
+    """
+    with tars_settings.Fleet() as fleet:
+        view = look_at(fleet, service or ALL)
+        if env and service == ALL:
+            view = look(fleet, *view.services())
+    if env and not service:
+        raise UsageError("name the service whose variables you want")
+    if env:
+        return _describe_variables(view, service)
+    content = _describe_service(view.schema(service)) if service else _describe_files(view)
+    return Result(content, json.dumps(content, indent=2).splitlines())
+
+
+def _describe_service(schema: Schema) -> dict[str, Any]:
+    content: dict[str, Any] = to_builtins(schema)
+    return {**content, "patternProperties": {r"\.": {}}}  # Files can contain a part of an object, such as `audio.gain`.
+
+
+def _describe_files(view: View) -> dict[str, Any]:
+    """Return the schema of a file with the values of many services, groups and workers."""
+    services = {name: _describe_service(_allow_parts(view.schema(name))) for name in view.services()}
+    return {
+        "type": "object",
+        "properties": {"$schema": {"type": "string"}, "_all": {"type": "object"}, **services},
+        # Names with x- are for anchors.
+        "patternProperties": {"^x-": {}} | {f"^{name}@": {"$ref": f"#/properties/{name}"} for name in services},
+        "additionalProperties": False,
+    }
+
+
+def _allow_parts(schema: Schema) -> Schema:
+    """Return a schema that accepts what `apply` does: parts of objects, other names, and texts such as `10m`."""
+    properties = {name: _allow_parts(part) for name, part in schema.properties.items()}
+    aliases = {alias: properties[name] for name, part in schema.properties.items() for alias in part.names}
+    return structs.replace(
+        schema,
+        required=(),
+        format="" if schema.format in _EASIER_FORMATS else schema.format,
+        properties=aliases | properties,
+        any_of=tuple(map(_allow_parts, schema.any_of)),
+        one_of=tuple(map(_allow_parts, schema.one_of)),
+    )
+
+
+def _describe_variables(view: View, service: str) -> Result:
+    """Return each variable as a comment with its default. A variable without the # would override pushes."""
+    services = view.services() if service == ALL else [service]
+    infos = [_mask_default(view, name, s.info) for name in services for s in view.settings(name) if s.info.variable]
+    lines = []
+    for info in infos:
+        comment = ": ".join(filter(None, (info.description, describe_type(info))))
+        line = write_variable(info.variable, "" if info.secret else info.default)
+        has_text = (info.secret or info.default is not None) and "${" not in line
+        lines += [f"# {printable(comment)}", f"# {line if has_text else info.variable}", ""]
+    return Result({info.variable: info.default for info in infos}, lines)
+
+
+def _mask_default(view: View, service: str, info: SettingInfo) -> SettingInfo:
+    default = view.mask(service, {info.key: info.default})[info.key]
+    return (
+        structs.replace(info, default=None, secret=True) if default == MASK else structs.replace(info, default=default)
+    )

@@ -1,0 +1,137 @@
+"""`list --save`: the values of a fleet as a file. `apply` reads it, and `push --file` if it is a .env file."""
+
+import json
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from tars_settings.cli.formats.load import SUFFIXES, parse_dotenv, parse_object
+from tars_settings.cli.output import Result, is_standard_output
+from tars_settings.errors import StorageError
+from tars_settings.fleet.snapshot.diff import find_surplus
+from tars_settings.fleet.snapshot.masking import find_masked
+from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.mask import MASK
+from tars_settings.protocol.merge import Assignment, look_up, merge
+from tars_settings.protocol.names import is_at_or_above, keys_above
+from tars_settings.schema.parsing import parse_value
+from tars_settings.storage.private_files import write_private_file
+
+Values = Mapping[str, Any]
+
+_CONTROL_SIGNS = {"\n": "\\n", "\r": "\\r", "\t": "\\t", "\v": "\\v", "\f": "\\f", "\b": "\\b", "\a": "\\a"}
+"""The characters that a .env file can only have as signs."""
+
+_PLAIN_NAME = re.compile(r"(?!(true|false|null|yes|no|on|off|y|n)$)[a-z_][a-z0-9_-]*", re.ASCII)
+"""Names that need no quotation marks in YAML and TOML."""
+
+
+def save_values(view: View, scope: str, name: str, *, reveal: bool) -> Result:
+    """Write the permanent values of a scope, or those of all scopes, to a file. Its suffix is the format.
+
+    Standard output gets YAML, which `apply -` reads.
+    Raises StorageError.
+    """
+    is_output = is_standard_output(name)
+    suffix = ".yaml" if is_output else Path(name).suffix.lower()
+    if suffix not in SUFFIXES and not scope:
+        raise StorageError(f"{name} cannot have several services: name one, or end the file's name with .yaml")
+    content, notes = {}, []
+    for saved in [scope] if scope else sorted(view.scopes()):  # Their own order depends on the workers of the moment.
+        values = dict(sorted(find_surplus(view.assignments(saved), ()).items()))
+        secret = set() if reveal else find_masked(view, saved, values)
+        notes += [
+            f"{saved} {key} is not in the file, because it is secret, or no worker knows it." for key in sorted(secret)
+        ]
+        if scope or len(values) > len(secret):  # Groups and workers often have no values any more.
+            content[saved] = {key: value for key, value in values.items() if key not in secret}
+    if suffix in SUFFIXES:
+        text = _write(suffix, content)
+        read = parse_value([], parse_object(suffix, text))
+        is_right = {name: values or {} for name, values in read.items()} == content  # In YAML, `router:` has no value.
+    else:
+        variables = _find_variables(view, scope, content[scope], reveal=reveal)
+        text = "".join(write_variable(variable, value) + "\n" for variable, value in variables.items())
+        is_right = parse_dotenv(text) == {variable: _to_text(value) for variable, value in variables.items()}
+    if not is_right:
+        raise StorageError(f"{name} was not written, because it would be read as other values: please report this")
+    if is_output:
+        return Result(content, text.removesuffix("\n").encode().split(b"\n"), notes)
+    write_private_file(Path(name), text.encode())
+    summary = f"{name} has {sum(map(len, content.values()))} values."
+    return Result({"file": name, "scopes": list(content)}, [summary], notes)
+
+
+def _write(suffix: str, content: Mapping[str, Values]) -> str:
+    """Return a file with a section for each scope."""
+    if suffix == ".json":
+        return json.dumps(content, indent=2) + "\n"
+    heading, line, literal = "{}:", "  {}: {}", _literal
+    if suffix == ".toml":
+        heading, line, literal = "[{}]", "{} = {}", _toml_literal
+    sections = [
+        [heading.format(_name(scope)), *(line.format(_name(key), literal(value)) for key, value in values.items())]
+        for scope, values in content.items()
+    ]
+    return "\n\n".join(map("\n".join, sections)) + "\n"
+
+
+def _find_variables(view: View, scope: str, values: Values, *, reveal: bool) -> Values:
+    """Return the values by the variables that set them. A field without one is written with the whole object."""
+    schema, result = view.schema(scope), {}
+    shown = {setting.info.key: setting.value for setting in view.settings(scope) if not setting.info.secret}
+    secret = set() if reveal else find_masked(view, scope, shown)
+    # Workers mask secret defaults, so not even --reveal can write those.
+    shown = {key: value for key, value in shown.items() if key not in secret and MASK not in str(value)}
+    for key, value in values.items():
+        places = [(upper, part.variable) for upper in keys_above(key) for part in schema.find(upper) if part.variable]
+        upper, variable = next(iter(places), (key, ""))
+        if upper != key:
+            fields = {name: other for name, other in {**shown, **values}.items() if is_at_or_above(upper, name)}
+            value = look_up(merge(Assignment("", *field, 0, "", "", 0) for field in fields.items()), upper)
+        if not variable or value is None or "${" in _literal(value):
+            raise StorageError(f"a .env file cannot express {key}: end the file's name with .yaml")
+        result[variable] = value
+    return result
+
+
+def write_variable(name: str, value: Any) -> str:
+    """Return the line of a .env file that sets a variable."""
+    text = _to_text(value)
+    if re.fullmatch(r"[\w./:,-]*", text, re.ASCII):
+        return f"{name}={text}"
+    # Only between these marks, control characters have signs.
+    quote = '"' if any(character in text for character in _CONTROL_SIGNS) else "'"
+    quoted = text.replace("\\", "\\\\").replace(quote, "\\" + quote)
+    return f"{name}={quote}{quoted.translate(str.maketrans(_CONTROL_SIGNS))}{quote}"
+
+
+def _to_text(value: Any) -> str:
+    return value if isinstance(value, str) else _literal(value)
+
+
+def _name(name: str) -> str:
+    return name if _PLAIN_NAME.fullmatch(name) else _literal(name)
+
+
+def _literal(value: Any) -> str:
+    """Return a value as JSON that is also YAML: both have other ideas about some characters."""
+    return "".join(map(_escape, json.dumps(value, ensure_ascii=False)))
+
+
+def _toml_literal(value: Any) -> str:
+    match value:
+        case None:
+            raise StorageError("TOML has no null: end the file's name with .yaml")
+        case dict():
+            return f"{{{', '.join(f'{_literal(name)} = {_toml_literal(item)}' for name, item in value.items())}}}"
+        case list():
+            return f"[{', '.join(map(_toml_literal, value))}]"
+    return _literal(value)
+
+
+def _escape(character: str) -> str:
+    if character.isprintable():
+        return character
+    return f"\\u{ord(character):04x}" if character < "\U00010000" else f"\\U{ord(character):08x}"

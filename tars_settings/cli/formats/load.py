@@ -1,0 +1,253 @@
+"""Files with values for a push: .env, JSON, YAML and TOML."""
+
+import json
+import re
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from io import StringIO
+from itertools import chain
+from pathlib import Path
+from typing import Any, ClassVar
+
+from dotenv.parser import parse_stream
+
+from tars_settings.cli.output import warn
+from tars_settings.errors import StorageError
+from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.limits import MAX_FILE_BYTES, MAX_FILE_VALUES
+from tars_settings.protocol.lines import is_nested_too_deeply
+from tars_settings.protocol.names import keys_above
+from tars_settings.schema.lookup import assign_variables
+from tars_settings.schema.model import Schema
+from tars_settings.schema.parsing import Number, parse_value
+from tars_settings.storage.text_file import read_text_file
+
+_VARIABLE = re.compile(r"\$\{([^}:]*)(?::-([^}]*))?\}")
+
+
+def read_value_files(view: View, scope: str, names: Iterable[str]) -> dict[str, Any]:
+    """Return the values in several files by key. Later files take precedence. Raises StorageError."""
+    values: dict[str, Any] = {}
+    for name in names:
+        layer = read_value_file(view, scope, name)
+        # A whole dict also replaces the single entries that earlier files set.
+        values = {key: value for key, value in values.items() if layer.keys().isdisjoint(keys_above(key))} | layer
+    return values
+
+
+def read_value_file(view: View, scope: str, name: str) -> dict[str, Any]:
+    """Return the values in a file by key. A .env file means the same as for a worker. Raises StorageError."""
+    schema, suffix = view.schema(scope), Path(name).suffix.lower()
+    encoding = schema.env.file_encoding if schema.env and suffix not in _PARSERS else "utf-8"
+    text = read_text_file(name, encoding, MAX_FILE_BYTES)
+    if suffix not in _PARSERS:
+        suffix = "" if ".env" in Path(name).name.lower() else _guess_suffix(text)
+    if suffix:
+        duplicates: list[str] = []
+        content = _parse(name, partial(_PARSERS[suffix], duplicates), text)
+        for key in duplicates:  # Earlier releases also pushed the last value.
+            warn(f"{name} has {key} twice: the last value counts")
+        values = read_values(view, scope, content)
+    else:
+        content = _parse(name, lambda text: view.parse(scope, _read_variables(view, schema, scope, text)), text)
+        values = dict(_flatten(view, scope, schema, content))
+    # The file can be one for several services, or from a time before this one had its class.
+    left_out = [key for key in values if schema.properties and not any(not part.local for part in schema.find(key))]
+    if left_out:
+        warn(f"Left out, because the fleet sets no such settings of {scope}: {', '.join(left_out)}")
+    return {key: value for key, value in values.items() if key not in left_out}
+
+
+def read_object_file(name: str) -> dict[str, Any]:
+    """Return the content of a YAML, TOML or JSON file. Raises StorageError, also if a key stands twice."""
+    text = read_text_file(name, max_bytes=MAX_FILE_BYTES)
+    suffix = Path(name).suffix.lower()
+    suffix = suffix if suffix in _PARSERS else _guess_suffix(text)
+    if not suffix:
+        raise StorageError(f"{name} is not a YAML, TOML or JSON file")
+    duplicates: list[str] = []
+    content = _parse(name, partial(_PARSERS[suffix], duplicates), text)
+    if duplicates:
+        raise StorageError(f"{name} has {duplicates[0]} twice: remove one of them, or join them")
+    return content
+
+
+def read_values(view: View, scope: str, content: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the values to push by key, for an object from a YAML, TOML or JSON file."""
+    schema = view.schema(scope)
+    values = dict(_flatten(view, scope, schema, content))
+    if schema.properties:  # A text in quotation marks can be a duration such as "10m".
+        return view.parse(scope, values)
+    return {key: parse_value([], value) for key, value in values.items()}
+
+
+def _parse(name: str, parser: Callable[[str], Any], text: str) -> dict[str, Any]:
+    try:
+        content = parser(text)
+        if is_nested_too_deeply(json.dumps(content, default=str).encode()):
+            raise RecursionError
+    except (ValueError, RecursionError) as error:
+        reason = "it is nested too deeply" if isinstance(error, RecursionError) else error
+        raise StorageError(f"{name} cannot be read: {reason}") from None
+    if not isinstance(content, dict):
+        raise StorageError(f"{name} does not contain keys with values")
+    content.pop("$schema", None)  # for editors
+    return content
+
+
+def _guess_suffix(text: str) -> str:
+    """Return the suffix that a file with this content should have. It is empty for a .env file."""
+    lines = [line.strip() for line in text.splitlines() if line.strip() and not line.lstrip().startswith("#")]
+    if lines and lines[0].startswith("{"):
+        return ".json"
+    if any(re.fullmatch(r"\[.+\]", line) for line in lines):
+        return ".toml"
+    return ".yaml" if lines and re.match(r"---|[^=\s]+:(\s|$)", lines[0]) else ""
+
+
+def _read_variables(view: View, schema: Schema, scope: str, content: str) -> dict[str, str]:
+    """Return the texts of a .env file by key. Raises ValueError."""
+    texts = parse_dotenv(content)
+    if schema.properties:
+        texts, left_out = assign_variables(schema, texts)
+        if unclear := view.find_ambiguous(scope, texts):
+            raise ValueError(f"{unclear[0]} Remove its lines, and push the key itself")
+        if left_out:
+            warn(f"Left out, because {scope} has no such settings: {', '.join(left_out)}")
+    elif unclear := [name for name in texts if name != name.lower()]:
+        raise ValueError(f"no worker has reported which setting {unclear[0]} sets: start one, or write the key itself")
+    for key, text in texts.items():
+        if variable := _VARIABLE.search(text):
+            raise ValueError(f"{key} contains {variable[0]}, and no line above sets it")
+    return texts
+
+
+def parse_dotenv(content: str) -> dict[str, str]:
+    """Return the texts in a .env file by name, as python-dotenv reads them. But `${NAME}` takes no other variables.
+
+    These can have other values on the hosts of the workers. Such a `${NAME}` stays as it is.
+    """
+    texts: dict[str, str | None] = {}
+
+    def expand(match: re.Match[str]) -> str:
+        return texts.get(match[1], match[0] if match[2] is None else match[2]) or ""
+
+    # A worker opens the file as text, which makes one kind of all line breaks. So does StringIO.
+    for line in parse_stream(StringIO(content, newline=None)):
+        if line.error or (line.key and line.value is None and not line.key.isidentifier()):
+            number = line.original.line + len(line.original.string) - len(line.original.string.lstrip("\n"))
+            raise ValueError(f"line {number} is not NAME=VALUE, or has a quotation mark too much or too little")
+        if line.key:
+            texts[line.key] = line.value and _VARIABLE.sub(expand, line.value)
+    return {name: text for name, text in texts.items() if text is not None}
+
+
+def _find_duplicates(keys: Iterable[str]) -> list[str]:
+    """Return the keys that an object has twice. Parsers keep only their last values."""
+    return [key for key, number in Counter(keys).items() if number > 1]
+
+
+def _parse_json(duplicates: list[str], text: str) -> Any:
+    def to_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        duplicates.extend(_find_duplicates(key for key, _ in pairs))
+        return dict(pairs)
+
+    return json.loads(text, object_pairs_hook=to_object, parse_float=Number)
+
+
+def _parse_toml(_duplicates: list[str], text: str) -> Any:
+    import tomllib  # only needed here
+
+    return tomllib.loads(text, parse_float=Number)
+
+
+def _parse_yaml(duplicates: list[str], text: str) -> Any:
+    """Return the content of a YAML 1.2 file. For PyYAML, `12:30` would be 750, `010` 8 and `no` false."""
+    import yaml  # only needed here
+
+    checked: set[Any] = set()
+
+    class Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]
+        yaml_implicit_resolvers: ClassVar[dict[str, Any]] = {}
+
+        def flatten_mapping(self, node: Any) -> None:
+            """PyYAML calls this for each object, and adds the keys of `<<` to it."""
+            if node not in checked:  # PyYAML returns the same node wherever its anchor is used.
+                duplicates.extend(_find_duplicates(str(key.value) for key, _ in node.value))
+                checked.add(node)
+            super().flatten_mapping(node)
+            for key, _ in node.value:
+                if isinstance(key, yaml.ScalarNode):  # Names are texts: `1.10` is not 1.1, and `true` not True.
+                    key.tag = "tag:yaml.org,2002:str"
+
+    patterns = {
+        "bool": "true|True|TRUE|false|False|FALSE",
+        "int": "[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+",
+        "float": r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?|[-+]?\.(inf|Inf|INF)|\.(nan|NaN|NAN)",
+        "null": "~|null|Null|NULL|",
+        "merge": "<<",
+    }
+    for name, pattern in patterns.items():
+        Loader.add_implicit_resolver(f"tag:yaml.org,2002:{name}", re.compile(f"(?:{pattern})$"), None)
+    for name in ("int", "float"):
+        Loader.add_constructor(
+            f"tag:yaml.org,2002:{name}", lambda loader, node: _to_number(loader.construct_scalar(node))
+        )
+    try:
+        documents = [content for content in yaml.load_all(text, Loader) if content is not None]
+    except (yaml.YAMLError, ValueError, AttributeError, KeyError) as error:  # `!!int x` and `!!bool x`
+        mark = getattr(error, "problem_mark", None)  # The message itself would repeat the line, which can be a secret.
+        place = f"line {mark.line + 1}, column {mark.column + 1}" if mark else "one of its lines"
+        problem = getattr(error, "problem", None) or "a value does not fit its tag"
+        reason = re.sub("(alias|handle|tag) '.*", r"\1", problem)
+        raise ValueError(f"{place} is not valid YAML: {reason}") from None
+    if _count(documents, {}) > MAX_FILE_VALUES:
+        raise ValueError(f"its anchors stand for more than {MAX_FILE_VALUES} values")
+    if not all(isinstance(content, dict) for content in documents):
+        return documents
+    duplicates.extend(_find_duplicates(chain(*documents)))
+    return {name: value for content in documents for name, value in content.items()}
+
+
+def _to_number(text: str) -> Number:
+    number = Number(re.sub(r"\.(inf|nan)", r"\1", text.lower()))
+    number.read()  # raises ValueError for `!!int x`
+    return number
+
+
+def _count(value: Any, known: dict[int, int]) -> int:
+    """Return the number of values in nested lists and dicts. Anchors can make it much larger than the file."""
+    if id(value) not in known:
+        inner = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
+        known[id(value)] = 1 + sum(_count(item, known) for item in inner)
+    return known[id(value)]
+
+
+def _flatten(
+    view: View, scope: str, schema: Schema, values: Mapping[str, Any], prefix: str = ""
+) -> Iterable[tuple[str, Any]]:
+    """Yield the fields of nested models one by one: a push of the whole model would also reset its other fields."""
+    keys = view.find_keys(scope, [prefix + name for name in values])
+    for name, value in values.items():
+        key = keys[prefix + name]
+        has_fields = any(option.properties for part in schema.find(key) for option in part.options)
+        if has_fields and isinstance(value, dict):
+            yield from _flatten(view, scope, schema, value, f"{key}.")
+        else:
+            yield key, value
+
+
+_PARSERS: Mapping[str, Callable[[list[str], str], Any]] = {
+    ".json": _parse_json,
+    ".toml": _parse_toml,
+    ".yaml": _parse_yaml,
+    ".yml": _parse_yaml,
+}
+"""By suffix. Each adds the keys that an object has twice to a list. All other files are .env files."""
+SUFFIXES = frozenset(_PARSERS)
+
+
+def parse_object(suffix: str, text: str) -> Any:
+    """Return the content of a file with one of these suffixes."""
+    return _PARSERS[suffix]([], text)

@@ -1,0 +1,51 @@
+"""`status --prometheus`: the workers of a fleet in the text format of Prometheus."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any
+
+from tars_settings.cli.output import Result
+from tars_settings.fleet.snapshot.snapshot import View
+
+METRICS = {
+    "fleet_problems": "Problems of the broker or of the messages of the fleet",
+    "worker_online": "Whether a worker is connected to the broker",
+    "worker_problems": "Problems of a worker, such as refused values, old values, and what its program reports",
+    "worker_forged_messages": "Forged or damaged messages that a worker has received, rounded down to a power of two",
+    "push_timestamp_seconds": "Time of the last push to a service, a group or a worker",
+}
+"""The names of all metrics after `tars_settings_`, and what they mean. They contain no values of settings."""
+
+
+def show_metrics(view: View, service: str, problems: Sequence[str]) -> Result:
+    """Return all metrics. Problems of workers do not change the exit code. *problems* are those of the fleet."""
+    samples = list(_read_samples(view, service, problems))
+    lines = []
+    for metric, meaning in METRICS.items():
+        lines += [f"# HELP tars_settings_{metric} {meaning}", f"# TYPE tars_settings_{metric} gauge"]
+        lines += [_to_line(sample) for sample in samples if sample["metric"] == metric]
+    return Result(samples, [line.encode() for line in lines])
+
+
+def _read_samples(view: View, service: str, problems: Sequence[str]) -> Iterator[dict[str, Any]]:
+    def sample(metric: str, value: int, **labels: str) -> dict[str, Any]:
+        return {"metric": metric, "labels": labels, "value": value}
+
+    yield sample("fleet_problems", len(problems))
+    for worker in view.workers(service):
+        labels = {"service": worker.service, "worker": worker.name, "groups": ",".join(worker.status.groups)}
+        yield sample("worker_online", int(worker.is_online), **labels)
+        yield sample("worker_problems", len(view.find_problems(worker)), **labels)
+        yield sample("worker_forged_messages", worker.status.forged, **labels)
+    for scope in view.scopes(service):
+        for push in view.history(scope)[:1]:
+            yield sample("push_timestamp_seconds", push.at, scope=scope)
+
+
+def _to_line(sample: Mapping[str, Any]) -> str:
+    labels: Iterable[str] = (f'{name}="{_escape(text)}"' for name, text in sample["labels"].items())
+    return f"tars_settings_{sample['metric']}{{{','.join(labels)}}} {sample['value']}"
+
+
+def _escape(text: str) -> str:
+    """Any member of the fleet can invent a worker with any name."""
+    return text.replace("\\", r"\\").replace("\n", r"\n").replace('"', r"\"")

@@ -1,0 +1,144 @@
+"""Planning a rollback: the push that restores what workers had (PROTOCOL rules W3 and V2).
+
+A rollback restores the earlier assignments at the keys where they were made, not their merged value. The two differ
+for a dict: pushing it whole replaces its default, and pushing one entry does not.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import takewhile
+
+import msgspec
+from msgspec import UNSET
+
+from tars_settings.errors import PushError
+from tars_settings.fleet.history.log import Changes, PastPush, rename
+from tars_settings.protocol.merge import Assignment, effective, look_up, merge, split_assignments
+from tars_settings.protocol.names import keys_above
+from tars_settings.protocol.reasons import restore_marker, undo_marker, undone_epoch
+from tars_settings.protocol.temporary import TAKE_BACK_S, ends_at
+
+
+@dataclass(frozen=True)
+class RollbackPlanner:
+    """Plans rollbacks in one scope. It accepts exactly the revisions that the scope's history lists."""
+
+    scope: str
+    history: Sequence[PastPush]
+    """Newest first."""
+    assignments: Sequence[Assignment]
+    """Those of all pushes in the history that still count, oldest first."""
+    aliases: Mapping[str, str]
+    """The current key for each old name of a renamed setting. All names of a setting share one history."""
+    is_complete_at: Callable[[int], bool]
+    """Returns whether all values that were in effect at an epoch are among the assignments."""
+    now_unix_s: float
+
+    def plan(self, epoch: int | None = None, to: int | None = None) -> Changes:
+        """Return the changes that undo one push, by default the latest, or that restore the state after push *to*.
+
+        Raises PushError if the push is unknown, no longer has an effect, or the values before it are unknown.
+        """
+        pushes = [push for push in self.history if not push.is_revoked]
+        if not pushes:
+            raise PushError(f"nothing was pushed to {self.scope}")
+        if to is not None:
+            return self._restore(to)
+        last = pushes[0]
+        if last.is_rollback and epoch in (None, undone_epoch(last.reason)):
+            return Changes(last.values, last.unset, last.reason, last.for_s)  # Repeating it changes nothing.
+        return self._undo(_first_repetition(pushes).epoch if epoch is None else epoch)
+
+    def _undo(self, epoch: int) -> Changes:
+        """Undo one push. Keys that a later push has set to another value keep that value."""
+        self._require_listed(epoch)
+        renamed = rename(self.assignments, self.aliases)
+        push = [assignment for assignment in renamed if assignment.epoch == epoch]
+        if not push:
+            raise PushError(f"push {epoch} to {self.scope} has no effect, because its writer was removed")
+        assignments = list(_without_repetitions(renamed, push))
+        current = [assignment for assignment in effective(assignments) if assignment.epoch == epoch]
+        if not current:
+            raise PushError(f"later pushes have replaced all values of push {epoch} to {self.scope}")
+        if current[0].for_s and ends_at(current[0]) < self.now_unix_s:
+            raise PushError(f"the values of push {epoch} to {self.scope} have ended already")
+        if current[0].for_s:
+            return self._as_pushed(Changes(*split_assignments(current), undo_marker(epoch), TAKE_BACK_S), epoch)
+        self._require_complete(epoch - 1, f"before push {epoch}")
+        others = [assignment for assignment in assignments if assignment.epoch != epoch]
+        changes = changes_to_restore(others, {assignment.key for assignment in current}, undo_marker(epoch))
+        return self._as_pushed(changes, epoch)
+
+    def _restore(self, epoch: int) -> Changes:
+        """Restore the state after a push. Epoch 0 is the state before the first one."""
+        if epoch:
+            self._require_listed(epoch)
+        self._require_complete(epoch, f"after push {epoch}")
+        renamed = rename(self.assignments, self.aliases)
+        earlier = [assignment for assignment in renamed if assignment.epoch <= epoch]
+        later_keys = {assignment.key for assignment in renamed if assignment.epoch > epoch}
+        return self._as_pushed(changes_to_restore(earlier, later_keys, restore_marker(epoch)), epoch + 1)
+
+    def _as_pushed(self, changes: Changes, since: int) -> Changes:
+        """Return changes under the names that the undone pushes used, so that they reach the same workers."""
+        names: dict[str, set[str]] = {}
+        for assignment in self.assignments:
+            if assignment.epoch >= since:
+                names.setdefault(self.aliases.get(assignment.key, assignment.key), set()).add(assignment.key)
+        values = {name: value for key, value in changes.values.items() for name in sorted(names.get(key, [key]))}
+        unset = tuple(name for key in changes.unset for name in sorted(names.get(key, [key])))
+        return Changes(values, unset, changes.reason, changes.for_s)
+
+    def _require_listed(self, epoch: int) -> None:
+        if all(push.epoch != epoch for push in self.history):
+            raise PushError(
+                f"there is no push {epoch} to {self.scope}, or it is no longer known. "
+                f"`tars-settings history {self.scope}` lists them"
+            )
+
+    def _require_complete(self, epoch: int, moment: str) -> None:
+        if not self.is_complete_at(epoch):
+            raise PushError(
+                f"the values of {self.scope} {moment} are no longer known on this host. "
+                "Import the export of a host that has them, or push the values that you want"
+            )
+
+
+def changes_to_restore(target: Iterable[Assignment], keys: set[str], reason: str) -> Changes:
+    """Return the push that makes a scope equal to the permanent assignments in *target*, at and below some keys."""
+    roots = {key for key in keys if keys.isdisjoint(keys_above(key)[1:])}
+    outer, inner = list[Assignment](), list[Assignment]()
+    for assignment in effective(assignment for assignment in target if not assignment.for_s):
+        (outer if roots.isdisjoint(keys_above(assignment.key)[1:]) else inner).append(assignment)
+    tree = merge(outer)
+    changes = {key: look_up(tree, key) for key in sorted(roots)}
+    changes |= {assignment.key: UNSET if assignment.is_unset else assignment.value for assignment in inner}
+    values = {key: value for key, value in changes.items() if value is not UNSET}
+    return Changes(values, tuple(key for key in changes if key not in values), reason)
+
+
+def _first_repetition(pushes: Sequence[PastPush]) -> PastPush:
+    """Return the latest push, or the first of several identical ones: a command that ran twice is one push."""
+
+    def content(push: PastPush) -> bytes:
+        return msgspec.json.encode((push.writer, push.by, push.values, push.unset, push.for_s))
+
+    last = content(pushes[0])
+    # Repeating a temporary push restarts its TTL, so it is a push of its own.
+    equal = takewhile(lambda push: content(push) == last and not push.for_s, pushes)
+    return [pushes[0], *equal][-1]
+
+
+def _without_repetitions(assignments: Iterable[Assignment], push: Sequence[Assignment]) -> Iterator[Assignment]:
+    """Yield assignments, except those that repeat a value of *push* before another value replaced it."""
+    values = {assignment.key: _content(assignment) for assignment in push if not assignment.for_s}
+    for assignment in assignments:
+        if assignment.epoch > push[0].epoch and values.get(assignment.key) == _content(assignment):
+            continue
+        if assignment.epoch > push[0].epoch:
+            values.pop(assignment.key, None)
+        yield assignment
+
+
+def _content(assignment: Assignment) -> tuple[bytes, bool, int]:
+    return msgspec.json.encode(assignment.value), assignment.is_unset, assignment.for_s

@@ -1,0 +1,187 @@
+"""Publishing one push after the other: each needs the next number, and so all earlier pushes of its scope (rule W1)."""
+
+import math
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from operator import itemgetter
+
+import msgspec
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from tars_settings.config import FleetConfig
+from tars_settings.errors import BrokerError, ConfigurationError, ConflictError, StorageError
+from tars_settings.fleet.observer import Observer
+from tars_settings.fleet.push.pending import Push, PushResult
+from tars_settings.protocol.crypto import Signer
+from tars_settings.protocol.epochs import UNSEEN_PUSHES, last_epoch, next_epoch, next_order
+from tars_settings.protocol.journal import Delta
+from tars_settings.protocol.journal_writer import REVISION_KEY
+from tars_settings.protocol.merge import Assignment, effective
+from tars_settings.protocol.names import KeySet
+from tars_settings.protocol.store import JournalStore
+from tars_settings.protocol.temporary import TAKE_BACK_S
+from tars_settings.storage.locks import exclusive
+from tars_settings.storage.private_files import write_private_file
+from tars_settings.text import author
+
+TIMEOUT_S = 10.0
+LATE_FACTOR = 10
+"""How much longer than a catch-up a stored message may need."""
+MAX_LATE_S = 2.0
+
+OnProgress = Callable[[PushResult], object]
+
+
+class Publisher:
+    """Publishes the pushes of this host. It knows what the broker had lost when this process began."""
+
+    def __init__(self, observer: Observer, config: FleetConfig) -> None:
+        self._client = observer.client
+        self._observer = observer
+        self._lock_path = config.state_dir / "push.lock"
+        self._repaired_path = config.fleet_dir / "repaired-topics"
+        self._repaired_topics: set[str] = set()
+        """Topics to which workers can have newer pushes than this host, because the broker had lost some. The command
+        that notices it may only read, so the next one must know it too."""
+        self._complete_s = math.inf
+        """When everything has arrived that the broker had at the beginning."""
+
+    def start(self) -> None:
+        """Read everything that the broker has, and publish at once what it has lost.
+
+        A command ends before it would be its turn to repair (P1). Raises BrokerError or ConfigurationError.
+        """
+        self._check_fleet_key()
+        self._catch_up(self.is_stored)
+        store, peer = self._observer.store, self._client.peer
+        lost = [topic for topic in store.journal_topics() if not peer.is_stored(topic)]
+        for topic in lost:
+            self._client.publish(topic, store.payload(topic))
+        with suppress(OSError):
+            lost += self._repaired_path.read_bytes().decode(errors="replace").splitlines()
+        self._save_repaired_topics(peer.repaired_topics.union(lost))
+
+    def _save_repaired_topics(self, topics: set[str]) -> None:
+        if topics != self._repaired_topics:
+            self._repaired_topics = topics
+            with suppress(StorageError):
+                write_private_file(
+                    self._repaired_path, "\n".join(topics).encode(), sync=self._client.runtime.sync_to_disk
+                )
+
+    def is_stored(self) -> bool:
+        """Return whether the broker has everything that this host has."""
+        store = self._observer.store
+        return all(map(self._client.peer.is_stored, (store.topics.trust, *store.journal_topics())))
+
+    def publish(
+        self,
+        signer: Signer,
+        scope: str,
+        delta: Delta,
+        expect_epoch: int | None,
+        seen_epoch: int | None,
+        on_progress: OnProgress,
+    ) -> tuple[Push, bool]:
+        """Publish a delta with the next number, and return the push.
+
+        If the last push was the same, publish nothing, and return that push and True.
+
+        Raises the errors of `Fleet.push`. Then nothing was published.
+        """
+        with exclusive(self._lock_path, TIMEOUT_S):
+            self._read_earlier_pushes(scope, signer.key_id)
+            self._check_order(scope, delta, expect_epoch, seen_epoch)
+            store = self._observer.store
+            journals, topics = store.journals(scope), store.topics
+            repaired = {topic for topic in self._repaired_topics if topic.startswith(topics.journal(scope, ""))}
+            if not journals:  # The broker has lost them too, if it had no trust document.
+                repaired |= self._repaired_topics & {topics.trust}
+            # After the broker has lost messages, workers can have newer pushes than this host.
+            last = None if repaired else find_repeated(store, scope, signer.key_id, delta)
+            if last and not self._observer.look().is_worth_repeating(scope, last):
+                return Push(self._observer, signer, scope, last), True
+            epoch = next_epoch(
+                journals, signer.key_id, delta.keys, self._client.runtime.revision_time(), store.trust.document
+            )
+            epoch += bool(repaired) * UNSEEN_PUSHES
+            self._save_repaired_topics(self._repaired_topics - (repaired - {topics.trust}))
+            last_known = last_epoch(journals)
+            delta = replace(delta, epoch=epoch, after=last_known if last_known < epoch - 1 else 0)
+            delta = replace(delta, order=next_order(store, scope, delta.time or delta.at))
+            push = Push(self._observer, signer, scope, delta)
+            on_progress(PushResult(scope, epoch, is_stored=False))  # From now on, the push can be in force.
+            push.publish()
+            return push, False
+
+    def _read_earlier_pushes(self, scope: str, writer_id: str) -> None:
+        """Read what the broker has now. Raises an error if nothing must be pushed."""
+        store = self._observer.store
+        topic = store.topics.journal(scope, writer_id)
+        topics = [store.topics.journal(scope, writer) for writer in store.trust.writers]
+        is_new = time.monotonic() > self._complete_s and not store.lines(topic)
+        self._catch_up(
+            lambda: is_new or (self._observer.store.lines(topic) and self._client.peer.is_stored(topic)), topics
+        )
+        self._check_fleet_key()
+        if denials := self._client.peer.denials(scope):
+            raise BrokerError(f"nothing was pushed, because earlier pushes are unknown: {'; '.join(denials)}")
+
+    def _check_order(self, scope: str, push: Delta, expect_epoch: int | None, seen_epoch: int | None) -> None:
+        """Raise ConflictError if somebody has pushed what the person does not know: see `Fleet.push`."""
+        pushes = self._observer.look().pushes
+        if expect_epoch not in (None, last := pushes.last_epoch(scope)):
+            raise ConflictError(
+                f"the last push to {scope} has number {last}, not {expect_epoch}. "
+                f"Look at the changes with `tars-settings history {scope}`"
+            )
+        if seen_epoch is None:
+            return
+        keys = KeySet(push.keys)
+        changes = defaultdict[str, list[str]](list)
+        for value in effective(pushes.assignments([scope])):
+            if value.epoch > seen_epoch and keys.overlaps(value.key) and not _is_same(value, push):
+                changes[author(value)].append(value.key)
+        if changes:
+            names = " and ".join(f"{name} has changed {', '.join(changed)}" for name, changed in changes.items())
+            raise ConflictError(f"{names} of {scope} since you looked at it. Nothing was pushed")
+
+    def _catch_up(self, has_arrived: Callable[[], object], topics: Iterable[str] = ()) -> None:
+        """Read everything that the broker has, or has on some topics. If something has not arrived, wait longer.
+
+        Some brokers keep no order between topics, so a missing message can still be on its way.
+        """
+        patience_s = min(MAX_LATE_S, LATE_FACTOR * self._client.catch_up(TIMEOUT_S, *topics))
+        self._complete_s = min(self._complete_s, time.monotonic() + patience_s)
+        self._client.signal.wait(has_arrived, patience_s)
+
+    def _check_fleet_key(self) -> None:
+        """Raise ConfigurationError if the fleet uses another key. Others could not read what this host writes."""
+        if problem := self._client.peer.key_problem:
+            raise ConfigurationError(problem)
+
+
+def _is_same(value: Assignment, push: Delta) -> bool:
+    """Return whether a push does with a key what has been done already."""
+    return value.key in push.keys and push.values.get(value.key, UNSET) == (UNSET if value.is_unset else value.value)
+
+
+def find_repeated(store: JournalStore, scope: str, writer_id: str, push: Delta) -> Delta | None:
+    """Return the last push to a scope if its writer pushes the same once more.
+
+    Otherwise a rollback after a command that was typed twice would change nothing.
+    """
+    pushes = [
+        (delta.epoch, journal.writer_id, delta)
+        for journal in store.journals(scope)
+        for delta in journal.deltas
+        if REVISION_KEY not in delta.keys
+    ]
+    _, last_writer_id, last = max(pushes, key=itemgetter(0, 1), default=(0, "", push))
+    same = {"epoch": last.epoch, "after": last.after, "at": last.at, "time": last.time, "order": last.order}
+    repetition = replace(push, reason=push.reason or last.reason, **same)
+    is_same = last_writer_id == writer_id and msgspec.json.encode(repetition) == msgspec.json.encode(last)
+    return last if is_same and push.for_s <= TAKE_BACK_S else None  # A temporary value begins again.

@@ -1,0 +1,79 @@
+"""The values that workers hold in place of a pushed one: those of a stronger scope, or of their environment."""
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from functools import cache
+
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from tars_settings.errors import TarsSettingsError
+from tars_settings.fleet.history.log import rename
+from tars_settings.fleet.push.pending import PushResult, WorkerKey
+from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.merge import effective, look_up, merge
+from tars_settings.protocol.names import overlap, service_of
+from tars_settings.protocol.query import Answer
+from tars_settings.protocol.shadowing import find_shadowed
+from tars_settings.protocol.status import Refusal, Shadow
+from tars_settings.text import to_text
+
+
+def add_hidden_values(
+    result: PushResult, workers: Iterable[Worker], ask: Callable[..., Mapping[str, Answer]]
+) -> PushResult:
+    """Return a result with the values that the environments of some workers set. *ask* is `Fleet.ask`."""
+    names, keys = {answer.worker for answer in result.hidden}, {answer.key for answer in result.hidden}
+    try:
+        answers = ask([worker for worker in workers if worker.name in names], keys)
+    except TarsSettingsError:  # The push is published, so its result must reach the caller.
+        return result
+    texts = {(name, used.key): to_text(used.value) for name, answer in answers.items() for used in answer.settings}
+    hidden = tuple(replace(answer, message=texts.get((answer.worker, answer.key), "")) for answer in result.hidden)
+    return replace(result, hidden=hidden)
+
+
+def add_stronger_values(
+    result: PushResult, view: View, keys: Collection[str], departed: Iterable[Worker] = ()
+) -> PushResult:
+    """Return the result of a push of some keys, with the workers on which a stronger scope overrides them.
+
+    *departed* are workers that have exited, oldest first. The view may no longer list them.
+    """
+
+    @cache  # Many workers have the same groups.
+    def infer(scopes: tuple[str, ...], refused: tuple[Refusal, ...]) -> list[Shadow]:
+        """Return what a worker before 0.5.0 would report."""
+        pushed = (assignment for scope in scopes for assignment in view.pushes.assignments([scope]))
+        accepted = [a for a in pushed if not any(refusal.covers(a.scope, a.epoch, a.key) for refusal in refused)]
+        renamed = effective(view.with_current_names(accepted, result.scope))
+        names = view.current_names(result.scope, keys)
+        as_pushed = {names.get(key, key): key for key in keys}
+        return [Shadow(a.scope, as_pushed.get(a.key, a.key), by.scope, by.epoch) for a, by in find_shadowed(renamed)]
+
+    @cache
+    def describe(shadow: Shadow) -> str:
+        push = [assignment for assignment in view.pushes.assignments([shadow.by]) if assignment.epoch == shadow.epoch]
+        aliases = view.report(service_of(result.scope)).find_aliases([shadow.key, *(a.key for a in push)])
+        key = aliases.get(shadow.key, shadow.key)
+        own = [assignment for assignment in rename(push, aliases) if overlap(assignment.key, key)]
+        if (value := look_up(merge(own), key)) is UNSET:
+            return f"no value, because {shadow.by} sets {own[-1].key}" if own else f"the value of {shadow.by}"
+        text = to_text(view.mask(result.scope, {key: value})[key])
+        return f"{text}, the {'entries' if isinstance(value, dict) else 'value'} of {shadow.by}"
+
+    def shadows(worker: Worker) -> Iterable[Shadow]:
+        if worker.status.shadowed is not None:
+            return worker.status.shadowed
+        scopes = (result.scope, *filter(view.pushes.store.journals, worker.scopes_over(result.scope)))
+        return infer(scopes, worker.status.refused) if len(scopes) > 1 else ()
+
+    workers = {w.name: w for w in (*departed, *view.workers(result.scope)) if w.belongs_to(result.scope)}
+    stronger = tuple(
+        WorkerKey(worker.name, shadow.key, describe(shadow))
+        for worker in (workers[name] for name in result.applied if name in workers)
+        for shadow in shadows(worker)
+        if shadow.scope == result.scope and shadow.key in keys and shadow.by in worker.scopes
+    )
+    overridden = {answer.worker for answer in stronger}
+    return replace(result, applied=tuple(name for name in result.applied if name not in overridden), stronger=stronger)

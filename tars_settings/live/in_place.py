@@ -1,0 +1,130 @@
+"""Updating the application's own settings object in place: `join(settings)`.
+
+Only what a push changes is assigned, so references to nested models stay valid and the application's own state stays
+as it is. The object shares no model, dict, list or set with `live.current`.
+"""
+
+from collections.abc import Set
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, TypeVar
+
+from pydantic import BaseModel, RootModel
+
+from tars_settings.settings.model import Settings
+from tars_settings.settings.provenance import LocalValues, Provenance
+from tars_settings.settings.state.carry_over import is_cache_stale
+from tars_settings.settings.state.object_tree import (
+    MISSING,
+    Path,
+    are_same,
+    cached_names,
+    children,
+    detached,
+    differences,
+    leaves,
+)
+from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot
+
+S = TypeVar("S", bound=Settings)
+
+
+def check_object(settings: object) -> None:
+    """Raise TypeError if the fields of an object cannot be assigned."""
+    name = type(settings).__name__
+    if not isinstance(settings, Settings):
+        raise TypeError(f"join() needs a tars_settings.Settings class or an object of one, not {name}")
+    if not _can_change(settings):
+        raise TypeError(f"{name} is frozen, so no push can change this object: join({name}), and read live.current")
+
+
+def rebuild(settings: S, local: LocalValues) -> Snapshot[S]:
+    """Return an object as this one was built, with its generated values but without the application's assignments.
+
+    *local* stands in for the sources of a copy. If the values are no longer valid, or if the object's origin is
+    unknown, as after unpickling, return a copy of it.
+    """
+    copy = detached(settings)
+    if not hasattr(settings, "__provenance__") and not hasattr(settings, "__copied__"):
+        return Snapshot(copy)
+    provenance = getattr(settings, "__provenance__", None) or Provenance(local, getattr(settings, "__copied__", ()))
+    local = replace(provenance.local, values=detached(provenance.local.values), assigned={})
+    object.__setattr__(copy, "__provenance__", provenance)
+    with suppress(Exception):  # Validators can raise anything, for example because a file has gone.
+        return build_snapshot(type(settings), local, provenance.assignments, former=copy)
+    return Snapshot(copy, provenance.assignments)
+
+
+def follow(settings: S, seen: S, before: S, new: S, replaced: Set[Path]) -> None:
+    """Apply the difference between two snapshots to the application's object. If this raises, nothing was changed.
+
+    Args:
+        settings: The application's object.
+        seen: A copy of it from before *new* was built. What the application has assigned since then stays.
+        before: The previous snapshot.
+        new: The new snapshot.
+        replaced: Values that the application had assigned, and that a push has now replaced.
+    """
+    update = _Update(differences(leaves(seen), leaves(new)), replaced)
+    update.plan(settings, seen, before, new, ())
+    update.commit()
+    provenance = replace(new.__provenance__, is_live=False, built=new)
+    object.__setattr__(settings, "__provenance__", provenance)
+
+
+class _Update:
+    """The assignments to an object and its nested models. Only planning runs the application's code."""
+
+    def __init__(self, different: Set[Path], replaced: Set[Path]) -> None:
+        self._different = {path[:depth] for path in different for depth in range(len(path) + 1)}
+        self._replaced = {path[:depth] for path in replaced for depth in range(len(path) + 1)}
+        self._models: list[tuple[Path, BaseModel, dict[str, Any], set[str]]] = []
+        self._changed: set[Path] = set()
+        self._copies: dict[int, Any] = {}
+        """The application's counterpart of each part of the snapshot, so that references between parts stay intact."""
+
+    def plan(self, model: BaseModel, seen: Any, before: Any, new: Any, path: Path) -> None:
+        own, present, old, values = children(model), children(seen), children(before), children(new)
+        changes, self._copies[id(new)] = {}, model
+        for name in old.keys() | values.keys():
+            place, value, previous = (*path, name), values.get(name, MISSING), old.get(name, MISSING)
+            is_nested = _can_change(value) and not name.startswith("_")
+            if is_nested and type(own.get(name)) is type(present.get(name)) is type(value):
+                self.plan(own[name], present[name], previous, value, place)  # A module may hold this nested model.
+            elif place in self._different and (place in self._replaced or not are_same(previous, value)):
+                changes[name] = detached(value, self._copies)
+                self._changed.add(place)
+        assigned = seen.model_fields_set - getattr(before, "model_fields_set", set()) - changes.keys()
+        self._models.append((path, model, changes, new.model_fields_set | assigned))
+
+    def commit(self) -> None:
+        stale = [
+            [name for name in cached_names(model) if is_cache_stale(type(model), path, name, self._changed)]
+            for path, model, _, _ in self._models
+        ]
+        for (_, model, changes, fields_set), names in zip(self._models, stale, strict=True):
+            _assign(model, changes | dict.fromkeys(names, MISSING))
+            object.__setattr__(model, "__pydantic_fields_set__", fields_set)
+
+
+def _assign(model: BaseModel, changes: dict[str, Any]) -> None:
+    """Set attributes, or delete those whose value is MISSING. Other threads see all fields change at once."""
+    parts: dict[str, dict[str, Any]] = {}
+    for name, value in changes.items():
+        if name in model.__private_attributes__:
+            part = "__pydantic_private__"
+        else:
+            is_extra = not (name.startswith("_") or name in model.__pydantic_fields__ or name in vars(model))
+            part = "__pydantic_extra__" if is_extra and model.model_extra is not None else "__dict__"
+        parts.setdefault(part, {})[name] = value
+    for part, values in parts.items():
+        merged = {**(getattr(model, part) or {}), **values}
+        object.__setattr__(model, part, {name: value for name, value in merged.items() if value is not MISSING})
+
+
+def _can_change(value: object) -> bool:
+    """Return whether a value is a model that can be updated in place."""
+    if not isinstance(value, BaseModel) or isinstance(value, RootModel):
+        return False
+    infos = type(value).model_fields.values()
+    return not (value.model_config.get("frozen") or any(info.frozen for info in infos))

@@ -1,0 +1,153 @@
+"""Answers of a worker to operators: the values that it uses, or would use after a push."""
+
+import json
+import threading
+from collections import deque
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
+
+from tars_settings.config import FleetConfig
+from tars_settings.connection.client import Client
+from tars_settings.limits import MAX_STATUS_ITEMS
+from tars_settings.live.binding import JoinedClass, log_error
+from tars_settings.mask import mask_value
+from tars_settings.protocol.epochs import order_of
+from tars_settings.protocol.events import Received
+from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.query import Answer, InUse, Question, parse_question, seal_answer
+from tars_settings.protocol.status import Refusal
+from tars_settings.protocol.trust import Writer
+from tars_settings.schema.model import describe, parse_schema
+from tars_settings.settings.explain import Explanation, explain
+from tars_settings.settings.fields import path_to
+from tars_settings.settings.model import Settings
+from tars_settings.settings.redact import Redactor, secret_name, to_json_data
+from tars_settings.settings.validation.aliases import field_key
+from tars_settings.settings.validation.snapshot import Snapshot
+
+MAX_ANSWERED = 10_000
+"""The questions that a process remembers, so that it answers each of them once."""
+
+
+class Questions:
+    """The questions to one worker process."""
+
+    def __init__(self) -> None:
+        self.waiting: list[Received] = []
+        self.thread: threading.Thread | None = None
+        """The last one that answered questions. Pushes do not wait for it, because validators can take long."""
+        self._is_busy = False
+        self._answered: deque[str] = deque(maxlen=MAX_ANSWERED)
+
+    def answer(self, client: Client, worker: str, classes: Sequence[JoinedClass[Any]], config: FleetConfig) -> None:
+        """Begin to answer all questions that wait, unless a thread still answers earlier ones."""
+        if self._is_busy or not self.waiting:
+            return
+        messages, self.waiting = self.waiting, []
+
+        def answer_all() -> None:
+            for message in messages:
+                try:
+                    self._answer(message, client, worker, classes, config)
+                except Exception:  # The types of the user can raise anything.
+                    log_error(f"an operator gets no answer from {worker}: please report this error", classes)
+            self._is_busy = False
+            client.wake()  # More questions can have arrived.
+
+        self.thread, self._is_busy = threading.Thread(target=answer_all, name="tars-settings-answer", daemon=True), True
+        try:
+            self.thread.start()
+        except RuntimeError:  # The system has no free thread. Operators can ask again.
+            self._is_busy = False
+
+    def _answer(
+        self,
+        message: Received,
+        client: Client,
+        worker: str,
+        classes: Sequence[JoinedClass[Any]],
+        config: FleetConfig,
+    ) -> None:
+        """Answer one question. A thief who repeats an old question gets no answer."""
+        store = client.peer.store
+        found = parse_question(store.cipher.decrypt(message.topic, message.payload) or b"", store.trust)
+        if not found or found[0].to != worker or found[0].id in self._answered:
+            return
+        question, writer = found
+        self._answered.append(question.id)
+        service = store.topics.service(message.topic)
+        if answer := _find_answer(question, writer, classes, config.scopes_of(service)):
+            topic = store.topics.answer(service, question.address)
+            client.publish(topic, store.cipher.encrypt(topic, seal_answer(answer, question.address)), retain=False)
+
+
+def _find_answer(
+    question: Question, writer: Writer, classes: Iterable[JoinedClass[Any]], scopes: Sequence[str]
+) -> Answer | None:
+    """Return what these classes use, or would refuse of the push in the question. Nothing is changed.
+
+    Writers learn only about settings that they may change for this worker. None if they may not push that.
+    """
+    changes = (*question.values, *question.removed)
+    if changes and not (question.scope in scopes and writer.may_set(question.scope, *changes)):
+        return None
+    settings: list[InUse] = []
+    refused: list[Refusal] = []
+    hidden: list[str] = []
+    for joined in classes:
+        if not (present := joined.snapshot):
+            continue
+        if changes:
+            snapshot, epoch = _try_out(joined, present, question, writer, scopes)
+            refused += [it for it in snapshot.refused if (it.scope, it.epoch) == (question.scope, epoch)]
+            hidden += [key for key in snapshot.hidden if key in changes]
+        else:
+            keys = question.keys or [info.key for info in describe(parse_schema(joined.load_schema()))]
+            allowed = [key for key in keys if any(writer.may_set(scope, key) for scope in scopes)]
+            settings += _explain_all(joined.follower or present.settings, allowed, with_hidden=bool(question.keys))
+    return Answer(question.id, tuple(settings), tuple(refused[:MAX_STATUS_ITEMS]), tuple(hidden))
+
+
+def _try_out(
+    joined: JoinedClass[Any], present: Snapshot[Any], question: Question, writer: Writer, scopes: Sequence[str]
+) -> tuple[Snapshot[Any], int]:
+    """Return what the settings would be after a push, and the number that it would have."""
+    assignments = list(joined.find_assignments(present.assignments))
+    epoch = 1 + max((other.epoch for other in assignments if other.scope == question.scope), default=0)
+    # The trial push is the newest, whatever the clocks of the other pushes said.
+    now = int(joined.runtime.clock.time())
+    at, values = max([now, *(order_of(a.at, a.order) // 1000 + 1 for a in assignments)]), question.values
+    pushed = [
+        Assignment(question.scope, key, values.get(key), epoch, writer.id, writer.name, at, is_unset=key not in values)
+        for key in sorted((*values, *question.removed))
+    ]
+    assignments = sorted([*assignments, *pushed], key=lambda assignment: scopes.index(assignment.scope))
+    return joined.try_out(assignments, present), epoch
+
+
+def _explain_all(settings: Settings, keys: Iterable[str], *, with_hidden: bool) -> Iterable[InUse]:
+    redactor = Redactor(type(settings), vars(settings))
+    for key in keys:
+        own_key = field_key(type(settings), key)
+        try:
+            explanation = explain(settings, own_key)
+        except KeyError:  # Another class has it.
+            continue
+        name = secret_name(path_to(type(settings), own_key), own_key)
+        in_use, *hidden = [
+            mask_value(value if is_pushed else redactor.mask(value), key=name)
+            for value, is_pushed in _list_values(explanation)
+        ]
+        hides = tuple(f"{json.dumps(value)} from {it}" for value, it in zip(hidden, explanation.hidden, strict=True))
+        yield InUse(key, in_use, str(explanation.winner or "unknown"), hides if with_hidden else ())
+
+
+def _list_values(explanation: Explanation) -> Iterator[tuple[Any, bool]]:
+    """Yield the value in use and the hidden ones as JSON, and whether a part of each can come from the fleet.
+
+    An operator may have pushed such a text. It is not searched for secrets, because that would show which word is one.
+    """
+    sources = [origin.source for origin in explanation.origins] or ["unknown"]
+    values = [explanation.value, *(origin.value for origin in explanation.hidden)]
+    for value, source in zip(map(to_json_data, values), sources, strict=True):
+        yield value, source == "fleet" or (isinstance(value, dict) and "fleet" in sources)

@@ -1,0 +1,110 @@
+"""Changing a part of a default: after a push of `audio.gain`, the rest of `audio` is as before."""
+
+import dataclasses
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from functools import lru_cache
+from typing import Any, Literal, get_origin
+
+from pydantic import BaseModel
+from pydantic_core import SchemaValidator, core_schema
+from pydantic_settings import BaseSettings
+
+from tars_settings.settings.fields import fields_of
+from tars_settings.settings.state.object_tree import are_equal, detached
+
+
+def update_object(present: Any, changes: dict[str, Any]) -> Any:
+    """Return the input for a field of which a push changes some parts, by input name.
+
+    The result is an object of the same class as the present one. Only the changes are validated, because validators
+    could convert other values again. If the changes are not valid, or belong to another member of a union, return a
+    dict: its validation finds the error and its place.
+    """
+    if isinstance(present, Mapping):
+        return {**present, **changes}
+    fields = [field for field in fields_of(type(present)).values() if field.inputs and hasattr(present, field.name)]
+    if dataclasses.is_dataclass(present):
+        derived = {field.name for field in dataclasses.fields(present) if not field.init}
+        fields = [field for field in fields if field.name not in derived]
+    if not fields:
+        return changes
+    values = {field.inputs[0]: getattr(present, field.name) for field in fields}
+    tags = [field.inputs[0] for field in fields if get_origin(field.annotation) is Literal]
+    has_extras = getattr(present, "model_extra", None) is not None
+    if any(changes.get(tag, values[tag]) != values[tag] for tag in tags) or not (
+        tags or has_extras or values.keys() >= changes.keys()
+    ):
+        return changes
+    if not isinstance(present, BaseModel):
+        return values | changes
+    try:
+        return _replace(present, values, changes)
+    except KeyboardInterrupt:
+        raise
+    except BaseException:  # The validators are the user's code.
+        return values | changes
+
+
+def _replace(default: BaseModel, values: dict[str, Any], changes: Mapping[str, Any]) -> BaseModel:
+    """Return a model as if the changes had been passed to the call that made *default*."""
+    fields = fields_of(type(default))
+    given = _given_fields(default, values)
+    changed = {name for name, field in fields.items() if changes.keys() & field.inputs[:1]}
+    others = tuple(name for name in given if name not in changed)
+    before, after = _build(default, given, values, {}), _build(default, others, values, changes)
+    for name in others:
+        # A validator of the whole model may have converted this value again, and not because of the changes.
+        if are_equal(before.__dict__[name], after.__dict__[name]):
+            after.__dict__[name] = default.__dict__[name]
+    after.model_fields_set.difference_update(set(others) - default.model_fields_set)
+    return after
+
+
+def _given_fields(default: BaseModel, values: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the fields whose values the class would not produce by itself, from its defaults and validators."""
+    fields = fields_of(type(default))
+    is_default = {name: are_equal(vars(default).get(name), field.default) for name, field in fields.items()}
+    given = tuple(name for name in fields if name in default.model_fields_set or not is_default[name])
+    for name in given:
+        if not is_default[name] and not fields[name].info.is_required():  # type: ignore[union-attr]
+            without = tuple(other for other in given if other != name)
+            with suppress(Exception):  # Validators can raise anything.
+                if are_equal(vars(_build(default, without, values, {}))[name], vars(default)[name]):
+                    given = without
+    return given
+
+
+def _build(
+    default: BaseModel, given: tuple[str, ...], values: Mapping[str, Any], changes: Mapping[str, Any]
+) -> BaseModel:
+    """Return a new model from the *given* fields of *values*, which are not validated again, and from the changes."""
+    model = type(default)
+    inputs = {name: detached(values[name]) for field in given for name in fields_of(model)[field].inputs[:1]}
+    inputs = {**(default.model_extra or {}), **inputs, **changes}
+    if model.__pydantic_custom_init__ and not isinstance(default, BaseSettings):  # That one would read its sources.
+        return model(**inputs)
+    new = model.__new__(model)
+    partial_validator(model, given).validate_python(inputs, self_instance=new)
+    return new
+
+
+@lru_cache(maxsize=512)
+def partial_validator(model: type[BaseModel], unchecked: tuple[str, ...]) -> SchemaValidator:
+    """Return a validator of a model that accepts any value of some fields as it is."""
+    return SchemaValidator(_without_validation(model.__pydantic_core_schema__, unchecked))
+
+
+def _without_validation(schema: Any, names: Iterable[str]) -> Any:
+    """Return the core schema of a model in which some fields accept any value as it is."""
+    if schema["type"] == "definitions" and schema["schema"]["type"] == "definition-ref":  # The class contains itself.
+        target = next(part for part in schema["definitions"] if part["ref"] == schema["schema"]["schema_ref"])
+        schema = schema | {"schema": {name: value for name, value in target.items() if name != "ref"}}
+    if schema["type"] == "model-fields":
+        # Only an `AliasPath` leads to some fields. `_replace` sets them afterwards.
+        anything = core_schema.with_default_schema(core_schema.any_schema(), default=None)
+        fields = {name: schema["fields"][name] | {"schema": anything} for name in names}
+        return schema | {"fields": schema["fields"] | fields}
+    schema = schema | {"schema": _without_validation(schema["schema"], names)}
+    # For a schema with the real class, pydantic would use the validator that the class has already.
+    return schema | {"cls": object} if schema["type"] == "model" else schema
