@@ -39,7 +39,7 @@ def _escape(char: str) -> str:
     return char if is_harmless else char.encode("unicode_escape", "surrogatepass").decode()
 
 
-class Push(Protocol):
+class Authored(Protocol):
     """Anything that knows who pushed it."""
 
     @property
@@ -51,6 +51,6 @@ class Push(Protocol):
         """The name of the writer's key."""
 
 
-def author(push: Push) -> str:
+def author(push: Authored) -> str:
     """Return who pushed: the person, and the name of the writer's key if it differs."""
     return push.writer if push.by in ("", push.writer) else f"{push.by} ({push.writer})"

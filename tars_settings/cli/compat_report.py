@@ -13,7 +13,7 @@ from tars_settings.cli.arguments import UsageError
 from tars_settings.cli.compat_check import rehearse_release
 from tars_settings.cli.display import list_notes
 from tars_settings.cli.output import DIFFERENT, Result
-from tars_settings.fleet.fleet import Fleet, look, look_at
+from tars_settings.fleet.fleet import Fleet, require_snapshot
 from tars_settings.fleet.snapshot.workers import Note
 from tars_settings.settings.model import Settings, read_local_values, service_name
 from tars_settings.settings.provenance import LocalValues
@@ -32,8 +32,8 @@ def check_classes(paths: Iterable[str]) -> Iterator[Result]:
 
 
 def _check_service(fleet: Fleet, service: str, models: dict[type[Settings], LocalValues]) -> Result:
-    scopes = {scope for worker in look_at(fleet, service).workers(service) for scope in worker.scopes}
-    notes, missing = rehearse_release(look(fleet, *scopes), service, models)
+    scopes = {scope for worker in require_snapshot(fleet, service).workers(service) for scope in worker.scopes}
+    notes, missing = rehearse_release(fleet.snapshot(*scopes), service, models)
     problems = [note for note in notes if note.is_problem]
     lost = [note for note in notes if note.kind == "unknown"]
     old = [note for note in notes if note.kind == "still refused"]

@@ -8,15 +8,15 @@ from msgspec.structs import asdict
 from tars_settings.cli.display import list_notes
 from tars_settings.cli.output import Result, Table, confirm, format_duration, progress
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.fleet import Fleet, look
+from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.in_use import ask_worker
 from tars_settings.fleet.push.pending import PushResult
-from tars_settings.fleet.snapshot.masking import read_settings
-from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.masking import masked_settings
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Note, to_note
 from tars_settings.protocol.names import KeySet, overlap
-from tars_settings.protocol.temporary import TAKE_BACK_S
+from tars_settings.protocol.temporary import CANCEL_TTL_S
 
 
 def check(fleet: Fleet, scope: str, changes: Changes, *, force: bool = False, ask: bool = True) -> list[str]:
@@ -47,9 +47,9 @@ def preview(fleet: Fleet, scope: str, changes: Changes) -> Result:
 
 def list_changes(fleet: Fleet, scope: str, changes: Changes) -> list[dict[str, Any]]:
     """Return the same as data for `--json`."""
-    view = look(fleet, scope)
-    settings = read_settings(view, scope, *changes.keys, in_use=ask_worker(fleet, scope, changes.keys))
-    present, new = {setting.info.key: setting.value for setting in settings}, view.mask(scope, changes.values)
+    snapshot = fleet.snapshot(scope)
+    settings = masked_settings(snapshot, scope, *changes.keys, in_use=ask_worker(fleet, scope, changes.keys))
+    present, new = {setting.info.key: setting.value for setting in settings}, snapshot.mask(scope, changes.values)
     return [
         {
             "key": key,
@@ -89,23 +89,23 @@ def push_and_wait(
         yield report(latest, f"Stopped waiting. Push {latest.epoch} to {scope} IS published and stays in force.")
         return
     notes = [*notes, *fleet.find_ambiguous(scope, changes.values), *fleet.problems]
-    if changes.for_s > TAKE_BACK_S and not result.is_unchanged:
+    if changes.for_s > CANCEL_TTL_S and not result.is_unchanged:
         time = format_duration(changes.for_s)
         notes.append(
             f"The values end in {time}. To keep them, push them without --for."
             if changes.values
             else f"The former values return in {time}. To keep them removed, type this without --for."
         )
-    yield report(result, *notes, others=find_own_values(look(fleet), result, changes))
+    yield report(result, *notes, others=find_own_values(fleet.snapshot(), result, changes))
     if (result.refused or result.left) and not result.is_final and confirm(f"Take push {result.epoch} back?"):
         yield report(fleet.roll_back(scope, result.epoch))
 
 
-def find_own_values(view: View, result: PushResult, changes: Changes) -> Iterator[Note]:
+def find_own_values(snapshot: FleetSnapshot, result: PushResult, changes: Changes) -> Iterator[Note]:
     """Yield which groups and workers have a value of their own, if no worker in the result shows it."""
     pushed, names = KeySet(changes.keys), {answer.worker for answer in result.stronger}
-    shown = {scope for worker in view.workers(result.scope) if worker.name in names for scope in worker.scopes}
-    for value in view.overrides(result.scope):
+    shown = {scope for worker in snapshot.workers(result.scope) if worker.name in names for scope in worker.scopes}
+    for value in snapshot.overrides(result.scope):
         is_same = value.key in changes.values and changes.values[value.key] == value.value
         if pushed.overlaps(value.key) and not is_same and value.scope not in shown:
             yield to_note(value)

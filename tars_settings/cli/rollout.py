@@ -11,11 +11,11 @@ from tars_settings.cli.pushing import check, push_and_wait, report
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.rollout import Trial
+from tars_settings.fleet.rollout import Rollout
 from tars_settings.fleet.snapshot.workers import Note
 
 
-def push_carefully(
+def run_rollout(
     fleet: Fleet,
     service: str,
     changes: Changes,
@@ -33,7 +33,7 @@ def push_carefully(
     """
     stopped = f"Stopped: nothing was pushed to {service}, and the former values apply again."
     problems: list[Note] = []
-    with Trial(fleet, service, changes, timeout_s) as trial:
+    with Rollout(fleet, service, changes, timeout_s) as trial:
         try:
             for group in groups:
                 trial.check(group)

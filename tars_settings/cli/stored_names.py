@@ -19,7 +19,7 @@ def find_keys(service: str) -> list[str]:
     return sorted({assignment.key for assignment in store.assignments([service])}) if store else []
 
 
-def find_changes(service: str) -> list[str]:
+def diff_values(service: str) -> list[str]:
     """Return the beginnings of KEY=VALUE."""
     return [f"{key}=" for key in find_keys(service)]
 

@@ -13,8 +13,8 @@ from random import SystemRandom
 
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.fork import clients, find_fork_problem, process_lock
-from tars_settings.connection.handler import Delegate, Link
-from tars_settings.connection.notifier import Signal
+from tars_settings.connection.handler import ClientHandler, Subscriptions
+from tars_settings.connection.notifier import Notifier
 from tars_settings.connection.problems import INCOMPLETE_READ, NO_THREAD
 from tars_settings.connection.runtime import Runtime
 from tars_settings.connection.transport import Transport
@@ -89,7 +89,7 @@ class Client:
         """Load the stored messages."""
         self.runtime = runtime
         """Everything that works through this client uses the same runtime."""
-        self.signal = Signal()
+        self.signal = Notifier()
         self.peer = Peer(fleet_key, topics, scopes, _random)
         self.peer.load(replica.load(), self.runtime.now())
         self.state: State = "offline"
@@ -99,9 +99,9 @@ class Client:
         self.address = address
         self._name = name
         self._replica = replica
-        self._delegate: Delegate
+        self._delegate: ClientHandler
         self._thread: threading.Thread | None = None
-        self._link: Link | None = None
+        self._link: Subscriptions | None = None
         self._connect_problem = ""
         self.disconnected_at = 0.0
         """When the connection was lost, in seconds since 1970, or 0."""
@@ -147,7 +147,7 @@ class Client:
 
     # For other threads
 
-    def start(self, delegate: Delegate) -> None:
+    def start(self, delegate: ClientHandler) -> None:
         """Begin to connect. This returns at once."""
         self._delegate = delegate
         with process_lock:
@@ -330,7 +330,7 @@ class Client:
     def _connect(self) -> None:
         client_id = f"{self._name[:MAX_CLIENT_NAME_LENGTH]}-{_random.randbytes(4).hex()}"
         try:
-            self._link = Link(self.runtime.transport(self.address, client_id, self._delegate.last_will()))
+            self._link = Subscriptions(self.runtime.transport(self.address, client_id, self._delegate.last_will()))
             self._link.connection.open(CONNECT_TIMEOUT_S)
         except (BrokerError, OSError) as error:
             is_refused = isinstance(error, LoginRefusedError)

@@ -12,7 +12,7 @@ RETRY_S = 60.0
 """When to subscribe again to topics that the broker has denied."""
 
 
-class Delegate:
+class ClientHandler:
     """The part of a process that a client works for. All methods are called on the client's thread."""
 
     continues_after_fork = True
@@ -66,7 +66,7 @@ class Delegate:
         """Get ready to work in a forked child. This is called on the thread that forked."""
 
 
-class Link:
+class Subscriptions:
     """One connection to the broker, and what a delegate has subscribed to."""
 
     def __init__(self, connection: Transport) -> None:
@@ -77,7 +77,7 @@ class Link:
         self._subscriptions: set[str] = set()
         self._retry_s = math.inf
 
-    def subscribe(self, delegate: Delegate, may_read: Callable[[str], bool]) -> None:
+    def subscribe(self, delegate: ClientHandler, may_read: Callable[[str], bool]) -> None:
         """Subscribe to all topics that the delegate needs now."""
         if time.monotonic() > self._retry_s:  # The access rules may be repaired by now.
             self._retry_s = math.inf

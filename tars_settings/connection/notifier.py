@@ -18,7 +18,7 @@ MAX_WAIT_S = 0.5 if os.name == "nt" else threading.TIMEOUT_MAX
 T = TypeVar("T")
 
 
-class Signal:
+class Notifier:
     """A lock that guards some state, and a way to wait until that state satisfies a condition.
 
     Conditions are called with the lock held, so they must be fast and must not call the user's code.

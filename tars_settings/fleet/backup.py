@@ -8,8 +8,8 @@ from msgspec import Raw, Struct
 from msgspec.structs import replace
 
 from tars_settings.errors import ConfigurationError
-from tars_settings.fleet.history.archive import ChangeLog
-from tars_settings.fleet.history.journals import Pushes
+from tars_settings.fleet.history.archive import JournalArchive
+from tars_settings.fleet.history.journals import Journals
 from tars_settings.protocol.crypto import FleetKey
 from tars_settings.protocol.lines import parse_json, parse_lines, parse_with_source
 from tars_settings.protocol.names import Topics
@@ -22,7 +22,7 @@ class _Entry(Struct):
     line: Raw
 
 
-def export_lines(pushes: Pushes) -> Iterator[bytes]:
+def export_lines(pushes: Journals) -> Iterator[bytes]:
     """Yield one JSON object for each signed line, with the topic it belongs to. Trust documents come first.
 
     The journals of the log come last. Releases without a log drop them, because newer journals replace them.
@@ -41,7 +41,7 @@ def export_lines(pushes: Pushes) -> Iterator[bytes]:
 
 
 def restore_lines(
-    texts: Iterable[bytes], fleet_key: FleetKey, topics: Topics, replica: Replica, log: ChangeLog
+    texts: Iterable[bytes], fleet_key: FleetKey, topics: Topics, replica: Replica, log: JournalArchive
 ) -> list[str]:
     """Add the lines of an export to a replica and to a log, and return which of them cannot be used.
 

@@ -20,7 +20,7 @@ from tars_settings.fleet.credentials import (
     load_writer_key,
     save_operator_config,
 )
-from tars_settings.fleet.history.roster import Record
+from tars_settings.fleet.history.roster import Roster
 from tars_settings.fleet.observer import MAX_NAMES, Observer
 from tars_settings.fleet.push.pending import write_journal
 from tars_settings.fleet.snapshot.workers import Worker
@@ -45,7 +45,7 @@ NEXT_FLEET_KEY_FILE = "next-fleet.key"
 class Keys:
     """The keys of a fleet. All members can read the list of writers. Changing it needs the root key."""
 
-    def __init__(self, observer: Observer, config: FleetConfig, record: Record) -> None:
+    def __init__(self, observer: Observer, config: FleetConfig, record: Roster) -> None:
         self.problems: tuple[str, ...] = ()
         """What the removal of a writer can still change, one sentence for each writer."""
         self._client = observer.client
@@ -112,7 +112,7 @@ class Keys:
 
         They can have pushes that nobody else has. After the removal of their writer, these do not count any more.
         """
-        return self._record.missing_workers(self._observer.look().worker_scopes())
+        return self._record.missing_workers(self._observer.snapshot().worker_scopes())
 
     def find_lost(self, name: str, since: date | None = None) -> list[Assignment]:
         """Return the values that would no longer apply after `revoke`. This changes nothing."""
@@ -203,7 +203,7 @@ class Keys:
         """Return the workers that do not have the newest read key, or do not report it: see `finish_read_rotation`."""
         newest_key = self._load_next_fleet_key() or self._config.fleet_key
         next_id = newest_key.read_key_ids[0] if newest_key else ""
-        return [worker for worker in self._observer.look().workers() if next_id not in worker.status.read_keys]
+        return [worker for worker in self._observer.snapshot().workers() if next_id not in worker.status.read_keys]
 
     def finish_read_rotation(self) -> FleetKey:
         """Encrypt everything with the new key. Return the fleet key with which all members write with it, too.

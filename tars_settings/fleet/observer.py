@@ -9,12 +9,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from tars_settings.connection.client import Client
-from tars_settings.connection.handler import Delegate
-from tars_settings.fleet.history.journals import Memory, Pushes
-from tars_settings.fleet.snapshot.index import Reports
-from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.connection.handler import ClientHandler
+from tars_settings.fleet.history.journals import Journals, LocalHistory
+from tars_settings.fleet.snapshot.index import WorkerIndex
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker as Worker  # Earlier releases had it here.
-from tars_settings.protocol.crypto import Mailbox
+from tars_settings.protocol.crypto import ReplyKey
 from tars_settings.protocol.events import Publish, Received
 from tars_settings.protocol.query import Answer, open_answer
 from tars_settings.protocol.status import hash_schema, parse_status
@@ -38,10 +38,10 @@ class Departure(Struct, frozen=True):
     """Whether the worker announced a clean exit. If so, its status covers every push that it received (H6)."""
 
 
-class Observer(Delegate):
+class Observer(ClientHandler):
     """Receives what workers publish. All of it is unsigned: it helps people, and nothing else depends on it."""
 
-    def __init__(self, client: Client, memory: Memory) -> None:
+    def __init__(self, client: Client, memory: LocalHistory) -> None:
         self.client = client
         self._memory = memory
         memory.log.follow(client.peer.confirmed_store)
@@ -50,15 +50,15 @@ class Observer(Delegate):
         self._workers: dict[str, Worker] = {}
         """By the topics of their reports."""
         self._schemas: dict[str, bytes] = {}
-        self._view = View(
-            Pushes(client.peer.store, client.peer.ended, memory, self._now), Reports(self._topics, (), {})
+        self._snapshot = FleetSnapshot(
+            Journals(client.peer.store, client.peer.ended, memory, self._now), WorkerIndex(self._topics, (), {})
         )
         """The result of the last `look`."""
         self._has_news = False
         """Whether a worker has reported something since then."""
         self._is_full = False
         self._new_scopes: set[str] = set()
-        self.mailbox = Mailbox()
+        self.mailbox = ReplyKey()
         """Where workers send their answers to this process."""
         self.answers: dict[str, Answer | None] = {}
         """The answers by the id of the question, and None as long as there is none."""
@@ -72,17 +72,17 @@ class Observer(Delegate):
     def _now(self) -> float:
         return self.client.runtime.clock.time()
 
-    def look(self) -> View:
+    def snapshot(self) -> FleetSnapshot:
         """Return what is known at this moment. Until something changes, this is the same object."""
         with self.client.signal.lock:
-            peer, pushes, reports = self.client.peer, self._view.pushes, self._view.reports
+            peer, pushes, reports = self.client.peer, self._snapshot.pushes, self._snapshot.reports
             if (pushes.store, pushes.ended) != (peer.store, peer.ended):
-                pushes = Pushes(peer.store, peer.ended, self._memory, self._now)
+                pushes = Journals(peer.store, peer.ended, self._memory, self._now)
             if self._has_news:
-                reports, self._has_news = Reports(self._topics, self._workers.values(), self._schemas), False
-            if (pushes, reports) != (self._view.pushes, self._view.reports):
-                self._view = View(pushes, reports)
-            return self._view
+                reports, self._has_news = WorkerIndex(self._topics, self._workers.values(), self._schemas), False
+            if (pushes, reports) != (self._snapshot.pushes, self._snapshot.reports):
+                self._snapshot = FleetSnapshot(pushes, reports)
+            return self._snapshot
 
     @property
     def store(self) -> JournalStore:
@@ -107,7 +107,7 @@ class Observer(Delegate):
         full = f"the fleet has more than {MAX_MESSAGES} workers: the others are missing here, and in answers to a push"
         with self.client.signal.lock:
             clock_problem = find_wrong_clock(self._clock_errors_s)
-        problems = (self._is_full and full, clock_problem, *self.look().pushes.order_problems)
+        problems = (self._is_full and full, clock_problem, *self.snapshot().pushes.order_problems)
         return [problem for problem in problems if problem]
 
     # The client calls the following methods on its thread.

@@ -12,11 +12,11 @@ from typing import Any
 from msgspec.structs import replace
 
 from tars_settings.fleet.observer import Observer
-from tars_settings.fleet.snapshot.schemas import ScopeReport
+from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.mask import MASK
 from tars_settings.protocol.crypto import Signer
-from tars_settings.protocol.query import Answer, Question, sign_question
+from tars_settings.protocol.query import Answer, Query, sign_query
 
 MAX_ASKED = 8
 """If there are more workers, the first ones speak for all."""
@@ -39,9 +39,9 @@ def ask(
         asked = {secrets.token_hex(8): worker for worker in islice(can_answer, MAX_ASKED)}
         observer.answers |= dict.fromkeys(asked)
     for id_, worker in asked.items():
-        message = Question(worker.name, id_, observer.mailbox.address, **question)
+        message = Query(worker.name, id_, observer.mailbox.address, **question)
         topic = store.topics.question(worker.service, worker.process)
-        content = store.cipher.encrypt(topic, sign_question(message, store.trust.fleet_id, signer))
+        content = store.cipher.encrypt(topic, sign_query(message, store.trust.fleet_id, signer))
         observer.client.publish(topic, content, retain=False)
 
     def is_over() -> bool:
@@ -52,18 +52,18 @@ def ask(
     with observer.client.signal.lock:
         answers = {worker: answer for id_, worker in asked.items() if (answer := observer.answers.pop(id_))}
         observer.silent |= {id_: worker for id_, worker in asked.items() if worker not in answers}
-    view = observer.look()
-    return {worker.name: mask_answer(answer, view.report(worker.service)) for worker, answer in answers.items()}
+    snapshot = observer.snapshot()
+    return {worker.name: mask_answer(answer, snapshot.report(worker.service)) for worker, answer in answers.items()}
 
 
-def find_objection(observer: Observer, signer: Signer, scope: str, values: Mapping[str, Any], **push: Any) -> str:
+def preflight(observer: Observer, signer: Signer, scope: str, values: Mapping[str, Any], **push: Any) -> str:
     """Return which worker would refuse a push, and why. The text is empty if none objects within a second.
 
     Values can end a program. So the workers try them one after the other, until one objects. The first ones have
     different programs, or different values of the fleet. Others follow, because a worker does not validate what its
     environment overrides.
     """
-    report, end_s = observer.look().report(scope), time.monotonic() + observer.client.runtime.query_timeout_s
+    report, end_s = observer.snapshot().report(scope), time.monotonic() + observer.client.runtime.query_timeout_s
     kinds: defaultdict[object, list[Worker]] = defaultdict(list)
     for worker in report.find_workers(values):
         kinds[worker.status.schemas, worker.status.groups, worker.status.journals].append(worker)
@@ -83,7 +83,7 @@ def find_objection(observer: Observer, signer: Signer, scope: str, values: Mappi
     return ""
 
 
-def mask_answer(answer: Answer, report: ScopeReport) -> Answer:
+def mask_answer(answer: Answer, report: ScopeSchema) -> Answer:
     """Return an answer with asterisks in place of the secrets of a service."""
     return _change_values(answer, lambda key, value, _: report.mask({key: value})[key])
 

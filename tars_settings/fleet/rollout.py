@@ -13,10 +13,10 @@ from typing import Any, Self
 from msgspec.structs import asdict, replace
 
 from tars_settings.errors import BrokerError, ObjectionError, PushError
-from tars_settings.fleet.fleet import Fleet, departures, look, look_at
-from tars_settings.fleet.history.log import TRIAL_MARGIN_S, Changes
+from tars_settings.fleet.fleet import Fleet, departures, require_snapshot
+from tars_settings.fleet.history.log import CANARY_MARGIN_S, Changes
 from tars_settings.fleet.push.pending import PushResult
-from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Note, Worker, read_report
 from tars_settings.protocol.merge import Assignment, PushId, look_up
 from tars_settings.protocol.names import KeySet, overlap, quote_name
@@ -26,7 +26,7 @@ from tars_settings.text import author
 PROGRESS_INTERVAL_S = 1.0
 
 
-class Trial:
+class Rollout:
     """New values of a service that some groups have first. At the end of the `with` block, they have them no longer."""
 
     def __init__(self, fleet: Fleet, service: str, changes: Changes, timeout_s: float) -> None:
@@ -60,7 +60,7 @@ class Trial:
         for scope, epoch in self._pushes.items():
             try:
                 self._fleet.refresh()  # After Ctrl-C, the push can still be on its way.
-                present = look(self._fleet, scope).assignments(scope)
+                present = self._fleet.snapshot(scope).assignments(scope)
                 if any(value.epoch == epoch for value in present):  # Others may have replaced it.
                     self._fleet.roll_back(scope, epoch, reason=self._outcome)
             except (BrokerError, PushError) as error:
@@ -71,12 +71,12 @@ class Trial:
     def check(self, group: str) -> None:
         """Raise PushError if the workers of a group cannot show how the service would work with the values."""
         scope = f"{self._service}@{group}"
-        view = look_at(self._fleet, scope)
-        workers = view.workers(scope)
+        snapshot = require_snapshot(self._fleet, scope)
+        workers = snapshot.workers(scope)
         if not any(worker.is_online or worker.is_silent for worker in workers):
             raise PushError(f"no worker of {scope} is online, so none can try the values: name another group")
-        self._known.update(value.push for value in self._find_values(view, scope))
-        for value in view.overrides(self._service):
+        self._known.update(value.push for value in self._find_values(snapshot, scope))
+        for value in snapshot.overrides(self._service):
             if self._keys.overlaps(value.key) and any(worker.belongs_to(value.scope) for worker in workers):
                 raise PushError(
                     f"{value.scope} has a value of its own for {value.key}, so it cannot try the one of "
@@ -85,7 +85,7 @@ class Trial:
 
     def dropped_entries(self) -> list[str]:
         """Return the dict entries that only the final push removes. A group's dict is merged with the service's."""
-        present = look(self._fleet, self._service).values(self._service)
+        present = self._fleet.snapshot(self._service).values(self._service)
         return [
             f"{key}.{quote_name(name)}"
             for key, new in self._changes.values.items()
@@ -98,8 +98,8 @@ class Trial:
         """Let a group use the values for so long, and a little longer. Raises PushError if a value is not used."""
         scope = f"{self._service}@{group}"
         reason = with_note(canary_marker(self._service), self._changes.reason)
-        changes = replace(self._changes, reason=reason, for_s=duration_s + TRIAL_MARGIN_S)
-        self._before = {worker.name: worker for worker in look(self._fleet).workers(scope)} | self._before
+        changes = replace(self._changes, reason=reason, for_s=duration_s + CANARY_MARGIN_S)
+        self._before = {worker.name: worker for worker in self._fleet.snapshot().workers(scope)} | self._before
 
         def note_number(result: PushResult) -> None:
             self._pushes[scope] = result.epoch
@@ -122,33 +122,33 @@ class Trial:
                 )
         return result
 
-    def check_pushes(self) -> View:
+    def check_pushes(self) -> FleetSnapshot:
         """Return the present view, in which the groups try exactly these values.
 
         Raises PushError if they do not any more, because somebody has changed them.
         """
-        view = look(self._fleet, *self._pushes)
-        values = [value for scope in self._pushes for value in self._find_values(view, scope)]
+        snapshot = self._fleet.snapshot(*self._pushes)
+        values = [value for scope in self._pushes for value in self._find_values(snapshot, scope)]
         own = {value.push for value in values if self._pushes.get(value.scope) == value.epoch}
         ended = self._pushes.keys() - {push.scope for push in own}
         new = [value for value in values if value.push not in self._known | own]
         causes = [f"{author(value)} has changed {value.key} of {value.scope} meanwhile" for value in new]
-        causes += [self._describe_end(view, scope) for scope in ended]
+        causes += [self._describe_end(snapshot, scope) for scope in ended]
         if causes:
             raise PushError(f"stopped, because {causes[0]}. Nothing was pushed to {self._service}")
-        return view
+        return snapshot
 
-    def _describe_end(self, view: View, scope: str) -> str:
+    def _describe_end(self, snapshot: FleetSnapshot, scope: str) -> str:
         """Return how the values of a group have ended."""
-        later = [push for push in view.history(scope) if push.epoch > self._pushes[scope]]
+        later = [push for push in snapshot.history(scope) if push.epoch > self._pushes[scope]]
         is_taken_back = any(self._keys.overlaps(key) for push in later for key in (*push.values, *push.unset))
         if is_taken_back:
             return f"somebody has ended the values of {scope} meanwhile"
         return f"the time of the values of {scope} is over, as if this computer had slept"
 
-    def _find_values(self, view: View, scope: str) -> list[Assignment]:
+    def _find_values(self, snapshot: FleetSnapshot, scope: str) -> list[Assignment]:
         """Return the values of these keys that apply to workers of a scope."""
-        values = (value for other in view.scopes(scope) for value in view.assignments(other))
+        values = (value for other in snapshot.scopes(scope) for value in snapshot.assignments(other))
         return [value for value in values if self._keys.overlaps(value.key)]
 
     def watch(self, duration_s: float, on_progress: Callable[[float], object]) -> list[Note]:
@@ -166,17 +166,17 @@ class Trial:
     def _find_problems(self, duration_s: float, on_progress: Callable[[float], object]) -> list[Note]:
         end_s, news = time.monotonic() + duration_s, None
         while (remaining_s := end_s - time.monotonic()) > 0:
-            view = self.check_pushes()
-            if problems := find_new_problems(self._before, self._workers(view), self._pushes, self._clean_exits()):
+            snapshot = self.check_pushes()
+            if problems := find_new_problems(self._before, self._workers(snapshot), self._pushes, self._clean_exits()):
                 return problems
             on_progress(remaining_s)
             news = self._fleet.wait_for_news(news, min(remaining_s, PROGRESS_INTERVAL_S))
         self._fleet.refresh()  # The connection may have been lost meanwhile.
-        view = self.check_pushes()
-        workers = self._workers(view)
+        snapshot = self.check_pushes()
+        workers = self._workers(snapshot)
         online = {worker.name for worker in workers if worker.is_online}
         lost = [name for name, worker in self._before.items() if worker.is_online and name not in online]
-        late = [worker.name for worker in workers if worker.is_online and not view.is_up_to_date(worker)]
+        late = [worker.name for worker in workers if worker.is_online and not snapshot.is_up_to_date(worker)]
         return [
             *find_new_problems(self._before, workers, self._pushes, self._clean_exits()),
             *(Note(name, "left") for name in lost),
@@ -189,8 +189,8 @@ class Trial:
         counts = Counter(it.worker.name for it in exits)
         return {it.worker.name for it in exits if it.is_clean and counts[it.worker.name] == 1}
 
-    def _workers(self, view: View) -> list[Worker]:
-        return sorted({worker for scope in self._pushes for worker in view.workers(scope)})
+    def _workers(self, snapshot: FleetSnapshot) -> list[Worker]:
+        return sorted({worker for scope in self._pushes for worker in snapshot.workers(scope)})
 
 
 def find_new_problems(

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 S = TypeVar("S", bound=Settings)
 Source = Callable[[Sequence[Assignment]], Sequence[Assignment]]
-"""See `JoinedClass.find_assignments`."""
+"""See `Binding.find_assignments`."""
 
 MAX_FORMER_SECRETS = 100
 CONFLICT = "pushes are validated without them, because they conflict with the fleet's values"
@@ -45,7 +45,7 @@ CONFLICT = "pushes are validated without them, because they conflict with the fl
 _log = logging.getLogger("tars_settings")
 
 
-class JoinedClass(Generic[S]):
+class Binding(Generic[S]):
     """A Settings class with its newest valid settings. The worker of its service keeps it up to date.
 
     Creating it reads the environment and the files of the class. Raises ConfigurationError.
@@ -101,7 +101,7 @@ class JoinedClass(Generic[S]):
         """Return the fleet's values that count now, given those in use."""
         return self._source(present)
 
-    def separate(self, other: "JoinedClass[Any]") -> None:
+    def separate(self, other: "Binding[Any]") -> None:
         """Let operators change each of two classes alone, if they have a field with one name and two variables."""
         names = fields_of(self._model).keys() & fields_of(other._model).keys()
         both = {name: [variables(joined._model, name)[:1] for joined in (self, other)] for name in names}
@@ -275,7 +275,7 @@ def _build_with_assigned(
     return None
 
 
-def log_error(text: str, classes: Iterable[JoinedClass[Any]]) -> None:
+def log_error(text: str, classes: Iterable[Binding[Any]]) -> None:
     """Log the present exception, without the secrets of these classes."""
     details = masked = traceback.format_exc()
     for joined in classes:

@@ -4,7 +4,7 @@ import logging
 from functools import partial
 from typing import TypeVar
 
-from tars_settings.connection.handler import Delegate
+from tars_settings.connection.handler import ClientHandler
 from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.errors import BrokerError
 from tars_settings.live.worker import log_absence, new_client
@@ -38,7 +38,7 @@ def fetch(model: type[S], timeout_s: float = 5.0) -> S:
         return model()
     require_fleet_source(model, local)
     client = new_client(config, service, resolve_runtime(config.broker))
-    reader = Delegate()
+    reader = ClientHandler()
     reader.continues_after_fork = False  # This thread waits for the result, and a forked child does not have it.
     client.start(reader)
     try:

@@ -10,16 +10,16 @@ from typing import Generic, Self, TypeVar, cast
 
 from tars_settings.config import FleetConfig
 from tars_settings.connection.fork import notice_fork
-from tars_settings.connection.notifier import Signal
+from tars_settings.connection.notifier import Notifier
 from tars_settings.errors import NotReady
-from tars_settings.live.binding import JoinedClass, log_error
+from tars_settings.live.binding import Binding, log_error
 from tars_settings.live.in_place import check_object
 from tars_settings.live.watch import Change, Watch
-from tars_settings.live.worker import AbsentWorker, LocalWorker, join_worker, leave_worker, log_absence
+from tars_settings.live.worker import FrozenWorker, LocalWorker, join_worker, leave_worker, log_absence
 from tars_settings.protocol.status import Status
 from tars_settings.settings.fields import find_key
 from tars_settings.settings.model import Settings
-from tars_settings.settings.testing_state import joined_classes, lives
+from tars_settings.settings.testing_state import bindings, lives
 
 S = TypeVar("S", bound=Settings)
 
@@ -48,8 +48,8 @@ class Live(Generic[S]):
         if self._follower is not None:
             check_object(self._follower)
         self._model = model if isinstance(model, type) else type(model)
-        self._signal = Signal()
-        self._joined: JoinedClass[S] | None = None
+        self._signal = Notifier()
+        self._joined: Binding[S] | None = None
         self._worker: LocalWorker | None = None
         self._has_waited = False
 
@@ -65,7 +65,7 @@ class Live(Generic[S]):
         """
         if self._joined:
             raise RuntimeError("these settings were started before: call join() again")
-        joined = JoinedClass(self._model, self._replace_current, self._follower, self._config)
+        joined = Binding(self._model, self._replace_current, self._follower, self._config)
         if joined.config.follows_fleet:
             self._worker = worker = join_worker(joined)
             self._signal = worker.client.signal
@@ -74,7 +74,7 @@ class Live(Generic[S]):
         else:
             log_absence(self._model, joined.config)
             if joined.config.has_fleet:
-                absent = AbsentWorker(joined.config, joined.service, joined.runtime)
+                absent = FrozenWorker(joined.config, joined.service, joined.runtime)
                 absent.client.start(absent)
         self._joined = joined
         try:
@@ -84,7 +84,7 @@ class Live(Generic[S]):
             self.close()
             raise
         lives.add(self)
-        joined_classes.add(joined)
+        bindings.add(joined)
         if self._worker:
             self._worker.client.wake()  # The status contains what this class refuses.
         return self
@@ -187,7 +187,7 @@ class Live(Generic[S]):
         await self._signal.wait_async(lambda: joined.is_closed or self._is_ready(), timeout_s)
         return self._end_waiting(joined)
 
-    def _end_waiting(self, joined: JoinedClass[S]) -> bool:
+    def _end_waiting(self, joined: Binding[S]) -> bool:
         """Return whether the settings are those of the fleet. After the first time, the program reads its port."""
         if is_ready := self._is_ready():
             if not self._has_waited:
@@ -213,7 +213,7 @@ class Live(Generic[S]):
 
         threading.Thread(target=run, name="tars-settings-callback", daemon=True).start()
 
-    def _find_joined(self) -> JoinedClass[S]:
+    def _find_joined(self) -> Binding[S]:
         """Return the class that follows the fleet. Raises RuntimeError before `start`."""
         if self._joined is None:
             raise RuntimeError(_NOT_STARTED)

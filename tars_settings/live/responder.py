@@ -9,12 +9,12 @@ from typing import Any
 from tars_settings.config import FleetConfig
 from tars_settings.connection.client import Client
 from tars_settings.limits import MAX_STATUS_ITEMS
-from tars_settings.live.binding import JoinedClass, log_error
+from tars_settings.live.binding import Binding, log_error
 from tars_settings.mask import mask_value
 from tars_settings.protocol.epochs import order_of
 from tars_settings.protocol.events import Received
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.query import Answer, InUse, Question, parse_question, seal_answer
+from tars_settings.protocol.query import Answer, InUse, Query, parse_query, seal_answer
 from tars_settings.protocol.status import Refusal
 from tars_settings.protocol.trust import Writer
 from tars_settings.schema.model import describe, parse_schema
@@ -29,7 +29,7 @@ MAX_ANSWERED = 10_000
 """The questions that a process remembers, so that it answers each of them once."""
 
 
-class Questions:
+class Responder:
     """The questions to one worker process."""
 
     def __init__(self) -> None:
@@ -39,7 +39,7 @@ class Questions:
         self._is_busy = False
         self._answered: deque[str] = deque(maxlen=MAX_ANSWERED)
 
-    def answer(self, client: Client, worker: str, classes: Sequence[JoinedClass[Any]], config: FleetConfig) -> None:
+    def answer(self, client: Client, worker: str, classes: Sequence[Binding[Any]], config: FleetConfig) -> None:
         """Begin to answer all questions that wait, unless a thread still answers earlier ones."""
         if self._is_busy or not self.waiting:
             return
@@ -65,12 +65,12 @@ class Questions:
         message: Received,
         client: Client,
         worker: str,
-        classes: Sequence[JoinedClass[Any]],
+        classes: Sequence[Binding[Any]],
         config: FleetConfig,
     ) -> None:
         """Answer one question. A thief who repeats an old question gets no answer."""
         store = client.peer.store
-        found = parse_question(store.cipher.decrypt(message.topic, message.payload) or b"", store.trust)
+        found = parse_query(store.cipher.decrypt(message.topic, message.payload) or b"", store.trust)
         if not found or found[0].to != worker or found[0].id in self._answered:
             return
         question, writer = found
@@ -82,7 +82,7 @@ class Questions:
 
 
 def _find_answer(
-    question: Question, writer: Writer, classes: Iterable[JoinedClass[Any]], scopes: Sequence[str]
+    question: Query, writer: Writer, classes: Iterable[Binding[Any]], scopes: Sequence[str]
 ) -> Answer | None:
     """Return what these classes use, or would refuse of the push in the question. Nothing is changed.
 
@@ -109,7 +109,7 @@ def _find_answer(
 
 
 def _try_out(
-    joined: JoinedClass[Any], present: Snapshot[Any], question: Question, writer: Writer, scopes: Sequence[str]
+    joined: Binding[Any], present: Snapshot[Any], question: Query, writer: Writer, scopes: Sequence[str]
 ) -> tuple[Snapshot[Any], int]:
     """Return what the settings would be after a push, and the number that it would have."""
     assignments = list(joined.find_assignments(present.assignments))

@@ -15,11 +15,11 @@ from tars_settings.config import FleetConfig, note_host
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.client import Client
 from tars_settings.connection.fork import process_lock
-from tars_settings.connection.handler import Delegate
+from tars_settings.connection.handler import ClientHandler
 from tars_settings.connection.runtime import Runtime
 from tars_settings.limits import MAX_SHADOWS, MAX_STATUS_ITEMS, MAX_STATUS_KEYS
-from tars_settings.live.binding import JoinedClass, log_error
-from tars_settings.live.responder import Questions
+from tars_settings.live.binding import Binding, log_error
+from tars_settings.live.responder import Responder
 from tars_settings.protocol.events import Disconnected, Publish, Received
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import Topics
@@ -41,14 +41,14 @@ MAX_CLOCK_CHANGE_S = 60.0
 _log = logging.getLogger("tars_settings")
 
 
-class LocalWorker(Delegate):
+class LocalWorker(ClientHandler):
     """All Settings classes of one service that this process has joined, with one connection and one status."""
 
     def __init__(self, config: FleetConfig, service: str, runtime: Runtime) -> None:
         self.client = new_client(config, service, runtime)
         self.config = config
         self.service = service
-        self.classes: tuple[JoinedClass[Any], ...] = ()
+        self.classes: tuple[Binding[Any], ...] = ()
         self._published: Status | None = None
         self._clock_start_s = 0.0
         """The time on the clock of the last report when the monotonic clock began."""
@@ -57,14 +57,14 @@ class LocalWorker(Delegate):
         self._run = token_hex(4)
         self._has_namesake = False
         self._update_problem = ""
-        self._updated: tuple[JoinedClass[Any], ...] = ()
+        self._updated: tuple[Binding[Any], ...] = ()
         """The classes at the time of the last update. Their rejections count even if they have left since."""
-        self._outdated: set[JoinedClass[Any]] = set()
+        self._outdated: set[Binding[Any]] = set()
         """Classes that were closed before the last update could reach them."""
         self.is_exit_clean = True
         """Whether every class that has left did so in a clean shutdown."""
         self._logged_forged = 0
-        self._questions = Questions()
+        self._questions = Responder()
         self._read_keys = config.fleet_key.read_key_ids if config.fleet_key else ()
         self._claim_process_name()
         has_values = any(map(self.client.peer.store.journals, self.client.peer.store.scopes))
@@ -88,7 +88,7 @@ class LocalWorker(Delegate):
         """Return what this worker reports to operators, without the time."""
         return self._status_of(self.classes)
 
-    def _status_of(self, classes: Collection[JoinedClass[Any]]) -> Status:
+    def _status_of(self, classes: Collection[Binding[Any]]) -> Status:
         with self.client.signal.lock:
             state, problems, store = self.client.state, self.client.problems, self.client.peer.store
         snapshots = [joined.snapshot for joined in classes if joined.snapshot]
@@ -243,7 +243,7 @@ class LocalWorker(Delegate):
 
     def restart_after_fork(self) -> None:
         """Continue in a forked child as a worker of its own."""
-        self._run, self._questions = token_hex(4), Questions()
+        self._run, self._questions = token_hex(4), Responder()
         self.process.release()
         self._claim_process_name()
         self._published = None
@@ -276,7 +276,7 @@ class LocalWorker(Delegate):
         return Publish(topic, self.client.peer.store.cipher.encrypt(topic, content))
 
 
-class AbsentWorker(LocalWorker):
+class FrozenWorker(LocalWorker):
     """A worker that keeps the stored values. It connects once to tell operators so."""
 
     def announcements(self) -> Iterator[Publish]:
@@ -319,7 +319,7 @@ def new_client(config: FleetConfig, service: str, runtime: Runtime) -> Client:
 _workers: dict[tuple[FleetConfig, str], LocalWorker] = {}
 
 
-def join_worker(joined: JoinedClass[Any]) -> LocalWorker:
+def join_worker(joined: Binding[Any]) -> LocalWorker:
     """Add a class to the worker of its service, which is started if necessary. Raises ConfigurationError."""
     # Equal writer keys are different objects, and a worker needs none.
     key = replace_fields(joined.config, writer_key=None), joined.service
@@ -335,7 +335,7 @@ def join_worker(joined: JoinedClass[Any]) -> LocalWorker:
         return worker
 
 
-def leave_worker(worker: LocalWorker, joined: JoinedClass[Any], *, is_clean: bool) -> None:
+def leave_worker(worker: LocalWorker, joined: Binding[Any], *, is_clean: bool) -> None:
     """Remove a class from its worker. The last one ends the connection."""
     with process_lock:
         worker.is_exit_clean &= is_clean

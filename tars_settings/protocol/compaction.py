@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from tars_settings.protocol.journal import Delta, encode_delta, parse_epoch
 from tars_settings.protocol.names import KeySet, to_journal_key
-from tars_settings.protocol.precedence import Replacements
+from tars_settings.protocol.precedence import LastWriteIndex
 
 EpochAndKey = tuple[int, str]
 
@@ -54,7 +54,7 @@ def prune(
     the first old disk. A *rejected* assignment does not replace one that is not rejected, because that one is used.
     """
     number_old = max(0, len(entries) - number_complete)
-    everything, accepted = Replacements(to_journal_key), Replacements(to_journal_key)
+    everything, accepted = LastWriteIndex(to_journal_key), LastWriteIndex(to_journal_key)
     for position, (_, delta) in enumerate(entries[:number_old]):
         if delta is None:
             continue

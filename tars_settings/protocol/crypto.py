@@ -63,7 +63,7 @@ def decrypt(keys: Sequence[bytes], topic: str, payload: bytes) -> bytes | None:
     return None
 
 
-class Mailbox:
+class ReplyKey:
     """A new pair of keys, for answers that only this process can read. Other members of the fleet cannot."""
 
     def __init__(self) -> None:

@@ -20,7 +20,7 @@ from tars_settings.protocol.lines import (
     replace_marks,
 )
 from tars_settings.protocol.names import ENTRY, from_journal_key, is_entry, is_key, to_journal_key
-from tars_settings.protocol.precedence import Replacements
+from tars_settings.protocol.precedence import LastWriteIndex
 from tars_settings.protocol.trust import Writer
 
 Count = Annotated[int, Meta(ge=0, le=MAX_INTEGER)]
@@ -153,9 +153,9 @@ class Journal(Struct, frozen=True, dict=True):
         return all(self._replacements.is_replaced(key, delta.epoch, delta.for_s > 0) for key in delta.keys)
 
     @cached_property
-    def _replacements(self) -> Replacements:
+    def _replacements(self) -> LastWriteIndex:
         """The highest epoch of each key."""
-        replacements = Replacements(to_journal_key)
+        replacements = LastWriteIndex(to_journal_key)
         for delta in sorted(self._parsed_deltas, key=attrgetter("epoch")):
             for key in delta.keys:
                 replacements.add(key, delta.epoch, delta.for_s > 0)

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from tars_settings.protocol.names import keys_above
 
 
-class Replacements:
+class LastWriteIndex:
     """The last time that each key was assigned. Any number that grows can be the time: an epoch, or a position.
 
     An assignment replaces earlier ones at its key and below. A temporary one does not replace permanent ones.

@@ -13,7 +13,7 @@ from msgspec import Meta, Struct, field
 from msgspec.structs import replace
 
 from tars_settings.limits import MAX_CONTENT_BYTES, MAX_JOURNAL_BYTES
-from tars_settings.protocol.crypto import Mailbox, Signer, seal
+from tars_settings.protocol.crypto import ReplyKey, Signer, seal
 from tars_settings.protocol.lines import parse_json, parse_lines, sign_line
 from tars_settings.protocol.names import from_journal_key, is_key, to_journal_key
 from tars_settings.protocol.status import Refusal
@@ -23,7 +23,7 @@ PURPOSE = "ask"
 """A question can contain a push. Nobody can publish that one, because its signature is for another purpose (M3)."""
 
 
-class Question(Struct, frozen=True, omit_defaults=True):
+class Query(Struct, frozen=True, omit_defaults=True):
     """What an operator asks one worker process."""
 
     to: str
@@ -61,17 +61,17 @@ class Answer(Struct, frozen=True, omit_defaults=True):
     """Those that its environment would override. It has not validated them."""
 
 
-def sign_question(question: Question, fleet_id: str, signer: Signer) -> bytes:
+def sign_query(question: Query, fleet_id: str, signer: Signer) -> bytes:
     """Return the content of a question's message."""
     return sign_line(PURPOSE, fleet_id, msgspec.json.encode(_with_keys(question, to_journal_key)), [signer]).text
 
 
-def parse_question(content: bytes, trust: Trust) -> tuple[Question, Writer] | None:
+def parse_query(content: bytes, trust: Trust) -> tuple[Query, Writer] | None:
     """Return a question and who asks, or None if no listed writer has signed it."""
     for line in parse_lines(content)[:1]:
         for writer in trust.writers.values():
             if writer.id in line.signatures and line.signed_by([writer.key], PURPOSE, trust.fleet_id):
-                question = parse_json(line.body, Question)
+                question = parse_json(line.body, Query)
                 keys = (*question.keys, *question.values, *question.removed) if question else ()
                 if question and all(map(is_key, keys)):
                     return _with_keys(question, from_journal_key), writer
@@ -79,7 +79,7 @@ def parse_question(content: bytes, trust: Trust) -> tuple[Question, Writer] | No
     return None
 
 
-def _with_keys(question: Question, change: Callable[[str], str]) -> Question:
+def _with_keys(question: Query, change: Callable[[str], str]) -> Query:
     keys, removed = tuple(map(change, question.keys)), tuple(map(change, question.removed))
     values = {change(key): value for key, value in question.values.items()}
     return replace(question, keys=keys, values=values, removed=removed)
@@ -92,7 +92,7 @@ def seal_answer(answer: Answer, address: str) -> bytes:
     return seal(address, content)
 
 
-def open_answer(content: bytes, mailbox: Mailbox) -> Answer | None:
+def open_answer(content: bytes, mailbox: ReplyKey) -> Answer | None:
     """Return the answer in a message, or None for any other message."""
     try:
         text = zlib.decompressobj().decompress(mailbox.open(content), MAX_CONTENT_BYTES)

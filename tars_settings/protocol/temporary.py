@@ -9,7 +9,7 @@ from tars_settings.protocol.lines import parse_json
 from tars_settings.protocol.merge import Assignment, Period
 from tars_settings.protocol.store import JournalStore
 
-TAKE_BACK_S = 1
+CANCEL_TTL_S = 1
 """The duration of a push that only ends older temporary values of its keys (V2)."""
 
 

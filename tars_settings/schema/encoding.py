@@ -19,7 +19,7 @@ _OLD_DECIMAL = [("number", ""), ("string", "")]
 """The types and formats by which workers with 0.1.0 describe a decimal number."""
 
 
-def to_pushed_value(key: str, value: Any) -> Any:
+def encode_value(key: str, value: Any) -> Any:
     """Return a Python value as the JSON that is pushed for a key. Raises PushError."""
     try:
         text = msgspec.json.encode(to_json(value))

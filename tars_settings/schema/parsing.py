@@ -13,7 +13,7 @@ from typing import Any
 
 from tars_settings.schema.encoding import to_json
 from tars_settings.schema.model import Schema, type_name
-from tars_settings.schema.validation import SettingType, find_error
+from tars_settings.schema.validation import ValueValidator, validation_error
 
 _DURATION = re.compile(r"(?:(\d+)d)?(?:(\d+)h)?(?:(\d+)m)?(?:(\d+(?:\.\d+)?)s?)?", re.IGNORECASE)
 _DECIMAL_COMMA = re.compile(r"[+-]?(0,\d+|\d+,(\d{1,2}|\d{4,}))")
@@ -65,7 +65,7 @@ def parse_texts(schemas: Sequence[Schema], texts: Mapping[str, Any]) -> dict[str
         else:
             meanings = [parse_value(schema.find(key), value) for schema in known] or [parse_value([], value)]
         is_clear = len(set(map(repr, meanings))) == 1 or not isinstance(value, str)
-        if is_clear or any(find_error(schema, key, str(value)) for schema in known):
+        if is_clear or any(validation_error(schema, key, str(value)) for schema in known):
             result[key] = meanings[0]
         else:
             result[key] = str(value)
@@ -83,7 +83,7 @@ def parse_value(parts: Sequence[Schema], value: Any) -> Any:
         has_digits = isinstance(number, int) or repr(number) == value
         return number if has_digits or all(option.format != "decimal" for option in options) else str(value)
     if isinstance(value, str) and any(option.format == "duration" for option in options):
-        meanings = _durations(options, [value]) if SettingType(parts).find_error(value) else ()
+        meanings = _durations(options, [value]) if ValueValidator(parts).validation_error(value) else ()
         return next(map(to_json, meanings), value)
     if isinstance(value, list):
         items = [option.items for option in options if option.items]
@@ -114,7 +114,7 @@ def parse_text(schema: Schema, key: str, text: str) -> Any:
         return decoded if is_container else text
     if decoded is None or _means_none(options, text):
         return None
-    type_ = SettingType(parts)
+    type_ = ValueValidator(parts)
     for value in (decoded, *(() if is_container else (text, *_other_meanings(options, text)))):
         with suppress(ValueError):
             return _shorten(value, type_.convert(value))
@@ -171,7 +171,7 @@ def _other_meanings(options: Sequence[Schema], text: str) -> Iterator[Any]:
         yield float(text.replace(",", "."))
     for option in options:
         with suppress(ValueError):
-            number = SettingType([_INTEGER]).convert(text)
+            number = ValueValidator([_INTEGER]).convert(text)
             yield from (choice for choice in option.choices if choice == number)
         if option.type == "array" and _LIST.fullmatch(text):
             items = _split_items(text)

@@ -6,7 +6,7 @@ from typing import Any
 
 from tars_settings.limits import MAX_OPTIONS, MAX_STATUS_TEXT_LENGTH
 from tars_settings.mask import mask_value
-from tars_settings.schema.encoding import is_ambiguous, to_pushed_value
+from tars_settings.schema.encoding import encode_value, is_ambiguous
 from tars_settings.schema.model import Schema
 
 MAX_PARTS = 1_000
@@ -55,7 +55,7 @@ _EXPECTED = {
 """What a person can write, by the beginning of the name of pydantic's error."""
 
 
-class SettingType:
+class ValueValidator:
     """Accepts what the workers accept, as far as their schema says. They have the last word."""
 
     def __init__(self, parts: Sequence[Schema]) -> None:
@@ -75,7 +75,7 @@ class SettingType:
             return value
         return self._validator.validate_python(value)
 
-    def find_error(self, value: Any, secret_name: str = "") -> str | None:
+    def validation_error(self, value: Any, secret_name: str = "") -> str | None:
         """Return what is wrong with a value, such as `must be at most 1`, or None if it seems valid.
 
         The message quotes a short string, unless its type, its content or *secret_name* marks it as secret.
@@ -124,12 +124,12 @@ class SettingType:
         return {"type": "typed-dict-field", "schema": type_, "required": is_required, "validation_alias": aliases}
 
 
-def find_error(schema: Schema, key: str, value: Any) -> str | None:
+def validation_error(schema: Schema, key: str, value: Any) -> str | None:
     """Return what is wrong with a value by the schema of some workers, or None if it seems valid."""
     parts = schema.find(key)
     if parts and is_ambiguous(parts, value):
         return f"cannot be a {type(value).__name__}: workers would take it for another type. Push a text or a number"
-    return SettingType(parts).find_error(to_pushed_value(key, value), schema.secret_name(key))
+    return ValueValidator(parts).validation_error(encode_value(key, value), schema.secret_name(key))
 
 
 def _describe(error: Any) -> str:

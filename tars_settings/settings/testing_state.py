@@ -16,5 +16,5 @@ objects: WeakValueDictionary[int, Any] = WeakValueDictionary()
 lives: WeakSet[Any] = WeakSet()
 """All `Live` objects that were started, also those that were closed since."""
 
-joined_classes: WeakSet[Any] = WeakSet()
-"""The `JoinedClass` of each of them."""
+bindings: WeakSet[Any] = WeakSet()
+"""The `Binding` of each of them."""

@@ -12,7 +12,7 @@ from tars_settings.settings.model import Settings
 from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.redact import Redactor, error_id
 from tars_settings.settings.state.object_tree import are_equal
-from tars_settings.settings.testing_state import joined_classes, objects, overrides
+from tars_settings.settings.testing_state import bindings, objects, overrides
 from tars_settings.settings.validation.inputs import build_input
 from tars_settings.settings.validation.snapshot import build_snapshot
 
@@ -91,7 +91,7 @@ def _remake(settings: S) -> S:
 
 def _following() -> list[Any]:
     """Return all classes that joined their fleet and did not leave it."""
-    return [joined for joined in list(joined_classes) if not joined.is_closed]
+    return [joined for joined in list(bindings) if not joined.is_closed]
 
 
 def _remake_all(model: type[S]) -> list[tuple[S, S]]:

@@ -11,9 +11,9 @@ from msgspec.structs import asdict, replace
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.history.log import Changes, PastPush
 from tars_settings.fleet.push.pending import PushResult
-from tars_settings.fleet.snapshot.masking import mask_pushes, read_history, read_settings
+from tars_settings.fleet.snapshot.masking import mask_pushes, masked_history, masked_settings
 from tars_settings.fleet.snapshot.settings import Setting
-from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Note, Worker, describe_problems
 from tars_settings.protocol.merge import Assignment, look_up
 from tars_settings.protocol.names import ALL, service_of
@@ -130,19 +130,19 @@ class PushAnswer(PushResult, frozen=True):
     warnings: tuple[str, ...] = ()
 
 
-def list_services(view: View, workers: Iterable[WorkerAnswer]) -> list[ServiceAnswer]:
+def list_services(snapshot: FleetSnapshot, workers: Iterable[WorkerAnswer]) -> list[ServiceAnswer]:
     """Return all services. *workers* are those of the fleet."""
     online, offline, problems = Counter[str](), Counter[str](), Counter[str]()
     for worker in workers:
         service = service_of(worker.name)
         (offline if worker.state == "offline" else online)[service] += 1
         problems[service] += bool(worker.problems)
-    return [ServiceAnswer(name, online[name], offline[name], problems[name]) for name in view.services()]
+    return [ServiceAnswer(name, online[name], offline[name], problems[name]) for name in snapshot.services()]
 
 
-def list_workers(view: View, scope: str) -> list[WorkerAnswer]:
+def list_workers(snapshot: FleetSnapshot, scope: str) -> list[WorkerAnswer]:
     """Return the workers of a scope. Those with problems come first."""
-    return describe_workers((worker, view.notes(worker)) for worker in view.workers(scope))
+    return describe_workers((worker, snapshot.notes(worker)) for worker in snapshot.workers(scope))
 
 
 def describe_workers(workers: Iterable[tuple[Worker, Iterable[Note]]]) -> list[WorkerAnswer]:
@@ -175,35 +175,37 @@ def group_notes(notes: Iterable[Note]) -> list[NoteGroup]:
     return sorted(result, key=lambda group: -group.count)
 
 
-def list_settings(view: View, scope: str, in_use: Mapping[str, InUse]) -> list[SettingAnswer]:
+def list_settings(snapshot: FleetSnapshot, scope: str, in_use: Mapping[str, InUse]) -> list[SettingAnswer]:
     """Return all settings of a scope. *in_use* is the result of `ask_worker`."""
-    schema, weaker = view.schema(service_of(scope)), view.inherited(scope)
-    settings = read_settings(view, scope, in_use=in_use)
+    schema, weaker = snapshot.schema(service_of(scope)), snapshot.inherited(scope)
+    settings = masked_settings(snapshot, scope, in_use=in_use)
     values = {s.info.key: value for s in settings if (value := look_up(weaker, s.info.key)) is not UNSET}
-    inherited = {s.info.key: s.info.default for s in settings} | view.mask(scope, values)
+    inherited = {s.info.key: s.info.default for s in settings} | snapshot.mask(scope, values)
     return [_describe_setting(setting, inherited[setting.info.key], schema) for setting in settings]
 
 
-def list_pushes(view: View, scope: str, words: str, before: int, limit: int) -> tuple[list[dict[str, Any]], int]:
+def list_pushes(
+    snapshot: FleetSnapshot, scope: str, words: str, before: int, limit: int
+) -> tuple[list[dict[str, Any]], int]:
     """Return the last pushes to a scope, the newest first, and how many older ones there are.
 
     For `_all` or with words, they are those of the fleet. *before* is a time in seconds since 1970.
     """
-    scopes = view.scopes() if words or scope == ALL else [scope]
-    read = read_history if words else View.history  # A search must not find secrets.
-    pushes = [push for other in scopes for push in read(view, other) if push.contains(words)]
+    scopes = snapshot.scopes() if words or scope == ALL else [scope]
+    read = masked_history if words else FleetSnapshot.history  # A search must not find secrets.
+    pushes = [push for other in scopes for push in read(snapshot, other) if push.contains(words)]
     pushes = [push for push in pushes if push.at < before] if before else pushes
     newest = sorted(pushes, key=lambda push: -push.at)[:limit]
     number_older = len(pushes) - len(newest)
-    pushes = [masked for push in newest for masked in mask_pushes(view, push.scope, [push])]
-    in_force = {(a.scope, a.epoch) for other in {push.scope for push in pushes} for a in view.assignments(other)}
-    shown = [describe_push(view, p.scope, p) | {"is_in_force": (p.scope, p.epoch) in in_force} for p in pushes]
+    pushes = [masked for push in newest for masked in mask_pushes(snapshot, push.scope, [push])]
+    in_force = {(a.scope, a.epoch) for other in {push.scope for push in pushes} for a in snapshot.assignments(other)}
+    shown = [describe_push(snapshot, p.scope, p) | {"is_in_force": (p.scope, p.epoch) in in_force} for p in pushes]
     return shown, number_older
 
 
-def describe_push(view: View, scope: str, push: PastPush | Changes) -> dict[str, Any]:
+def describe_push(snapshot: FleetSnapshot, scope: str, push: PastPush | Changes) -> dict[str, Any]:
     """Return a push whose values are texts as people type them."""
-    schema, fields = view.schema(service_of(scope)), asdict(push)
+    schema, fields = snapshot.schema(service_of(scope)), asdict(push)
     for name in {"values", "former"} & fields.keys():
         fields[name] = {key: write_text(schema, key, value) for key, value in fields[name].items()}
     return fields

@@ -8,10 +8,10 @@ from msgspec.structs import asdict, replace
 
 from tars_settings.errors import ConfigurationError, ObjectionError, PushError
 from tars_settings.fleet.credentials import without_login
-from tars_settings.fleet.fleet import Fleet, look
+from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import for_all_at
 from tars_settings.fleet.in_use import ask_worker
-from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Note, to_note
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment
@@ -53,36 +53,38 @@ def describe_page(
     *other* a scope to compare with. The history has so many *pushes* from *before* a time.
     """
     scope = scope or next(iter(fleet.services()), ALL)
-    view = look(fleet, *filter(None, (scope, other)))  # first: nobody may overwrite what is newer than this state
+    snapshot = fleet.snapshot(
+        *filter(None, (scope, other))
+    )  # first: nobody may overwrite what is newer than this state
     in_use, in_use_there = ask_worker(fleet, scope), ask_worker(fleet, other) if other else {}
     result = fleet.follow_push(scope, push) if push else None
-    notes_by_worker = [(worker, view.notes(worker)) for worker in view.workers()]
+    notes_by_worker = [(worker, snapshot.notes(worker)) for worker in snapshot.workers()]
     all_workers = describe_workers(notes_by_worker)
-    names = {worker.name for worker in view.workers(scope)}
+    names = {worker.name for worker in snapshot.workers(scope)}
     workers = [worker for worker in all_workers if worker.name in names]
     notes = [note for _, some in notes_by_worker for note in some]
     own_notes = [note for note in notes if note.key and note.worker in names]
     lost = {worker.name for worker in all_workers if worker.state == "offline" and worker.problems}
-    history, older = list_pushes(view, scope, words, before, pushes)
-    overrides = view.overrides(scope)
-    resets = [value for value in view.assignments(scope) if value.is_unset]
+    history, older = list_pushes(snapshot, scope, words, before, pushes)
+    overrides = snapshot.overrides(scope)
+    resets = [value for value in snapshot.assignments(scope) if value.is_unset]
     return more | {
         "fleet": fleet.config.fleet_key.fleet_id if fleet.config.fleet_key else "",
         "broker": without_login(fleet.config.broker or ""),
         "scope": scope,
-        "epoch": view.last_epoch(scope),
-        "services": list_services(view, all_workers),
-        **_list_narrower_scopes(view, scope),
+        "epoch": snapshot.last_epoch(scope),
+        "services": list_services(snapshot, all_workers),
+        **_list_narrower_scopes(snapshot, scope),
         "workers": search_workers(workers, search, MAX_WORKERS),
         "worker_problems": group_notes(n for n in notes if n.is_problem and n.worker not in lost)[:MAX_PROBLEMS],
         "lost_workers": sorted(lost),
         "setting_notes": group_notes([*own_notes, *_find_kept_values(fleet, own_notes), *map(to_note, overrides)]),
-        "settings": list_settings(view, scope, in_use),
-        "compared": list_settings(view, other, in_use_there) if other else [],
+        "settings": list_settings(snapshot, scope, in_use),
+        "compared": list_settings(snapshot, other, in_use_there) if other else [],
         "history": history,
         "older_pushes": older,
         "push": describe_result(result) if result else None,
-        "temporary": [_describe_temporary(view, value) for value in (*overrides, *resets) if value.for_s],
+        "temporary": [_describe_temporary(snapshot, value) for value in (*overrides, *resets) if value.for_s],
         "problems": fleet.problems,
         "disconnected_at": fleet.disconnected_at,
     }
@@ -90,22 +92,22 @@ def describe_page(
 
 def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str, str | bool | None]:
     """Return the text of the value that a typed text means, or an error. No worker tries the value."""
-    view = look(fleet, scope)
-    values = view.parse(scope, {key: text})
+    snapshot = fleet.snapshot(scope)
+    values = snapshot.parse(scope, {key: text})
     try:
         fleet.check_grants(scope, values)
         fleet.check(scope, values, ask=False)
     except (ConfigurationError, PushError) as error:
         text = _SHELL_QUOTES.sub(r"\1", str(error).removeprefix(f"{key} "))
         return {"error": text, "can_force": isinstance(error, ObjectionError)}
-    return {"error": "", "meaning": write_text(view.schema(scope), key, values[key])}
+    return {"error": "", "meaning": write_text(snapshot.schema(scope), key, values[key])}
 
 
-def _describe_temporary(view: View, assignment: Assignment) -> dict[str, Any]:
+def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment) -> dict[str, Any]:
     """Return what a group or a worker uses for a time, and when a careful push gives it to all workers."""
     scope, key = assignment.scope, assignment.key
-    shown = mask_value(view.mask(scope, {key: assignment.value})[key], assignment.is_secret)
-    text = write_text(view.schema(service_of(scope)), key, shown)
+    shown = mask_value(snapshot.mask(scope, {key: assignment.value})[key], assignment.is_secret)
+    text = write_text(snapshot.schema(service_of(scope)), key, shown)
     return asdict(replace(assignment, value=None)) | {"text": text, "for_all_at": for_all_at(assignment)}
 
 
@@ -120,15 +122,15 @@ def _find_kept_values(fleet: Fleet, notes: Iterable[Note]) -> list[Note]:
     return [Note(name, "stronger", key, text) for name, key, text in in_use if (name, key) in refused]
 
 
-def _list_narrower_scopes(view: View, scope: str) -> dict[str, Sequence[str]]:
+def _list_narrower_scopes(snapshot: FleetSnapshot, scope: str) -> dict[str, Sequence[str]]:
     """Return the groups of a service, and some instances: the first ones, those with values, and the chosen one."""
     service = service_of(scope)
-    workers = view.workers(service)
+    workers = snapshot.workers(service)
     groups = {group for worker in workers for group in worker.group_scopes}
-    with_values = {other for other in view.scopes(service) if "@" in other}
+    with_values = {other for other in snapshot.scopes(service) if "@" in other}
     instances = {scope, *with_values, *(worker.scopes[-1] for worker in workers[:MAX_WORKERS])}
     return {
         "groups": sorted(groups),
         "instances": sorted(instances - groups - {service}),
-        "changed": sorted(filter(view.has_values, with_values)),
+        "changed": sorted(filter(snapshot.has_values, with_values)),
     }

@@ -15,11 +15,11 @@ from starlette.exceptions import HTTPException
 from starlette.responses import StreamingResponse
 
 from tars_settings.errors import PushError
-from tars_settings.fleet.fleet import Fleet, look, look_at
+from tars_settings.fleet.fleet import Fleet, require_snapshot
 from tars_settings.fleet.history.log import PastPush
 from tars_settings.fleet.in_use import ask_worker
 from tars_settings.fleet.snapshot.diff import parse_edits
-from tars_settings.fleet.snapshot.masking import read_history, read_settings
+from tars_settings.fleet.snapshot.masking import masked_history, masked_settings
 from tars_settings.limits import MAX_INTEGER
 from tars_settings.protocol.names import ALL
 from tars_settings.protocol.query import InUse
@@ -61,13 +61,15 @@ class Routes:
 
     def services(self) -> list[ServiceAnswer]:
         """Return all services, and how many of their workers have problems."""
-        view = look(self._fleet)
-        return list_services(view, list_workers(view, ALL))
+        snapshot = self._fleet.snapshot()
+        return list_services(snapshot, list_workers(snapshot, ALL))
 
     def settings(self, scope: ScopeName = ALL) -> SettingsAnswer:
         """Return the settings of a scope, with asterisks in place of secrets."""
-        view = look_at(self._fleet, scope)
-        return SettingsAnswer(scope, view.last_epoch(scope), list_settings(view, scope, ask_worker(self._fleet, scope)))
+        snapshot = require_snapshot(self._fleet, scope)
+        return SettingsAnswer(
+            scope, snapshot.last_epoch(scope), list_settings(snapshot, scope, ask_worker(self._fleet, scope))
+        )
 
     def explain(
         self,
@@ -76,7 +78,7 @@ class Routes:
     ) -> list[InUse]:
         """Return what a worker uses, and where it has that from. Empty if it does not answer."""
         keys = [key] if key else []
-        look_at(self._fleet, scope, *keys)
+        require_snapshot(self._fleet, scope, *keys)
         return list(ask_worker(self._fleet, scope, keys).values())
 
     def workers(
@@ -86,15 +88,15 @@ class Routes:
         limit: Annotated[Count, Meta(description="The largest number of workers in the answer")] = MAX_WORKERS,
     ) -> WorkersAnswer:
         """Return workers and their problems. Those with problems come first."""
-        return search_workers(list_workers(look_at(self._fleet, scope), scope), search, limit)
+        return search_workers(list_workers(require_snapshot(self._fleet, scope), scope), search, limit)
 
     def history(self, scope: ScopeName = ALL) -> list[PastPush]:
         """Return the pushes to a scope, the newest first, with asterisks in place of secrets."""
-        return read_history(look_at(self._fleet, scope), scope)
+        return masked_history(require_snapshot(self._fleet, scope), scope)
 
     def events(self, scope: ScopeName = ALL) -> StreamingResponse:
         """Send a server-sent event for each push from now on, and for each worker whose state or problems change."""
-        look_at(self._fleet, scope)
+        require_snapshot(self._fleet, scope)
         return stream_events(self._fleet, scope)
 
     def state(
@@ -115,10 +117,10 @@ class Routes:
 
     def plan(self, scope: ScopeName, epoch: Count) -> dict[str, Any]:
         """Return what an undo would push, with texts as people type them, and the `seen_epoch` for it."""
-        view = look(self._fleet, scope)
-        changes = view.plan_rollback(scope, epoch)
-        masked = replace(changes, values=view.mask(scope, changes.values))
-        return describe_push(view, scope, masked) | {"seen_epoch": view.last_epoch(scope)}
+        snapshot = self._fleet.snapshot(scope)
+        changes = snapshot.plan_rollback(scope, epoch)
+        masked = replace(changes, values=snapshot.mask(scope, changes.values))
+        return describe_push(snapshot, scope, masked) | {"seen_epoch": snapshot.last_epoch(scope)}
 
     def check(
         self, scope: ScopeName, key: Key, text: Annotated[str | None, Meta(description="null stands for no value")]
@@ -130,10 +132,10 @@ class Routes:
         """Return a secret. No other route does."""
         if not self._reveal_secrets:
             raise HTTPException(403, "this application does not show secrets")
-        view = look(self._fleet, scope)
-        for setting in view.settings(scope):
+        snapshot = self._fleet.snapshot(scope)
+        for setting in snapshot.settings(scope):
             if setting.info.key == key:
-                return write_text(view.schema(scope), key, setting.value)
+                return write_text(snapshot.schema(scope), key, setting.value)
         raise PushError(f"{scope} has no setting {key}")
 
     # Changing. The options are those of `Fleet.push`.
@@ -156,9 +158,11 @@ class Routes:
         **options: Any,
     ) -> PushAnswer:
         """Change settings, and return the answers of the workers."""
-        view = look(self._fleet, scope)
-        settings = read_settings(view, scope, *texts, in_use=ask_worker(self._fleet, scope, texts)) if texts else []
-        edited, removed = parse_edits(view, scope, texts, {setting.info.key: setting.value for setting in settings})
+        snapshot = self._fleet.snapshot(scope)
+        settings = (
+            masked_settings(snapshot, scope, *texts, in_use=ask_worker(self._fleet, scope, texts)) if texts else []
+        )
+        edited, removed = parse_edits(snapshot, scope, texts, {setting.info.key: setting.value for setting in settings})
         options |= {"unset": [*unset, *removed], "reason": as_free_text(reason), "for_s": for_s, "force": force}
         options |= {"expect_epoch": expect_epoch, "seen_epoch": seen_epoch}
         return describe_result(self._fleet.push(scope, {**values, **edited}, **options))

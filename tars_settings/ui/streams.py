@@ -17,9 +17,9 @@ from starlette.concurrency import run_in_threadpool
 from starlette.responses import StreamingResponse
 
 from tars_settings.errors import TarsSettingsError
-from tars_settings.fleet.fleet import Fleet, look
+from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.push.pending import PushResult
-from tars_settings.fleet.snapshot.masking import read_history
+from tars_settings.fleet.snapshot.masking import masked_history
 from tars_settings.ui.answers import PushAnswer, describe_error, describe_result, list_workers
 
 JSON_LINES = "application/x-ndjson"
@@ -105,11 +105,11 @@ def _is_open(listener: tuple[int, int]) -> bool:
 def _read_events(fleet: Fleet, scope: str) -> dict[object, bytes]:
     """Return an event for each push and each worker, by its subject."""
     events: dict[object, bytes] = {}
-    view = look(fleet, scope)
-    for other in view.scopes(scope):
-        for push in reversed(read_history(view, other)):
+    snapshot = fleet.snapshot(scope)
+    for other in snapshot.scopes(scope):
+        for push in reversed(masked_history(snapshot, other)):
             events[other, push.epoch, push.writer] = _to_event("push", push)
-    for worker in list_workers(view, scope):
+    for worker in list_workers(snapshot, scope):
         report = {"name": worker.name, "state": worker.state, "problems": worker.problems}
         events[worker.name] = _to_event("worker", report)
     return events

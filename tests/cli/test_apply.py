@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tars_settings.connection.client import Client
-from tars_settings.fleet.snapshot.diff import find_changes, find_surplus
+from tars_settings.fleet.snapshot.diff import diff_values, keys_to_prune
 from tests.support.assignments import push
 from tests.support.command_line import OldSttSettings, Person, SttSettings
 
@@ -75,8 +75,8 @@ def test_the_difference_is_small(
     present: dict[str, Any], wanted: dict[str, Any], values: dict[str, Any], unset: tuple[str, ...]
 ) -> None:
     assignments = push(1, present)
-    assert tuple(find_surplus(assignments, wanted)) == unset
-    assert str(find_changes(assignments, wanted)) == str(values), "in Python, 1 == True"
+    assert tuple(keys_to_prune(assignments, wanted)) == unset
+    assert str(diff_values(assignments, wanted)) == str(values), "in Python, 1 == True"
 
 
 def test_a_refused_value_stops_it_until_it_is_corrected(ann: Person, join: Join, file: Path) -> None:

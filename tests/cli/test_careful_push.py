@@ -13,7 +13,7 @@ from pydantic import field_validator
 
 from tars_settings import Live, PushError, PushResult, join
 from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.rollout import Trial, find_new_problems
+from tars_settings.fleet.rollout import Rollout, find_new_problems
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.status import Status
 from tars_settings.testing import InMemoryFleet
@@ -165,7 +165,7 @@ def test_it_accuses_nobody_if_the_values_have_ended_while_the_computer_slept(
     tars_fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("TARS_SETTINGS_GROUPS", "canary")
-    with join(OldSttSettings), Trial(tars_fleet, "stt-worker", Changes({"vad_threshold": 0.6}), 10) as trial:
+    with join(OldSttSettings), Rollout(tars_fleet, "stt-worker", Changes({"vad_threshold": 0.6}), 10) as trial:
         trial.push("canary", duration_s=1)
         tars_fleet.push("stt-worker@canary", {"silence_s": 2})
         change_runtime(tars_fleet, clock=SkewedClock(3600))
@@ -280,7 +280,7 @@ def test_a_worker_whose_clock_says_that_the_values_are_over_stops_it(
     monkeypatch.setenv("TARS_SETTINGS_GROUPS", "canary")
     with join(OldSttSettings):
         change_runtime(tars_fleet, clock=SkewedClock(-3600))
-        with Trial(tars_fleet, "stt-worker", Changes({"vad_threshold": 0.6}), 10) as trial:
+        with Rollout(tars_fleet, "stt-worker", Changes({"vad_threshold": 0.6}), 10) as trial:
             trial.push("canary", duration_s=1)
             assert ["its clock" in note.message for note in trial.watch(0.1, print)] == [True]
 
@@ -299,7 +299,7 @@ def test_a_trial_that_could_not_begin_takes_no_push_of_a_colleague_back(
     monkeypatch.setattr(tars_fleet, "push", push)
     with (
         pytest.raises(PushError, match="taken back"),
-        Trial(tars_fleet, "stt-worker", Changes({"vad_threshold": 0.7}), 10) as trial,
+        Rollout(tars_fleet, "stt-worker", Changes({"vad_threshold": 0.7}), 10) as trial,
     ):
         trial.push("canary", duration_s=1)
     assert [push.epoch for push in tars_fleet.history(scope)] == [number]

@@ -14,7 +14,7 @@ import pytest
 
 from tars_settings import Fleet
 from tars_settings.fleet.history import archive as change_log
-from tars_settings.fleet.history.archive import ChangeLog
+from tars_settings.fleet.history.archive import JournalArchive
 from tars_settings.protocol.journal import Delta
 from tars_settings.storage.replica import Replica
 from tars_settings.testing import InMemoryFleet
@@ -92,7 +92,7 @@ def test_the_key_of_a_log_from_a_backup_becomes_private_again(tars_fleet: InMemo
 
 def save(directory: Path, epochs: Iterable[int]) -> None:
     """Keep a journal for each number."""
-    store, log, topic = new_store(), ChangeLog(directory), TOPICS.journal(SERVICE, OPS.key_id)
+    store, log, topic = new_store(), JournalArchive(directory), TOPICS.journal(SERVICE, OPS.key_id)
     for epoch in epochs:
         line = sign_deltas(OPS, Delta(epoch, 1, values={"text": os.urandom(5000).hex()}))
         (journal,) = store.parse_journals(topic, line.text)
@@ -102,7 +102,7 @@ def save(directory: Path, epochs: Iterable[int]) -> None:
 
 def read(directory: Path) -> list[int]:
     """Return the numbers whose journals the next process finds."""
-    return sorted(journal.last_epoch for journal in ChangeLog(directory).journals(new_store(), SERVICE))
+    return sorted(journal.last_epoch for journal in JournalArchive(directory).journals(new_store(), SERVICE))
 
 
 @pytest.mark.parametrize("at_once", [True, False])

@@ -18,13 +18,13 @@ from tars_settings import Fleet, PushError, Settings, SettingsConfigDict
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
 from tars_settings.fleet.queries import mask_answer
-from tars_settings.fleet.snapshot.schemas import ScopeReport
+from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.live import responder as answer
 from tars_settings.mask import MASK
-from tars_settings.protocol.crypto import Cipher, FleetKey, Mailbox, Signer
+from tars_settings.protocol.crypto import Cipher, FleetKey, ReplyKey, Signer
 from tars_settings.protocol.events import Received
 from tars_settings.protocol.lines import parse_lines
-from tars_settings.protocol.query import Answer, InUse, Question, open_answer, sign_question
+from tars_settings.protocol.query import Answer, InUse, Query, open_answer, sign_query
 from tars_settings.ui.page_state import check_text
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import TOPICS, Person, SttSettings, TtsSettings, invent_worker
@@ -155,7 +155,7 @@ def test_an_answer_has_no_secret(fleet: Fleet, join: Join) -> None:
 def test_an_invented_answer_ends_no_command() -> None:
     hides = ("[" * 100_000, "no JSON", '"redis://me:pa55@host" from default', "null from default")
     answer = Answer("1", (InUse("url", None, "default", hides),))
-    (masked,) = mask_answer(answer, ScopeReport("app", (), (), lambda _: set())).settings
+    (masked,) = mask_answer(answer, ScopeSchema("app", (), (), lambda _: set())).settings
     assert masked.hides == (MASK, MASK, f'"{MASK}" from default', "null from default")
 
 
@@ -339,8 +339,8 @@ def test_the_broker_keeps_neither_questions_nor_answers(join: Join, fleet: Fleet
 
 def test_only_listed_writers_get_an_answer(ann: Person, join: Join, thief: Thief) -> None:
     join("kitchen")
-    question = Question("stt-worker@kitchen", "1", Mailbox().address)
-    thief.send(TOPICS.question("stt-worker", "kitchen"), sign_question(question, thief.key.fleet_id, Signer(b"x" * 32)))
+    question = Query("stt-worker@kitchen", "1", ReplyKey().address)
+    thief.send(TOPICS.question("stt-worker", "kitchen"), sign_query(question, thief.key.fleet_id, Signer(b"x" * 32)))
     assert thief.read().keys() == {TOPICS.question("stt-worker", "kitchen")}
 
 
@@ -353,7 +353,7 @@ def test_nobody_else_can_read_an_answer_or_repeat_a_question(
     seen = thief.read()
     question, answered = (seen[topic] for topic in sorted(seen, key=lambda topic: "_answer" in topic))
     assert b"private" not in answered
-    assert open_answer(answered, Mailbox()) is None
+    assert open_answer(answered, ReplyKey()) is None
     for worker in ("hall", "kitchen"):
         thief.send(TOPICS.question("stt-worker", worker), question)
         assert thief.read().keys() == {TOPICS.question("stt-worker", worker)}

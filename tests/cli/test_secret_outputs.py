@@ -9,7 +9,6 @@ import pytest
 from pydantic import BaseModel, Field, PostgresDsn, SecretStr
 
 from tars_settings import Fleet, Settings, explain
-from tars_settings.fleet.fleet import look
 from tars_settings.settings.redact import Redactor
 from tars_settings.settings.schema_builder import encode_schema
 from tars_settings.testing import InMemoryFleet
@@ -60,7 +59,7 @@ def test_no_command_prints_a_secret(change: Change, command: str) -> None:
 def test_the_web_ui_and_explain_mask_secrets(change: Change, tars_fleet: InMemoryFleet) -> None:
     change(AppSettings, "push", *PUSHED)
     with Fleet() as fleet:
-        view = look(fleet)
+        view = fleet.snapshot()
     assert "hush" not in str([list_settings(view, "app", {}), list_pushes(view, "app", "", 2**40, 10)])
     for key in ("headers", "api_keys", "postgres_uri", "account"):
         assert "hush" not in change(AppSettings, "explain", key)[1]

@@ -12,7 +12,6 @@ from msgspec.structs import replace
 from pydantic import BaseModel, Field, SecretStr, field_validator
 
 from tars_settings import Fleet, Settings
-from tars_settings.fleet.fleet import look
 from tars_settings.fleet.in_use import ask_worker
 from tars_settings.protocol.status import Refusal, Status
 from tars_settings.ui.answers import list_settings
@@ -155,7 +154,7 @@ def test_passwords_in_addresses_are_masked_whatever_the_type_of_the_setting_is(
     ann.type("apply", file, "--prune")
     with patch.dict(os.environ, ann.environment), Fleet() as fleet:
         assert fleet.values("router")["mqtt_url"] == "mqtt://ann:sesame@host/x"
-        (url, _) = list_settings(look(fleet), "router", {})
+        (url, _) = list_settings(fleet.snapshot(), "router", {})
     assert (url.info.secret, url.text) == (True, ""), "the page shows it on request only"
 
 
@@ -181,7 +180,7 @@ def test_a_worker_with_an_old_class_shows_no_secret_of_the_fleet(ann: Person, jo
         ann.type("edit", worker)
     with patch.dict(os.environ, ann.environment), Fleet() as fleet:
         in_use = ask_worker(fleet, "door@cellar")
-        texts += [str(list_settings(look(fleet), "door@cellar", in_use)), file.read_text()]
+        texts += [str(list_settings(fleet.snapshot(), "door@cellar", in_use)), file.read_text()]
     assert [text for text in texts if "sesame" in text or "4711" in text] == []
     assert "door@attic  keeps its own lock, which its environment sets to 2" in texts[0]
     (hidden,) = ann.read("explain", "door@attic", "code")["in_use"][0]["hides"][:1]

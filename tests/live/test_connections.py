@@ -17,7 +17,7 @@ from pydantic import ValidationError, model_validator
 from tars_settings import Settings, join
 from tars_settings.connection import client
 from tars_settings.connection import handler as delegate
-from tars_settings.connection.handler import Delegate, Link
+from tars_settings.connection.handler import ClientHandler, Subscriptions
 from tars_settings.errors import BrokerError
 from tars_settings.protocol import catchup
 from tars_settings.protocol.crypto import FleetKey, Signer
@@ -242,13 +242,13 @@ def test_joining_and_leaving_again_and_again_leaves_nothing_behind(fleet: Broker
 
 
 def test_a_denied_topic_is_tried_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    class Reader(Delegate):
+    class Reader(ClientHandler):
         def subscriptions(self) -> list[str]:
             return ["a"]
 
     monkeypatch.setattr(delegate, "RETRY_S", -1.0)
     requests: list[list[str]] = []
-    link = Link(SimpleNamespace(subscribe=lambda topics, **_: requests.append(topics)))
+    link = Subscriptions(SimpleNamespace(subscribe=lambda topics, **_: requests.append(topics)))
     for answer, denied in (Subscribed(("a",), ("a",)), {"a": "let this user read it"}), (Subscribed(("a",)), {}):
         link.subscribe(Reader(), bool)
         link.receive(answer)

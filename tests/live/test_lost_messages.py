@@ -185,7 +185,10 @@ def test_a_push_that_workers_use_is_not_taken_back_when_the_broker_loses_it(
     monkeypatch.setattr(push, "REPEAT_AFTER_S", 0.1)
     lost = push.PushResult("web", 1, is_stored=False, applied=("web@pi-3",))
     with fleet.operator() as operator:
-        with patch.object(push.Push, "result", lambda _: lost), pytest.raises(BrokerError, match="stays in force"):
+        with (
+            patch.object(push.PendingPush, "result", lambda _: lost),
+            pytest.raises(BrokerError, match="stays in force"),
+        ):
             operator.push("web", {"volume": 6}, force=True, timeout_s=0.1)
         assert operator.values("web") == {"volume": 6}
 

@@ -17,7 +17,7 @@ from tars_settings import Fleet, Settings, WorkerKey, join
 from tars_settings.errors import PushError
 from tars_settings.fleet import queries as questions
 from tars_settings.fleet.queries import ask
-from tars_settings.live.binding import JoinedClass
+from tars_settings.live.binding import Binding
 from tars_settings.protocol.journal_writer import COMPLETE_DELTAS
 from tars_settings.protocol.query import Answer
 from tests.support.fleets import WorkerProcess
@@ -304,7 +304,7 @@ def test_an_error_in_the_apps_own_configuration_is_raised_without_a_search_in_th
 
 
 def test_values_that_are_in_use_already_are_not_saved_again(operator: Fleet) -> None:
-    joined, last_known_good = JoinedClass(RouterSettings, lambda _: None), Mock()
+    joined, last_known_good = Binding(RouterSettings, lambda _: None), Mock()
     joined.update(is_first=True)
     for _ in range(2):
         joined.save(last_known_good)

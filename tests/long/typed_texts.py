@@ -31,7 +31,7 @@ from tars_settings.cli.formats.load import read_object_file
 from tars_settings.errors import StorageError
 from tars_settings.schema.model import Schema, parse_schema
 from tars_settings.schema.parsing import parse_text, parse_texts
-from tars_settings.schema.validation import SettingType
+from tars_settings.schema.validation import ValueValidator
 from tars_settings.settings.model import read_local_values
 from tars_settings.settings.schema_builder import encode_schema
 from tars_settings.settings.validation.snapshot import build_snapshot
@@ -199,7 +199,7 @@ def _read_environment(model: type[Settings], text: str) -> Any:
 
 
 def _push(model: type[Settings], schema: Schema, value: Any) -> Any:
-    if SettingType(schema.find("value")).find_error(value):
+    if ValueValidator(schema.find("value")).find_error(value):
         return REFUSED
     sent = msgspec.json.decode(msgspec.json.encode(value))
     snapshot = build_snapshot(model, read_local_values(model), push(1, {"value": sent}))

@@ -10,8 +10,7 @@ from typing import Any
 import pytest
 
 from tars_settings import Settings, join
-from tars_settings.fleet.fleet import look
-from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.journal import Delta
 from tars_settings.storage.replica import Replica
 from tars_settings.testing import InMemoryFleet
@@ -24,34 +23,34 @@ class AppSettings(Settings, service="app"):
 
 
 @pytest.fixture
-def view(tars_fleet: InMemoryFleet) -> Iterator[View]:
+def view(tars_fleet: InMemoryFleet) -> Iterator[FleetSnapshot]:
     with join(AppSettings) as live:
         tars_fleet.push("app", {"volume": 6})
         live.wait_until_ready(20)
-        yield look(tars_fleet, "app")
+        yield tars_fleet.snapshot("app")
 
 
-def test_a_view_never_changes(tars_fleet: InMemoryFleet, view: View) -> None:
+def test_a_view_never_changes(tars_fleet: InMemoryFleet, view: FleetSnapshot) -> None:
     tars_fleet.push("app", {"volume": 7})
     assert (view.values("app"), view.last_epoch("app"), len(view.history("app"))) == ({"volume": 6}, 1, 1)
-    later = look(tars_fleet)
+    later = tars_fleet.snapshot()
     assert (later.values("app"), later.last_epoch("app"), len(later.history("app"))) == ({"volume": 7}, 2, 2)
-    assert look(tars_fleet) is later, "nothing has changed since then"
+    assert tars_fleet.snapshot() is later, "nothing has changed since then"
 
 
-def test_a_temporary_value_also_ends_if_nobody_sends_anything(tars_fleet: InMemoryFleet, view: View) -> None:
+def test_a_temporary_value_also_ends_if_nobody_sends_anything(tars_fleet: InMemoryFleet, view: FleetSnapshot) -> None:
     tars_fleet.push("app", {"volume": 9}, for_s=2)
-    assert look(tars_fleet).values("app") == {"volume": 9}
+    assert tars_fleet.snapshot().values("app") == {"volume": 9}
     tars_fleet.broker.wait_until_quiet(20)
-    wait_until(lambda: look(tars_fleet).values("app") == view.values("app") == {"volume": 6})
+    wait_until(lambda: tars_fleet.snapshot().values("app") == view.values("app") == {"volume": 6})
 
 
-QUESTIONS = {name: question for name, question in vars(View).items() if callable(question) and name[0] != "_"}
+QUESTIONS = {name: question for name, question in vars(FleetSnapshot).items() if callable(question) and name[0] != "_"}
 
 
 @pytest.mark.parametrize("question", QUESTIONS.values(), ids=QUESTIONS)
 def test_no_question_sends_waits_or_writes(
-    tars_fleet: InMemoryFleet, view: View, monkeypatch: pytest.MonkeyPatch, question: Callable[..., object]
+    tars_fleet: InMemoryFleet, view: FleetSnapshot, monkeypatch: pytest.MonkeyPatch, question: Callable[..., object]
 ) -> None:
     """A question that needed the lock of the connection would wait here until the time is over."""
     values = {

@@ -22,7 +22,6 @@ from starlette.middleware.gzip import GZipMiddleware
 from starlette.testclient import TestClient
 
 from tars_settings import Fleet, Settings, join
-from tars_settings.fleet.fleet import look
 from tars_settings.protocol.names import ALL
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app, page_state, streams
@@ -230,7 +229,7 @@ def test_a_reset_leads_to_the_value_for_all_services_also_if_that_is_off(tars_fl
     with join(LampSettings):
         tars_fleet.push("_all", {"is_on": False})
         tars_fleet.push("lamp", {"is_on": True})
-        (setting,) = list_settings(look(tars_fleet), "lamp", {})
+        (setting,) = list_settings(tars_fleet.snapshot(), "lamp", {})
     assert (setting.text, setting.inherited) == ("true", "false")
 
 
@@ -241,7 +240,7 @@ def test_the_history_of_all_services_is_in_the_order_of_time(
     for age_s, service in ((30, "app"), (20, "app"), (10, "door")):
         monkeypatch.setattr(time, "time", lambda age_s=age_s: now() - age_s)
         tars_fleet.push(service, {"volume": age_s}, force=True)
-    pushes, _ = list_pushes(look(tars_fleet), ALL, "", 0, 9)
+    pushes, _ = list_pushes(tars_fleet.snapshot(), ALL, "", 0, 9)
     assert [(push["scope"], push["epoch"]) for push in pushes] == [("door", 1), ("app", 2), ("app", 1)]
 
 

@@ -16,7 +16,7 @@ from playwright.sync_api import Browser, Locator, Page, Request, Route, expect
 from tars_settings import Fleet, PushResult, WorkerKey
 from tars_settings.errors import PushError
 from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.rollout import Trial
+from tars_settings.fleet.rollout import Rollout
 from tars_settings.ui.answers import describe_result
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.waiting import wait_until
@@ -381,7 +381,7 @@ def test_a_trial_of_somebody_else_is_shown_and_can_be_stopped(page: Page, ben: F
 
 def test_the_form_says_that_a_push_can_end_the_trial_of_somebody_else(page: Page, ben: Fleet) -> None:
     warning = page.get_by_role("form").get_by_text("Your push can end this.")
-    with Trial(ben, "stt-worker", Changes({"vad_threshold": 0.65}), 20) as trial:
+    with Rollout(ben, "stt-worker", Changes({"vad_threshold": 0.65}), 20) as trial:
         trial.check("rev-b")
         trial.push("rev-b", 600)
         control(page, "silence").fill("7")

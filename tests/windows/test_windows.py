@@ -12,7 +12,7 @@ from uvicorn import Server
 
 from tars_settings import Settings, join
 from tars_settings.cli.output import format_time
-from tars_settings.connection.notifier import Signal
+from tars_settings.connection.notifier import Notifier
 from tars_settings.limits import MAX_INTEGER
 from tars_settings.storage.private_files import write_private_file
 from tars_settings.storage.replica import Replica
@@ -25,7 +25,7 @@ pytestmark = pytest.mark.skipif(os.name != "nt", reason="only for Windows")
 
 
 def test_ctrl_c_ends_a_wait() -> None:
-    start_s, state = time.monotonic(), Signal()
+    start_s, state = time.monotonic(), Notifier()
 
     def press_ctrl_c() -> None:
         with state.lock:  # It is free as soon as the main thread waits.

@@ -13,11 +13,11 @@ from tars_settings.cli.formats.load import SUFFIXES, read_object_file, read_valu
 from tars_settings.cli.output import DIFFERENT, Result, Table
 from tars_settings.cli.pushing import check, list_changes, push_and_wait, to_rows
 from tars_settings.errors import PushError, StorageError
-from tars_settings.fleet.fleet import Fleet, look
+from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.snapshot.diff import find_changes, find_surplus
+from tars_settings.fleet.snapshot.diff import diff_values, keys_to_prune
 from tars_settings.fleet.snapshot.masking import find_masked
-from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import read_report
 from tars_settings.protocol.names import KeySet, is_scope, overlap
 
@@ -36,9 +36,11 @@ def apply(
     """
     timeout_s = read_duration("--timeout", timeout)
     with tars_settings.Fleet() as fleet:
-        wanted = _read_scopes(look(fleet), path)
-        view = look(fleet, *wanted)
-        compared = {scope: _compare(view, scope, wanted[scope], prune=prune) for scope in view.sort_scopes(wanted)}
+        wanted = _read_scopes(fleet.snapshot(), path)
+        snapshot = fleet.snapshot(*wanted)
+        compared = {
+            scope: _compare(snapshot, scope, wanted[scope], prune=prune) for scope in snapshot.sort_scopes(wanted)
+        }
         differences = {scope: changes for scope, (changes, _) in compared.items() if changes.keys}
         notes = [
             f"{scope} keeps {', '.join(sorted(kept))}: secrets, or settings that no worker has. `unset` removes them."
@@ -57,7 +59,7 @@ def apply(
             return
         for scope, changes in differences.items():
             exit_codes = []
-            options = {"reason": reason, "seen_epoch": view.last_epoch(scope), "timeout_s": timeout_s}
+            options = {"reason": reason, "seen_epoch": snapshot.last_epoch(scope), "timeout_s": timeout_s}
             for result in push_and_wait(fleet, scope, changes, problems[scope], **options):
                 exit_codes.append(result.exit_code)
                 yield result
@@ -81,20 +83,22 @@ def _show(fleet: Fleet, path: str, differences: Mapping[str, Changes], notes: Se
     )
 
 
-def _compare(view: View, scope: str, wanted: Mapping[str, Any], *, prune: bool) -> tuple[Changes, set[str]]:
+def _compare(
+    snapshot: FleetSnapshot, scope: str, wanted: Mapping[str, Any], *, prune: bool
+) -> tuple[Changes, set[str]]:
     """Return what to push, and which keys stay although the file does not have them."""
-    secrets = KeySet(setting.info.key for setting in view.settings(scope) if setting.info.secret)
+    secrets = KeySet(setting.info.key for setting in snapshot.settings(scope) if setting.info.secret)
     for key in filter(secrets.overlaps, wanted):
         raise PushError(
             f"{key} of {scope} is a secret: remove it from the files, and type `tars-settings push {scope} {key}`"
         )
-    assignments = view.assignments(scope)
-    surplus = find_surplus(assignments, wanted) if prune else {}
-    kept = find_masked(view, scope, surplus)
-    return Changes(find_changes(assignments, wanted), [key for key in surplus if key not in kept]), kept
+    assignments = snapshot.assignments(scope)
+    surplus = keys_to_prune(assignments, wanted) if prune else {}
+    kept = find_masked(snapshot, scope, surplus)
+    return Changes(diff_values(assignments, wanted), [key for key in surplus if key not in kept]), kept
 
 
-def _read_scopes(view: View, path: str) -> dict[str, dict[str, Any]]:
+def _read_scopes(snapshot: FleetSnapshot, path: str) -> dict[str, dict[str, Any]]:
     """Return the wanted values of each scope. Raises StorageError."""
     scopes: defaultdict[str, dict[str, Any]] = defaultdict(dict)
     known: defaultdict[str, KeySet] = defaultdict(KeySet)
@@ -105,11 +109,11 @@ def _read_scopes(view: View, path: str) -> dict[str, dict[str, Any]]:
         if contents.get("type") == "object" and "properties" in contents:
             continue  # The schema of these files can lie beside them.
         for scope, content in contents.items():
-            if scope.startswith(("x-", ".")) and scope not in view.services():
+            if scope.startswith(("x-", ".")) and scope not in snapshot.services():
                 continue  # It only holds anchors, as in Compose files.
             if not is_scope(scope) or not isinstance(content, dict | None):
                 raise StorageError(f"{file}: {scope!r} is not a service with values. Write `gateway:` and `KEY: VALUE`")
-            for key, value in read_values(view, scope, content or {}).items():
+            for key, value in read_values(snapshot, scope, content or {}).items():
                 if known[scope].overlaps(key):
                     other = next(files[scope, other] for other in scopes[scope] if overlap(other, key))
                     places = f"{other} and {file} set" if other != file else f"{file} twice sets"

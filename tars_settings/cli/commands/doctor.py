@@ -17,8 +17,8 @@ from tars_settings.connection.mqtt import Connection
 from tars_settings.connection.retained import write_retained
 from tars_settings.errors import BrokerError, TarsSettingsError
 from tars_settings.fleet.credentials import ENVIRONMENT_FILE, ROOT_KEY_FILE, load_operator_config
-from tars_settings.fleet.fleet import Fleet, look
-from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.fleet import Fleet
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import ALL, Topics
 from tars_settings.storage.private_files import HAS_MODES, private_directory, read_private_file
 
@@ -61,13 +61,13 @@ def _diagnose() -> Iterator[Finding]:
         yield from _check_broker(config)
         subject = "fleet"
         with Fleet(config) as fleet:
-            view = look(fleet)
-            number = len(view.workers())
+            snapshot = fleet.snapshot()
+            number = len(snapshot.workers())
             yield Finding(subject, True, f"its list of writers is valid, and it has reports of {number} worker(s)")
             yield _check_writer_key(fleet)
-            yield _check_clock(view)
+            yield _check_clock(snapshot)
             yield from (Finding(subject, False, problem) for problem in fleet.problems)
-            problems = list(_find_worker_problems(view))
+            problems = list(_find_worker_problems(snapshot))
             yield from problems[:MAX_WORKER_PROBLEMS]
             if number_more := len(problems[MAX_WORKER_PROBLEMS:]):
                 yield Finding(subject, False, f"workers have {number_more} more problems: type `tars-settings status`")
@@ -75,10 +75,10 @@ def _diagnose() -> Iterator[Finding]:
         yield Finding(subject, False, str(error))
 
 
-def _find_worker_problems(view: View) -> Iterator[Finding]:
-    for worker in view.workers():
+def _find_worker_problems(snapshot: FleetSnapshot) -> Iterator[Finding]:
+    for worker in snapshot.workers():
         advice = "" if worker.is_online else ". If it will not come back, type `tars-settings status --forget`"
-        yield from (Finding(worker.name, False, problem + advice) for problem in view.find_problems(worker))
+        yield from (Finding(worker.name, False, problem + advice) for problem in snapshot.find_problems(worker))
 
 
 def _check_variables() -> Iterator[Finding]:
@@ -154,13 +154,13 @@ def _check_writer_key(fleet: Fleet) -> Finding:
     return Finding("writer key", False, "the fleet does not list your key: type `tars-settings keys new`")
 
 
-def _check_clock(view: View) -> Finding:
+def _check_clock(snapshot: FleetSnapshot) -> Finding:
     """Compare this clock with the times in messages: none of them can come from the future."""
-    times = {worker.name: worker.status.at for worker in view.workers()}
+    times = {worker.name: worker.status.at for worker in snapshot.workers()}
     times |= {
         f"push {push.epoch} to {push.scope}": push.at
-        for scope in view.scopes()
-        for push in view.history(scope)
+        for scope in snapshot.scopes()
+        for push in snapshot.history(scope)
         if not push.is_revoked
     }
     name = max(times, key=times.__getitem__, default="")

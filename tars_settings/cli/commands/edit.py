@@ -17,11 +17,11 @@ from tars_settings.cli.display import Reason, Service, describe_type
 from tars_settings.cli.output import UNCHANGED, Result, confirm, warn
 from tars_settings.cli.pushing import check, push_and_wait
 from tars_settings.errors import PushError, TarsSettingsError
-from tars_settings.fleet.fleet import look, look_at
+from tars_settings.fleet.fleet import require_snapshot
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.in_use import ask_worker
 from tars_settings.fleet.snapshot.diff import parse_edits
-from tars_settings.fleet.snapshot.masking import read_settings
+from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.settings import Setting
 from tars_settings.protocol.names import keys_above
 from tars_settings.storage.text_file import decode_text
@@ -41,9 +41,9 @@ def edit(service: Service, reason: Reason = "") -> Iterator[Result]:
     Example: tars-settings edit stt-worker
     """
     with tars_settings.Fleet() as fleet:
-        view = look_at(fleet, service)
-        seen_epoch = view.last_epoch(service)
-        settings = read_settings(view, service, in_use=ask_worker(fleet, service))
+        snapshot = require_snapshot(fleet, service)
+        seen_epoch = snapshot.last_epoch(service)
+        settings = masked_settings(snapshot, service, in_use=ask_worker(fleet, service))
         shown = {setting.info.key: setting.value for setting in settings}
         quoted = {key: _quote(value) for key, value in shown.items()}
         text = _write_text(settings, service)
@@ -59,7 +59,7 @@ def edit(service: Service, reason: Reason = "") -> Iterator[Result]:
                     # A person can remove the # and keep the value. It is one already, so it needs no interpretation.
                     kept = {key: shown[key] for key, value in changed.items() if value == quoted.get(key)}
                     typed = {key: _unquote(key, value) for key, value in changed.items() if key not in kept}
-                    values, removed = parse_edits(look(fleet), service, typed, shown)
+                    values, removed = parse_edits(fleet.snapshot(), service, typed, shown)
                     changes = Changes(kept | values, [*unset, *removed], reason)
                     if not changes.keys:
                         yield Result(None, [UNCHANGED])

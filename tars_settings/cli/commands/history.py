@@ -13,10 +13,10 @@ from tars_settings.cli.arguments import Option, UsageError
 from tars_settings.cli.commands.status import describe_temporary_values, show_temporary_values
 from tars_settings.cli.display import Reveal, Service, changes_of
 from tars_settings.cli.output import Result, Table, format_time
-from tars_settings.fleet.fleet import look, look_at
+from tars_settings.fleet.fleet import require_snapshot
 from tars_settings.fleet.history.log import PastPush
-from tars_settings.fleet.snapshot.masking import read_history
-from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.masking import masked_history
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.schema.parsing import parse_duration
 from tars_settings.text import author
 
@@ -44,13 +44,13 @@ def history(
         return push.at >= since_s and by in ("", push.by, push.writer, *push.signers) and push.contains(search)
 
     with tars_settings.Fleet() as fleet:
-        view = look_at(fleet, service) if service else look(fleet)
+        snapshot = require_snapshot(fleet, service) if service else fleet.snapshot()
         problems = fleet.problems  # An older push can have replaced a later one.
-    scopes = [service] if service else view.scopes()
-    pushes = [push for scope in scopes for push in read_history(view, scope, reveal) if is_wanted(push)]
-    gaps = [] if service else [gap for scope in scopes for gap in view.history_gaps(scope)]
+    scopes = [service] if service else snapshot.scopes()
+    pushes = [push for scope in scopes for push in masked_history(snapshot, scope, reveal) if is_wanted(push)]
+    gaps = [] if service else [gap for scope in scopes for gap in snapshot.history_gaps(scope)]
     # Another operator may let a group try the next value.
-    values = describe_temporary_values(view, service) if service else []
+    values = describe_temporary_values(snapshot, service) if service else []
     temporary = [value for value in values if value["scope"].startswith(f"{service}@")]
     columns: tuple[str, ...] = ("PUSH", "TIME", "BY", "CHANGES", "REASON")
     rows, notes = list(map(_to_row, pushes)), []
@@ -94,28 +94,28 @@ def watch(service: Service = "_all") -> Iterator[Result]:
     Example: tars-settings watch stt-worker
     """
     with tars_settings.Fleet() as fleet:
-        view = look_at(fleet, service)
-        news, seen = None, {subject: state for subject, state, _ in _read_events(view, service)}
-        yield Result({"workers": len(view.workers(service))}, notes=["Waiting for changes. Ctrl-C ends."])
+        snapshot = require_snapshot(fleet, service)
+        news, seen = None, {subject: state for subject, state, _ in _read_events(snapshot, service)}
+        yield Result({"workers": len(snapshot.workers(service))}, notes=["Waiting for changes. Ctrl-C ends."])
         while True:
             news = fleet.wait_for_news(news)
-            for subject, state, event in _read_events(look(fleet), service):
+            for subject, state, event in _read_events(fleet.snapshot(), service):
                 if seen.get(subject) != state:
                     seen[subject] = state
                     yield event
             time.sleep(MIN_INTERVAL_S)
 
 
-def _read_events(view: View, service: str) -> Iterator[tuple[object, object, Result]]:
+def _read_events(snapshot: FleetSnapshot, service: str) -> Iterator[tuple[object, object, Result]]:
     """Yield all pushes and workers: what each is, its state to compare, and how to show it."""
-    for scope in view.scopes(service):
-        for push in reversed(read_history(view, scope)):
+    for scope in snapshot.scopes(service):
+        for push in reversed(masked_history(snapshot, scope)):
             reason = f" ({push.reason})" if push.reason else ""
             text = f"{format_time(push.at)}  {scope}: push {push.epoch} by {author(push)}: {changes_of(push)}{reason}"
             yield (scope, push.epoch, push.writer), push.at, Result(push, [text])
-    for worker in view.workers(service):
-        facts = view.notes(worker)
-        is_fine = worker.is_online and view.is_up_to_date(worker) and not any(fact.is_problem for fact in facts)
+    for worker in snapshot.workers(service):
+        facts = snapshot.notes(worker)
+        is_fine = worker.is_online and snapshot.is_up_to_date(worker) and not any(fact.is_problem for fact in facts)
         notes = ["has the newest values" if is_fine else worker.status.state, *dict.fromkeys(map(str, facts))]
         text = f"{format_time(worker.status.at)}  {worker.name}: {', '.join(notes)}"
         event = Result({"worker": worker.name, "state": worker.status.state, "notes": notes}, [text])

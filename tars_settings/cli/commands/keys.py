@@ -12,9 +12,9 @@ from tars_settings.cli.display import describe_push
 from tars_settings.cli.output import UNCHANGED, Result, Table, confirm, is_interactive, warn
 from tars_settings.errors import PushError
 from tars_settings.fleet.credentials import login_name
-from tars_settings.fleet.fleet import Fleet, look
+from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.keys import Keys
-from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.crypto import FleetKey
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import to_name
@@ -100,9 +100,9 @@ def remove(name: Name) -> Result:
             warn("If they will not come back, type: tars-settings status --forget")
             if not confirm(f"Remove {name} now?"):
                 return Result(None, [UNCHANGED])
-        before = look(fleet, *look(fleet).services())
+        before = fleet.snapshot(*fleet.snapshot().services())
         fleet.keys.remove(name)
-        after = look(fleet)
+        after = fleet.snapshot()
         changed = [service for service in before.services() if after.values(service) != before.values(service)]
     notes = [f"Settings of {service} changed meanwhile: look at its history." for service in changed]
     text = f"{name} cannot change settings any more."
@@ -124,7 +124,7 @@ def revoke(
         if is_interactive() and not (yield from _keep_values(fleet, name, since)):
             yield Result(None, [UNCHANGED])
             return
-        lost = _mask(look(fleet), fleet.keys.revoke(name, since))
+        lost = _mask(fleet.snapshot(), fleet.keys.revoke(name, since))
         notes = ["These values do not apply any more. Push those that you want to keep."] if lost else []
         yield Result(
             [{"key": a.key, "value": value, **describe_push(a)} for a, value in lost],
@@ -135,7 +135,7 @@ def revoke(
 
 def _keep_values(fleet: Fleet, name: str, day: date | None) -> Generator[Result, None, bool]:
     """Show a person which values will be lost, and offer to push them before. Return whether to continue."""
-    lost = _mask(look(fleet), fleet.keys.find_lost(name, day))
+    lost = _mask(fleet.snapshot(), fleet.keys.find_lost(name, day))
     if not lost:
         return True
     yield Result([], [_list_lost("WILL BE LOST", lost)])
@@ -150,9 +150,9 @@ def _keep_values(fleet: Fleet, name: str, day: date | None) -> Generator[Result,
     return True
 
 
-def _mask(view: View, assignments: Iterable[Assignment]) -> list[tuple[Assignment, Any]]:
+def _mask(snapshot: FleetSnapshot, assignments: Iterable[Assignment]) -> list[tuple[Assignment, Any]]:
     """Return the assignments that set a value, each with this value or asterisks."""
-    return [(a, view.mask(a.scope, {a.key: a.value})[a.key]) for a in assignments if not a.is_unset]
+    return [(a, snapshot.mask(a.scope, {a.key: a.value})[a.key]) for a in assignments if not a.is_unset]
 
 
 def _list_lost(title: str, lost: Sequence[tuple[Assignment, Any]]) -> Table:

@@ -9,13 +9,12 @@ from tars_settings.cli.display import Reason, Service, Timeout, Yes
 from tars_settings.cli.formats.key_value import check_names, check_order, read_changes, read_duration, split_change
 from tars_settings.cli.output import UNCHANGED, Result, confirm, is_interactive, warn
 from tars_settings.cli.pushing import check, preview, push_and_wait
-from tars_settings.cli.stored_names import find_changes as find_stored_changes
+from tars_settings.cli.stored_names import diff_values as find_stored_changes
 from tars_settings.cli.stored_names import find_keys
-from tars_settings.fleet.fleet import look
 from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.snapshot.diff import find_changes
+from tars_settings.fleet.snapshot.diff import diff_values
 from tars_settings.protocol.names import ALL, KeySet
-from tars_settings.protocol.temporary import TAKE_BACK_S
+from tars_settings.protocol.temporary import CANCEL_TTL_S
 
 
 def push(
@@ -67,19 +66,19 @@ def push(
         parts = [split_change(change) for change in changes or []]
         if is_interactive() and not yes:  # before `read_changes` asks for values
             check(fleet, service, Changes(unset=[name for name, sign, _ in parts if not sign]))
-        view, values = look(fleet), dict[str, Any]()
+        snapshot, values = fleet.snapshot(), dict[str, Any]()
         if file:
             from tars_settings.cli.formats.load import read_value_files  # few pushes need it
 
-            values = read_value_files(view, service, file)
-        values |= read_changes(view, service, parts)
+            values = read_value_files(snapshot, service, file)
+        values |= read_changes(snapshot, service, parts)
         if not values and not file:
             raise UsageError("there is nothing to change: write KEY=VALUE, or name a --file")
         if not values:
             yield Result(None, [f"Nothing to do: {name} has no value for {service}." for name in file or ()])
             return
         new = Changes(values, reason=reason, for_s=for_s)
-        is_rollout = bool(groups and find_changes(fleet.assignments(service), values))
+        is_rollout = bool(groups and diff_values(fleet.assignments(service), values))
         # A rollout exposes only its first group to unchecked values, and runs the pre-flight check before it widens.
         notes = check(fleet, service, new, force=yes, ask=not (dry_run or is_rollout))
         for key in [key for key, value in values.items() if isinstance(value, str) and value.lower() == "null"]:
@@ -87,16 +86,16 @@ def push(
         if dry_run:
             yield preview(fleet, service, new)
         elif is_rollout:
-            from tars_settings.cli.rollout import push_carefully  # few pushes need it
+            from tars_settings.cli.rollout import run_rollout  # few pushes need it
 
-            yield from push_carefully(fleet, service, new, groups, after_s, notes, timeout_s, force=yes)
+            yield from run_rollout(fleet, service, new, groups, after_s, notes, timeout_s, force=yes)
         else:
             yield from push_and_wait(fleet, service, new, notes, expect_epoch=expect_epoch, timeout_s=timeout_s)
 
 
 def _read_end(text: str) -> int:
     """Return after how many seconds a push ends, or 0 if it stays. The shortest time is for taking one back."""
-    return max(TAKE_BACK_S + 1, read_duration("--for", text)) if text else 0
+    return max(CANCEL_TTL_S + 1, read_duration("--for", text)) if text else 0
 
 
 def unset(
@@ -118,9 +117,9 @@ def unset(
     if bool(keys) == all_:
         raise UsageError("write the KEY of each setting to remove, or --all")
     with tars_settings.Fleet() as fleet:
-        view = look(fleet, service)
-        present = [assignment.key for assignment in view.assignments(service) if not assignment.is_unset]
-        keys = present if all_ else list(view.find_keys(service, keys or ()).values())
+        snapshot = fleet.snapshot(service)
+        present = [assignment.key for assignment in snapshot.assignments(service) if not assignment.is_unset]
+        keys = present if all_ else list(snapshot.find_keys(service, keys or ()).values())
         changes = Changes({}, keys, reason, _read_end(for_))
         notes = check(fleet, service, changes, force=yes)
         if not any(map(KeySet(present).overlaps, keys)):
@@ -147,8 +146,8 @@ def rollback(
     if epoch is not None and to is not None:
         raise UsageError(f"{epoch} and --to {to} cannot be combined: write one of them")
     with tars_settings.Fleet() as fleet:
-        view = look(fleet, service)
-        undo, last = view.plan_rollback(service, epoch, to), view.history(service)[0]
+        snapshot = fleet.snapshot(service)
+        undo, last = snapshot.plan_rollback(service, epoch, to), snapshot.history(service)[0]
         is_repeated = epoch is None and to is None and last.is_rollback
         if is_interactive() and not yes and not is_repeated:
             # The values of a temporary push end, and those below them apply again.
@@ -157,13 +156,13 @@ def rollback(
                 yield Result(None, [UNCHANGED])
                 return
         notes = check(fleet, service, undo, force=True)
-        yield from push_and_wait(fleet, service, undo, notes, seen_epoch=view.last_epoch(service))
+        yield from push_and_wait(fleet, service, undo, notes, seen_epoch=snapshot.last_epoch(service))
         if is_repeated:
             warn(
                 f"The last push, {last.epoch}, was a rollback already. "
                 f"To take that one back: tars-settings rollback {service} {last.epoch}"
             )
-        elif epoch is None and to is None and look(fleet, service).values(service) == view.values(service):
+        elif epoch is None and to is None and fleet.snapshot(service).values(service) == snapshot.values(service):
             warn(
                 "All values are as before, because the last push had changed nothing. "
                 f"To take back another one, add its number, which `tars-settings history {service}` shows."

@@ -18,9 +18,9 @@ from tars_settings.cli.display import (
     origin,
 )
 from tars_settings.cli.output import Result, Table, format_time
-from tars_settings.fleet.fleet import look, look_at
+from tars_settings.fleet.fleet import require_snapshot
 from tars_settings.fleet.in_use import ask_worker
-from tars_settings.fleet.snapshot.masking import read_settings
+from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.protocol.names import ALL, overlap
 from tars_settings.text import author, to_text
 
@@ -45,16 +45,18 @@ def list_settings(
         if save:
             from tars_settings.cli.formats.dump import save_values  # few lists need it
 
-            return save_values(look(fleet, *filter(None, [service])), service, save, reveal=reveal)
+            return save_values(fleet.snapshot(*filter(None, [service])), service, save, reveal=reveal)
         if not service:
-            view = look(fleet)
-            services = {name: len(view.workers(name)) for name in view.services()}
-            groups = Counter(scope for worker in view.workers() for scope in worker.group_scopes)
-            unused = {scope: 0 for scope in filter(view.has_values, view.scopes()) if not view.workers(scope)}
+            snapshot = fleet.snapshot()
+            services = {name: len(snapshot.workers(name)) for name in snapshot.services()}
+            groups = Counter(scope for worker in snapshot.workers() for scope in worker.group_scopes)
+            unused = {
+                scope: 0 for scope in filter(snapshot.has_values, snapshot.scopes()) if not snapshot.workers(scope)
+            }
             table = Table(("SERVICE", "WORKERS"), sorted({**unused, **services, **groups}.items()))
             return Result(services, [table if services else "There are no services yet."])
-        view = look_at(fleet, service)
-        settings = read_settings(view, service, in_use=ask_worker(fleet, service), reveal=reveal)
+        snapshot = require_snapshot(fleet, service)
+        settings = masked_settings(snapshot, service, in_use=ask_worker(fleet, service), reveal=reveal)
     for word in words or ():
         settings = [s for s in settings if word.lower() in f"{s.info.key} {describe_setting(s.info)}".lower()]
     if words and not settings:
@@ -99,8 +101,8 @@ def get(service: Service, key: Key, reveal: Reveal = False) -> Result:
     """
     with tars_settings.Fleet() as fleet:
         (key,) = fleet.find_keys(service, [key]).values()
-        view = look_at(fleet, service, key)
-        settings = read_settings(view, service, key, in_use=ask_worker(fleet, service, [key]), reveal=reveal)
+        snapshot = require_snapshot(fleet, service, key)
+        settings = masked_settings(snapshot, service, key, in_use=ask_worker(fleet, service, [key]), reveal=reveal)
     values = {setting.info.key: setting.value for setting in settings}
     if key in values:
         return Result(values[key], [to_text(values[key]).encode()])  # A file gets the value itself.
@@ -116,7 +118,7 @@ def explain(service: Service, key: Key = "", reveal: Reveal = False) -> Result:
     """
     with tars_settings.Fleet() as fleet:
         keys = list(fleet.find_keys(service, [key] if key else []).values())
-        view = look_at(fleet, service, *keys)
+        snapshot = require_snapshot(fleet, service, *keys)
         in_use = ask_worker(fleet, service, keys)
         if not (key or in_use):
             if not fleet.config.writer_key:
@@ -124,16 +126,18 @@ def explain(service: Service, key: Key = "", reveal: Reveal = False) -> Result:
             raise UsageError(f"name a KEY: {service} is no worker that is online and answers")
         settings = []
         if not in_use or (key and reveal):  # A worker never reveals its secrets.
-            settings, in_use = read_settings(view, service, *keys, in_use=in_use, reveal=reveal), {}
+            settings, in_use = masked_settings(snapshot, service, *keys, in_use=in_use, reveal=reveal), {}
         pushes = [
             assignment
-            for scope in reversed(view.scopes(service))  # the strongest first
-            for assignment in reversed(view.assignments(scope))
+            for scope in reversed(snapshot.scopes(service))  # the strongest first
+            for assignment in reversed(snapshot.assignments(scope))
             if key and overlap(assignment.key, keys[0]) and not assignment.is_unset
         ]
         if not reveal:
-            pushes = [replace(push, value=view.mask(service, {push.key: push.value})[push.key]) for push in pushes]
-        notes = [n for worker in view.workers(service) for n in view.notes(worker) if key and overlap(n.key, keys[0])]
+            pushes = [replace(push, value=snapshot.mask(service, {push.key: push.value})[push.key]) for push in pushes]
+        notes = [
+            n for worker in snapshot.workers(service) for n in snapshot.notes(worker) if key and overlap(n.key, keys[0])
+        ]
     values = {s.info.key: s.value for s in settings} or {s.key: s.value for s in in_use.values()}
     data = {
         "values": values,

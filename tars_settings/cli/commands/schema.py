@@ -10,8 +10,8 @@ from tars_settings.cli.arguments import Option, UsageError
 from tars_settings.cli.display import Service, describe_type
 from tars_settings.cli.formats.dump import write_variable
 from tars_settings.cli.output import Result
-from tars_settings.fleet.fleet import look, look_at
-from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.fleet import require_snapshot
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import MASK
 from tars_settings.protocol.names import ALL
 from tars_settings.schema.model import Schema, SettingInfo
@@ -32,14 +32,14 @@ def schema(
     Example: tars-settings schema stt-worker --env
     """
     with tars_settings.Fleet() as fleet:
-        view = look_at(fleet, service or ALL)
+        snapshot = require_snapshot(fleet, service or ALL)
         if env and service == ALL:
-            view = look(fleet, *view.services())
+            snapshot = fleet.snapshot(*snapshot.services())
     if env and not service:
         raise UsageError("name the service whose variables you want")
     if env:
-        return _describe_variables(view, service)
-    content = _describe_service(view.schema(service)) if service else _describe_files(view)
+        return _describe_variables(snapshot, service)
+    content = _describe_service(snapshot.schema(service)) if service else _describe_files(snapshot)
     return Result(content, json.dumps(content, indent=2).splitlines())
 
 
@@ -48,9 +48,9 @@ def _describe_service(schema: Schema) -> dict[str, Any]:
     return {**content, "patternProperties": {r"\.": {}}}  # Files can contain a part of an object, such as `audio.gain`.
 
 
-def _describe_files(view: View) -> dict[str, Any]:
+def _describe_files(snapshot: FleetSnapshot) -> dict[str, Any]:
     """Return the schema of a file with the values of many services, groups and workers."""
-    services = {name: _describe_service(_allow_parts(view.schema(name))) for name in view.services()}
+    services = {name: _describe_service(_allow_parts(snapshot.schema(name))) for name in snapshot.services()}
     return {
         "type": "object",
         "properties": {"$schema": {"type": "string"}, "_all": {"type": "object"}, **services},
@@ -74,10 +74,12 @@ def _allow_parts(schema: Schema) -> Schema:
     )
 
 
-def _describe_variables(view: View, service: str) -> Result:
+def _describe_variables(snapshot: FleetSnapshot, service: str) -> Result:
     """Return each variable as a comment with its default. A variable without the # would override pushes."""
-    services = view.services() if service == ALL else [service]
-    infos = [_mask_default(view, name, s.info) for name in services for s in view.settings(name) if s.info.variable]
+    services = snapshot.services() if service == ALL else [service]
+    infos = [
+        _mask_default(snapshot, name, s.info) for name in services for s in snapshot.settings(name) if s.info.variable
+    ]
     lines = []
     for info in infos:
         comment = ": ".join(filter(None, (info.description, describe_type(info))))
@@ -87,8 +89,8 @@ def _describe_variables(view: View, service: str) -> Result:
     return Result({info.variable: info.default for info in infos}, lines)
 
 
-def _mask_default(view: View, service: str, info: SettingInfo) -> SettingInfo:
-    default = view.mask(service, {info.key: info.default})[info.key]
+def _mask_default(snapshot: FleetSnapshot, service: str, info: SettingInfo) -> SettingInfo:
+    default = snapshot.mask(service, {info.key: info.default})[info.key]
     return (
         structs.replace(info, default=None, secret=True) if default == MASK else structs.replace(info, default=default)
     )

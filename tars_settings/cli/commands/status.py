@@ -10,9 +10,9 @@ from tars_settings.cli.arguments import Option
 from tars_settings.cli.display import Service, describe_push, group_notes
 from tars_settings.cli.formats.prometheus import show_metrics
 from tars_settings.cli.output import Result, Table, format_duration, format_time
-from tars_settings.fleet.fleet import look, look_at
+from tars_settings.fleet.fleet import require_snapshot
 from tars_settings.fleet.history.log import for_all_at
-from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import service_of
 from tars_settings.protocol.temporary import ends_at
 from tars_settings.text import author
@@ -31,14 +31,14 @@ def status(
     Example: tars-settings status
     """
     with tars_settings.Fleet() as fleet:
-        view = look_at(fleet, service)
+        snapshot = require_snapshot(fleet, service)
         if forget:
-            fleet.forget(worker for worker in view.workers(service) if not worker.is_online)
-            view = look(fleet)
+            fleet.forget(worker for worker in snapshot.workers(service) if not worker.is_online)
+            snapshot = fleet.snapshot()
         problems = list(fleet.problems)
     if prometheus:
-        return show_metrics(view, service, problems)
-    workers, temporary = _describe_workers(view, service), describe_temporary_values(view, service)
+        return show_metrics(snapshot, service, problems)
+    workers, temporary = _describe_workers(snapshot, service), describe_temporary_values(snapshot, service)
     is_ok = not (problems or any(worker["problems"] for worker in workers))
     number_online = sum(worker["state"] != "offline" for worker in workers)
     number_with_problems = sum(bool(worker["problems"]) for worker in workers)
@@ -71,10 +71,10 @@ def _show_problems(workers: Sequence[Mapping[str, Any]]) -> list[Table]:
     ]
 
 
-def _describe_workers(view: View, service: str) -> list[dict[str, Any]]:
+def _describe_workers(snapshot: FleetSnapshot, service: str) -> list[dict[str, Any]]:
     workers = []
-    for worker in view.workers(service):
-        notes, problems = view.notes(worker), view.find_problems(worker)
+    for worker in snapshot.workers(service):
+        notes, problems = snapshot.notes(worker), snapshot.find_problems(worker)
         workers.append(
             {
                 "worker": worker.name,
@@ -90,19 +90,19 @@ def _describe_workers(view: View, service: str) -> list[dict[str, Any]]:
     return workers
 
 
-def describe_temporary_values(view: View, service: str) -> list[dict[str, Any]]:
+def describe_temporary_values(snapshot: FleetSnapshot, service: str) -> list[dict[str, Any]]:
     """Return the values that will end, of a service and of its groups and workers."""
     return [
         {
             "key": assignment.key,
-            "value": view.mask(scope, {assignment.key: assignment.value})[assignment.key],
-            "seconds_left": max(0, ends_at(assignment) - int(view.pushes.now())),
+            "value": snapshot.mask(scope, {assignment.key: assignment.value})[assignment.key],
+            "seconds_left": max(0, ends_at(assignment) - int(snapshot.pushes.now())),
             "for_all_at": for_all_at(assignment),
             **describe_push(assignment),
             "by": author(assignment),
         }
-        for scope in view.scopes(service)
-        for assignment in view.assignments(scope)
+        for scope in snapshot.scopes(service)
+        for assignment in snapshot.assignments(scope)
         if assignment.for_s
     ]
 

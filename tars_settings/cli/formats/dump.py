@@ -9,9 +9,9 @@ from typing import Any
 from tars_settings.cli.formats.load import SUFFIXES, parse_dotenv, parse_object
 from tars_settings.cli.output import Result, is_standard_output
 from tars_settings.errors import StorageError
-from tars_settings.fleet.snapshot.diff import find_surplus
+from tars_settings.fleet.snapshot.diff import keys_to_prune
 from tars_settings.fleet.snapshot.masking import find_masked
-from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment, look_up, merge
 from tars_settings.protocol.names import is_at_or_above, keys_above
@@ -27,7 +27,7 @@ _PLAIN_NAME = re.compile(r"(?!(true|false|null|yes|no|on|off|y|n)$)[a-z_][a-z0-9
 """Names that need no quotation marks in YAML and TOML."""
 
 
-def save_values(view: View, scope: str, name: str, *, reveal: bool) -> Result:
+def save_values(snapshot: FleetSnapshot, scope: str, name: str, *, reveal: bool) -> Result:
     """Write the permanent values of a scope, or those of all scopes, to a file. Its suffix is the format.
 
     Standard output gets YAML, which `apply -` reads.
@@ -38,9 +38,11 @@ def save_values(view: View, scope: str, name: str, *, reveal: bool) -> Result:
     if suffix not in SUFFIXES and not scope:
         raise StorageError(f"{name} cannot have several services: name one, or end the file's name with .yaml")
     content, notes = {}, []
-    for saved in [scope] if scope else sorted(view.scopes()):  # Their own order depends on the workers of the moment.
-        values = dict(sorted(find_surplus(view.assignments(saved), ()).items()))
-        secret = set() if reveal else find_masked(view, saved, values)
+    for saved in (
+        [scope] if scope else sorted(snapshot.scopes())
+    ):  # Their own order depends on the workers of the moment.
+        values = dict(sorted(keys_to_prune(snapshot.assignments(saved), ()).items()))
+        secret = set() if reveal else find_masked(snapshot, saved, values)
         notes += [
             f"{saved} {key} is not in the file, because it is secret, or no worker knows it." for key in sorted(secret)
         ]
@@ -51,7 +53,7 @@ def save_values(view: View, scope: str, name: str, *, reveal: bool) -> Result:
         read = parse_value([], parse_object(suffix, text))
         is_right = {name: values or {} for name, values in read.items()} == content  # In YAML, `router:` has no value.
     else:
-        variables = _find_variables(view, scope, content[scope], reveal=reveal)
+        variables = _find_variables(snapshot, scope, content[scope], reveal=reveal)
         text = "".join(write_variable(variable, value) + "\n" for variable, value in variables.items())
         is_right = parse_dotenv(text) == {variable: _to_text(value) for variable, value in variables.items()}
     if not is_right:
@@ -77,11 +79,11 @@ def _write(suffix: str, content: Mapping[str, Values]) -> str:
     return "\n\n".join(map("\n".join, sections)) + "\n"
 
 
-def _find_variables(view: View, scope: str, values: Values, *, reveal: bool) -> Values:
+def _find_variables(snapshot: FleetSnapshot, scope: str, values: Values, *, reveal: bool) -> Values:
     """Return the values by the variables that set them. A field without one is written with the whole object."""
-    schema, result = view.schema(scope), {}
-    shown = {setting.info.key: setting.value for setting in view.settings(scope) if not setting.info.secret}
-    secret = set() if reveal else find_masked(view, scope, shown)
+    schema, result = snapshot.schema(scope), {}
+    shown = {setting.info.key: setting.value for setting in snapshot.settings(scope) if not setting.info.secret}
+    secret = set() if reveal else find_masked(snapshot, scope, shown)
     # Workers mask secret defaults, so not even --reveal can write those.
     shown = {key: value for key, value in shown.items() if key not in secret and MASK not in str(value)}
     for key, value in values.items():

@@ -9,7 +9,7 @@ from typing import Any
 
 from tars_settings.cli.arguments import UsageError
 from tars_settings.cli.output import is_interactive, read_hidden, warn
-from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_FILE_BYTES
 from tars_settings.protocol.names import is_at_or_above
 from tars_settings.schema.parsing import parse_duration
@@ -48,12 +48,12 @@ def check_names(service: str, keys: Iterable[str]) -> None:
             raise UsageError(f"{name} needs no value here. Write only the name: tars-settings unset {service} {name}")
 
 
-def read_changes(view: View, scope: str, changes: Iterable[tuple[str, str, str]]) -> dict[str, Any]:
+def read_changes(snapshot: FleetSnapshot, scope: str, changes: Iterable[tuple[str, str, str]]) -> dict[str, Any]:
     """Return the values to push by key, from results of `split_change`. Raises UsageError or StorageError."""
     texts: dict[str, str] = {}
     values: dict[str, Any] = {}
     changes = list(changes)
-    keys = view.find_keys(scope, [name for name, _, _ in changes])
+    keys = snapshot.find_keys(scope, [name for name, _, _ in changes])
     for name, sign, rest in changes:
         key = keys[name]
         if earlier := next((other for other in (*texts, *values) if is_at_or_above(key, other)), None):
@@ -66,9 +66,9 @@ def read_changes(view: View, scope: str, changes: Iterable[tuple[str, str, str]]
             case "@":  # Editors add a line break to the end.
                 texts[key] = read_text_file(rest, max_bytes=MAX_FILE_BYTES).rstrip("\r\n")
             case _:
-                texts[key] = _ask_for_secret(view, scope, name)
-    read = view.parse(scope, texts)
-    for key, value in view.mask(scope, read).items():
+                texts[key] = _ask_for_secret(snapshot, scope, name)
+    read = snapshot.parse(scope, texts)
+    for key, value in snapshot.mask(scope, read).items():
         if type(value) in (int, float) and to_text(value) != texts[key]:  # 16.000 is 16, and not 16000.
             warn(f"{key} becomes {to_text(value)}")
     return read | values
@@ -93,11 +93,11 @@ def _read_json(name: str, text: str) -> Any:
         ) from None
 
 
-def _ask_for_secret(view: View, scope: str, name: str) -> str:
+def _ask_for_secret(snapshot: FleetSnapshot, scope: str, name: str) -> str:
     """Read a value without showing it. On the command line, other users and the shell's history could see it."""
     if not is_interactive():
         error = UsageError(f"{name} has no value")
-        if any(view.schema(scope).find(key := name.rstrip(":"))):
+        if any(snapshot.schema(scope).find(key := name.rstrip(":"))):
             error.add_note(f"Write {key}=VALUE, or {key}@FILE for a text in a file.")
         raise error
     return read_hidden(f"Value of {name} for {scope} (hidden): ")

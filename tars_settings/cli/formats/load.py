@@ -14,7 +14,7 @@ from dotenv.parser import parse_stream
 
 from tars_settings.cli.output import warn
 from tars_settings.errors import StorageError
-from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_FILE_BYTES, MAX_FILE_VALUES
 from tars_settings.protocol.lines import is_nested_too_deeply
 from tars_settings.protocol.names import keys_above
@@ -26,19 +26,19 @@ from tars_settings.storage.text_file import read_text_file
 _VARIABLE = re.compile(r"\$\{([^}:]*)(?::-([^}]*))?\}")
 
 
-def read_value_files(view: View, scope: str, names: Iterable[str]) -> dict[str, Any]:
+def read_value_files(snapshot: FleetSnapshot, scope: str, names: Iterable[str]) -> dict[str, Any]:
     """Return the values in several files by key. Later files take precedence. Raises StorageError."""
     values: dict[str, Any] = {}
     for name in names:
-        layer = read_value_file(view, scope, name)
+        layer = read_value_file(snapshot, scope, name)
         # A whole dict also replaces the single entries that earlier files set.
         values = {key: value for key, value in values.items() if layer.keys().isdisjoint(keys_above(key))} | layer
     return values
 
 
-def read_value_file(view: View, scope: str, name: str) -> dict[str, Any]:
+def read_value_file(snapshot: FleetSnapshot, scope: str, name: str) -> dict[str, Any]:
     """Return the values in a file by key. A .env file means the same as for a worker. Raises StorageError."""
-    schema, suffix = view.schema(scope), Path(name).suffix.lower()
+    schema, suffix = snapshot.schema(scope), Path(name).suffix.lower()
     encoding = schema.env.file_encoding if schema.env and suffix not in _PARSERS else "utf-8"
     text = read_text_file(name, encoding, MAX_FILE_BYTES)
     if suffix not in _PARSERS:
@@ -48,10 +48,10 @@ def read_value_file(view: View, scope: str, name: str) -> dict[str, Any]:
         content = _parse(name, partial(_PARSERS[suffix], duplicates), text)
         for key in duplicates:  # Earlier releases also pushed the last value.
             warn(f"{name} has {key} twice: the last value counts")
-        values = read_values(view, scope, content)
+        values = read_values(snapshot, scope, content)
     else:
-        content = _parse(name, lambda text: view.parse(scope, _read_variables(view, schema, scope, text)), text)
-        values = dict(_flatten(view, scope, schema, content))
+        content = _parse(name, lambda text: snapshot.parse(scope, _read_variables(snapshot, schema, scope, text)), text)
+        values = dict(_flatten(snapshot, scope, schema, content))
     # The file can be one for several services, or from a time before this one had its class.
     left_out = [key for key in values if schema.properties and not any(not part.local for part in schema.find(key))]
     if left_out:
@@ -73,12 +73,12 @@ def read_object_file(name: str) -> dict[str, Any]:
     return content
 
 
-def read_values(view: View, scope: str, content: Mapping[str, Any]) -> dict[str, Any]:
+def read_values(snapshot: FleetSnapshot, scope: str, content: Mapping[str, Any]) -> dict[str, Any]:
     """Return the values to push by key, for an object from a YAML, TOML or JSON file."""
-    schema = view.schema(scope)
-    values = dict(_flatten(view, scope, schema, content))
+    schema = snapshot.schema(scope)
+    values = dict(_flatten(snapshot, scope, schema, content))
     if schema.properties:  # A text in quotation marks can be a duration such as "10m".
-        return view.parse(scope, values)
+        return snapshot.parse(scope, values)
     return {key: parse_value([], value) for key, value in values.items()}
 
 
@@ -106,12 +106,12 @@ def _guess_suffix(text: str) -> str:
     return ".yaml" if lines and re.match(r"---|[^=\s]+:(\s|$)", lines[0]) else ""
 
 
-def _read_variables(view: View, schema: Schema, scope: str, content: str) -> dict[str, str]:
+def _read_variables(snapshot: FleetSnapshot, schema: Schema, scope: str, content: str) -> dict[str, str]:
     """Return the texts of a .env file by key. Raises ValueError."""
     texts = parse_dotenv(content)
     if schema.properties:
         texts, left_out = assign_variables(schema, texts)
-        if unclear := view.find_ambiguous(scope, texts):
+        if unclear := snapshot.find_ambiguous(scope, texts):
             raise ValueError(f"{unclear[0]} Remove its lines, and push the key itself")
         if left_out:
             warn(f"Left out, because {scope} has no such settings: {', '.join(left_out)}")
@@ -225,15 +225,15 @@ def _count(value: Any, known: dict[int, int]) -> int:
 
 
 def _flatten(
-    view: View, scope: str, schema: Schema, values: Mapping[str, Any], prefix: str = ""
+    snapshot: FleetSnapshot, scope: str, schema: Schema, values: Mapping[str, Any], prefix: str = ""
 ) -> Iterable[tuple[str, Any]]:
     """Yield the fields of nested models one by one: a push of the whole model would also reset its other fields."""
-    keys = view.find_keys(scope, [prefix + name for name in values])
+    keys = snapshot.find_keys(scope, [prefix + name for name in values])
     for name, value in values.items():
         key = keys[prefix + name]
         has_fields = any(option.properties for part in schema.find(key) for option in part.options)
         if has_fields and isinstance(value, dict):
-            yield from _flatten(view, scope, schema, value, f"{key}.")
+            yield from _flatten(snapshot, scope, schema, value, f"{key}.")
         else:
             yield key, value
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from tars_settings.cli.output import Result
-from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 
 METRICS = {
     "fleet_problems": "Problems of the broker or of the messages of the fleet",
@@ -16,9 +16,9 @@ METRICS = {
 """The names of all metrics after `tars_settings_`, and what they mean. They contain no values of settings."""
 
 
-def show_metrics(view: View, service: str, problems: Sequence[str]) -> Result:
+def show_metrics(snapshot: FleetSnapshot, service: str, problems: Sequence[str]) -> Result:
     """Return all metrics. Problems of workers do not change the exit code. *problems* are those of the fleet."""
-    samples = list(_read_samples(view, service, problems))
+    samples = list(_read_samples(snapshot, service, problems))
     lines = []
     for metric, meaning in METRICS.items():
         lines += [f"# HELP tars_settings_{metric} {meaning}", f"# TYPE tars_settings_{metric} gauge"]
@@ -26,18 +26,18 @@ def show_metrics(view: View, service: str, problems: Sequence[str]) -> Result:
     return Result(samples, [line.encode() for line in lines])
 
 
-def _read_samples(view: View, service: str, problems: Sequence[str]) -> Iterator[dict[str, Any]]:
+def _read_samples(snapshot: FleetSnapshot, service: str, problems: Sequence[str]) -> Iterator[dict[str, Any]]:
     def sample(metric: str, value: int, **labels: str) -> dict[str, Any]:
         return {"metric": metric, "labels": labels, "value": value}
 
     yield sample("fleet_problems", len(problems))
-    for worker in view.workers(service):
+    for worker in snapshot.workers(service):
         labels = {"service": worker.service, "worker": worker.name, "groups": ",".join(worker.status.groups)}
         yield sample("worker_online", int(worker.is_online), **labels)
-        yield sample("worker_problems", len(view.find_problems(worker)), **labels)
+        yield sample("worker_problems", len(snapshot.find_problems(worker)), **labels)
         yield sample("worker_forged_messages", worker.status.forged, **labels)
-    for scope in view.scopes(service):
-        for push in view.history(scope)[:1]:
+    for scope in snapshot.scopes(service):
+        for push in snapshot.history(scope)[:1]:
             yield sample("push_timestamp_seconds", push.at, scope=scope)
 
 

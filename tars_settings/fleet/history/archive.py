@@ -32,7 +32,7 @@ TIMEOUT_S = 10.0
 _log = logging.getLogger("tars_settings")
 
 
-class ChangeLog:
+class JournalArchive:
     """A directory with one file for each month, or more for a month with many pushes. All processes can share it.
 
     It has a key of its own, so it stays readable when the fleet key is replaced.

@@ -4,10 +4,10 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import cached_property
 from typing import NamedTuple
 
-from tars_settings.fleet.history.archive import ChangeLog
+from tars_settings.fleet.history.archive import JournalArchive
 from tars_settings.fleet.history.inversions import find_order_problems
 from tars_settings.fleet.history.log import PastPush, add_revoked, find_gaps, list_pushes
-from tars_settings.fleet.history.roster import Record
+from tars_settings.fleet.history.roster import Roster
 from tars_settings.protocol.epochs import last_epoch
 from tars_settings.protocol.journal import Journal
 from tars_settings.protocol.merge import Assignment, Period
@@ -15,18 +15,20 @@ from tars_settings.protocol.store import JournalStore
 from tars_settings.storage.replica import Replica
 
 
-class Memory(NamedTuple):
+class LocalHistory(NamedTuple):
     """The files of this computer with pushes that the journals have no more."""
 
-    log: ChangeLog
-    record: Record
+    log: JournalArchive
+    record: Roster
     messages: Replica
 
 
-class Pushes:
+class Journals:
     """The journals of a fleet. *ended* are the temporary values whose time is over."""
 
-    def __init__(self, store: JournalStore, ended: frozenset[Period], memory: Memory, now: Callable[[], float]) -> None:
+    def __init__(
+        self, store: JournalStore, ended: frozenset[Period], memory: LocalHistory, now: Callable[[], float]
+    ) -> None:
         self.now = now
         """Returns the operator's wall time as a Unix timestamp."""
         self.store = store

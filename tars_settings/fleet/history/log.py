@@ -24,7 +24,7 @@ from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import ends_at
 from tars_settings.text import has_words, to_text
 
-TRIAL_MARGIN_S = 300
+CANARY_MARGIN_S = 300
 """How much longer than the bake time a canary's values last, so they do not expire before the rollout completes."""
 
 
@@ -63,7 +63,7 @@ class PastPush(Struct, frozen=True, omit_defaults=True):
 
 def for_all_at(value: Assignment) -> int:
     """Return when all workers of the service get a value that a group tries, in seconds since 1970. Or else 0."""
-    return ends_at(value) - TRIAL_MARGIN_S if value.for_s and is_canary(value.reason, value.scope) else 0
+    return ends_at(value) - CANARY_MARGIN_S if value.for_s and is_canary(value.reason, value.scope) else 0
 
 
 class Changes(Struct, frozen=True):

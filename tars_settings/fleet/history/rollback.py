@@ -16,7 +16,7 @@ from tars_settings.fleet.history.log import Changes, PastPush, rename
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge, split_assignments
 from tars_settings.protocol.names import keys_above
 from tars_settings.protocol.reasons import restore_marker, undo_marker, undone_epoch
-from tars_settings.protocol.temporary import TAKE_BACK_S, ends_at
+from tars_settings.protocol.temporary import CANCEL_TTL_S, ends_at
 
 
 @dataclass(frozen=True)
@@ -63,7 +63,7 @@ class RollbackPlanner:
         if current[0].for_s and ends_at(current[0]) < self.now_unix_s:
             raise PushError(f"the values of push {epoch} to {self.scope} have ended already")
         if current[0].for_s:
-            return self._as_pushed(Changes(*split_assignments(current), undo_marker(epoch), TAKE_BACK_S), epoch)
+            return self._as_pushed(Changes(*split_assignments(current), undo_marker(epoch), CANCEL_TTL_S), epoch)
         self._require_complete(epoch - 1, f"before push {epoch}")
         others = [assignment for assignment in assignments if assignment.epoch != epoch]
         changes = changes_to_restore(others, {assignment.key for assignment in current}, undo_marker(epoch))

@@ -26,7 +26,7 @@ class _Content(Struct):
     """The scopes of single workers, such as `stt-worker@kitchen`, that were ever online and not forgotten."""
 
 
-class Record:
+class Roster:
     """A file of its own, because earlier releases take a changed `operator.db` for a damaged one.
 
     It is encrypted like a message on *topic*. If it cannot be read or written, this host remembers less.

@@ -22,7 +22,7 @@ from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, KeySet, overlap
 from tars_settings.protocol.reasons import undo_marker
 from tars_settings.protocol.takeover import NO_TAKEOVER, Takeover
-from tars_settings.protocol.temporary import TAKE_BACK_S
+from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.text import author
 
 REPEAT_AFTER_S = 3.0
@@ -135,7 +135,7 @@ class PushResult(Struct, frozen=True):
         return asdict(self) | keys | {"is_ok": self.is_ok}
 
 
-class Push:
+class PendingPush:
     """A delta on its way to the workers. It can have been published some time ago."""
 
     def __init__(self, observer: Observer, signer: Signer, scope: str, delta: Delta, age_s: float = 0) -> None:
@@ -190,7 +190,7 @@ class Push:
         reason = undo_marker(delta.epoch)
         back = replace(delta, epoch=epoch, reason=reason)
         if delta.for_s:
-            back = replace(back, at=0, for_s=TAKE_BACK_S, time=delta.at)
+            back = replace(back, at=0, for_s=CANCEL_TTL_S, time=delta.at)
         else:
             store.reset(self._topic, self._previous or b"")
             former = changes_to_restore(store.assignments([self._scope]), set(delta.keys), reason)
@@ -247,8 +247,8 @@ class Push:
     def result(self) -> PushResult:
         """Return what is known at this moment."""
         with self._client.signal.lock:
-            is_shown, view = self._client.peer.is_stored(self._topic), self._observer.look()
-        store, workers = view.pushes.store, view.workers(self._scope)
+            is_shown, snapshot = self._client.peer.is_stored(self._topic), self._observer.snapshot()
+        store, workers = snapshot.pushes.store, snapshot.workers(self._scope)
         journals = [journal for journal in store.journals(self._scope) if self._delta in journal.deltas]
         is_early = time.monotonic() < self._start_s + REPEAT_AFTER_S
         offline = {worker.name for worker in workers if not (worker.is_online or (is_early and worker.is_silent))}
@@ -297,7 +297,7 @@ class Push:
     def _is_over(self, worker_at: int) -> bool:
         """Return whether the time of these values is over for a worker, but not for this host."""
         delta = self._delta
-        is_over_here = delta.for_s <= TAKE_BACK_S or self._client.runtime.clock.monotonic() >= self._ttl_end_s
+        is_over_here = delta.for_s <= CANCEL_TTL_S or self._client.runtime.clock.monotonic() >= self._ttl_end_s
         return not is_over_here and worker_at >= delta.at + delta.for_s
 
     def _is_conflict(self, assignment: Assignment) -> bool:
@@ -356,7 +356,7 @@ def sign(
     observer: Observer, signer: Signer, scope: str, deltas: Collection[Delta], takeover: Takeover = NO_TAKEOVER
 ) -> Line:
     """Return the journal of a writer with some more deltas. Raises PushError if it cannot be published."""
-    store, refusals = observer.store, observer.look().refusals(scope)
+    store, refusals = observer.store, observer.snapshot().refusals(scope)
     topic = store.topics.journal(scope, signer.key_id)
     max_bytes = min(MAX_JOURNAL_BYTES, observer.client.max_payload_bytes(topic))
     return sign_journal(store, scope, signer, deltas, takeover, refusals, max_bytes)

@@ -18,7 +18,7 @@ from tars_settings.protocol.names import ENTRY, is_at_or_above, is_entry, is_key
 from tars_settings.protocol.trust import Writer
 
 
-def find_obstacle(scope: str, keys: Iterable[str], workers: Iterable[Worker], writer: Writer | None) -> str:
+def why_entries_unsupported(scope: str, keys: Iterable[str], workers: Iterable[Worker], writer: Writer | None) -> str:
     """Return why a push to a scope cannot contain single entries, or an empty text. *writer* makes the push."""
     entries = list(filter(is_entry, keys))
     if not entries:
@@ -30,7 +30,7 @@ def find_obstacle(scope: str, keys: Iterable[str], workers: Iterable[Worker], wr
     return reasons[0] if reasons else ""
 
 
-def join_entries(
+def collapse_entries(
     values: Mapping[str, Any],
     removed: Iterable[str],
     own: Iterable[Assignment],
@@ -41,7 +41,7 @@ def join_entries(
     """Return a push that every release reads: it has whole dicts in place of single entries.
 
     A dict has the values of *own*, the assignments of the scope, and not those of other scopes. *pushed* are the values
-    of all scopes that apply. Raises PushError, with the result of `find_obstacle`, if workers would lose entries of the
+    of all scopes that apply. Raises PushError, with the result of `why_entries_unsupported`, if workers would lose entries of the
     default.
     """
     changes = _sort(values, removed)

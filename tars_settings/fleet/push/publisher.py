@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from tars_settings.config import FleetConfig
 from tars_settings.errors import BrokerError, ConfigurationError, ConflictError, StorageError
 from tars_settings.fleet.observer import Observer
-from tars_settings.fleet.push.pending import Push, PushResult
+from tars_settings.fleet.push.pending import PendingPush, PushResult
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.epochs import UNSEEN_PUSHES, last_epoch, next_epoch, next_order
 from tars_settings.protocol.journal import Delta
@@ -22,7 +22,7 @@ from tars_settings.protocol.journal_writer import REVISION_KEY
 from tars_settings.protocol.merge import Assignment, effective
 from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.store import JournalStore
-from tars_settings.protocol.temporary import TAKE_BACK_S
+from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.storage.locks import exclusive
 from tars_settings.storage.private_files import write_private_file
 from tars_settings.text import author
@@ -85,7 +85,7 @@ class Publisher:
         expect_epoch: int | None,
         seen_epoch: int | None,
         on_progress: OnProgress,
-    ) -> tuple[Push, bool]:
+    ) -> tuple[PendingPush, bool]:
         """Publish a delta with the next number, and return the push.
 
         If the last push was the same, publish nothing, and return that push and True.
@@ -102,8 +102,8 @@ class Publisher:
                 repaired |= self._repaired_topics & {topics.trust}
             # After the broker has lost messages, workers can have newer pushes than this host.
             last = None if repaired else find_repeated(store, scope, signer.key_id, delta)
-            if last and not self._observer.look().is_worth_repeating(scope, last):
-                return Push(self._observer, signer, scope, last), True
+            if last and not self._observer.snapshot().is_worth_repeating(scope, last):
+                return PendingPush(self._observer, signer, scope, last), True
             epoch = next_epoch(
                 journals, signer.key_id, delta.keys, self._client.runtime.revision_time(), store.trust.document
             )
@@ -112,7 +112,7 @@ class Publisher:
             last_known = last_epoch(journals)
             delta = replace(delta, epoch=epoch, after=last_known if last_known < epoch - 1 else 0)
             delta = replace(delta, order=next_order(store, scope, delta.time or delta.at))
-            push = Push(self._observer, signer, scope, delta)
+            push = PendingPush(self._observer, signer, scope, delta)
             on_progress(PushResult(scope, epoch, is_stored=False))  # From now on, the push can be in force.
             push.publish()
             return push, False
@@ -132,7 +132,7 @@ class Publisher:
 
     def _check_order(self, scope: str, push: Delta, expect_epoch: int | None, seen_epoch: int | None) -> None:
         """Raise ConflictError if somebody has pushed what the person does not know: see `Fleet.push`."""
-        pushes = self._observer.look().pushes
+        pushes = self._observer.snapshot().pushes
         if expect_epoch not in (None, last := pushes.last_epoch(scope)):
             raise ConflictError(
                 f"the last push to {scope} has number {last}, not {expect_epoch}. "
@@ -184,4 +184,4 @@ def find_repeated(store: JournalStore, scope: str, writer_id: str, push: Delta) 
     same = {"epoch": last.epoch, "after": last.after, "at": last.at, "time": last.time, "order": last.order}
     repetition = replace(push, reason=push.reason or last.reason, **same)
     is_same = last_writer_id == writer_id and msgspec.json.encode(repetition) == msgspec.json.encode(last)
-    return last if is_same and push.for_s <= TAKE_BACK_S else None  # A temporary value begins again.
+    return last if is_same and push.for_s <= CANCEL_TTL_S else None  # A temporary value begins again.

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from tars_settings.errors import TarsSettingsError
 from tars_settings.fleet.history.log import rename
 from tars_settings.fleet.push.pending import PushResult, WorkerKey
-from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.merge import effective, look_up, merge
 from tars_settings.protocol.names import overlap, service_of
@@ -33,8 +33,8 @@ def add_hidden_values(
     return replace(result, hidden=hidden)
 
 
-def add_stronger_values(
-    result: PushResult, view: View, keys: Collection[str], departed: Iterable[Worker] = ()
+def add_shadowing(
+    result: PushResult, snapshot: FleetSnapshot, keys: Collection[str], departed: Iterable[Worker] = ()
 ) -> PushResult:
     """Return the result of a push of some keys, with the workers on which a stronger scope overrides them.
 
@@ -44,31 +44,33 @@ def add_stronger_values(
     @cache  # Many workers have the same groups.
     def infer(scopes: tuple[str, ...], refused: tuple[Refusal, ...]) -> list[Shadow]:
         """Return what a worker before 0.5.0 would report."""
-        pushed = (assignment for scope in scopes for assignment in view.pushes.assignments([scope]))
+        pushed = (assignment for scope in scopes for assignment in snapshot.pushes.assignments([scope]))
         accepted = [a for a in pushed if not any(refusal.covers(a.scope, a.epoch, a.key) for refusal in refused)]
-        renamed = effective(view.with_current_names(accepted, result.scope))
-        names = view.current_names(result.scope, keys)
+        renamed = effective(snapshot.with_current_names(accepted, result.scope))
+        names = snapshot.current_names(result.scope, keys)
         as_pushed = {names.get(key, key): key for key in keys}
         return [Shadow(a.scope, as_pushed.get(a.key, a.key), by.scope, by.epoch) for a, by in find_shadowed(renamed)]
 
     @cache
     def describe(shadow: Shadow) -> str:
-        push = [assignment for assignment in view.pushes.assignments([shadow.by]) if assignment.epoch == shadow.epoch]
-        aliases = view.report(service_of(result.scope)).find_aliases([shadow.key, *(a.key for a in push)])
+        push = [
+            assignment for assignment in snapshot.pushes.assignments([shadow.by]) if assignment.epoch == shadow.epoch
+        ]
+        aliases = snapshot.report(service_of(result.scope)).find_aliases([shadow.key, *(a.key for a in push)])
         key = aliases.get(shadow.key, shadow.key)
         own = [assignment for assignment in rename(push, aliases) if overlap(assignment.key, key)]
         if (value := look_up(merge(own), key)) is UNSET:
             return f"no value, because {shadow.by} sets {own[-1].key}" if own else f"the value of {shadow.by}"
-        text = to_text(view.mask(result.scope, {key: value})[key])
+        text = to_text(snapshot.mask(result.scope, {key: value})[key])
         return f"{text}, the {'entries' if isinstance(value, dict) else 'value'} of {shadow.by}"
 
     def shadows(worker: Worker) -> Iterable[Shadow]:
         if worker.status.shadowed is not None:
             return worker.status.shadowed
-        scopes = (result.scope, *filter(view.pushes.store.journals, worker.scopes_over(result.scope)))
+        scopes = (result.scope, *filter(snapshot.pushes.store.journals, worker.scopes_over(result.scope)))
         return infer(scopes, worker.status.refused) if len(scopes) > 1 else ()
 
-    workers = {w.name: w for w in (*departed, *view.workers(result.scope)) if w.belongs_to(result.scope)}
+    workers = {w.name: w for w in (*departed, *snapshot.workers(result.scope)) if w.belongs_to(result.scope)}
     stronger = tuple(
         WorkerKey(worker.name, shadow.key, describe(shadow))
         for worker in (workers[name] for name in result.applied if name in workers)

@@ -8,23 +8,23 @@ from typing import Any
 import msgspec
 from msgspec import UNSET
 
-from tars_settings.fleet.snapshot.snapshot import View
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.merge import Assignment, find_origins, look_up, merge, origins_at
 from tars_settings.protocol.names import KeySet, keys_above, quote_name
-from tars_settings.schema.encoding import to_pushed_value
+from tars_settings.schema.encoding import encode_value
 
 
-def find_changes(assignments: Iterable[Assignment], wanted: Mapping[str, Any]) -> dict[str, Any]:
+def diff_values(assignments: Iterable[Assignment], wanted: Mapping[str, Any]) -> dict[str, Any]:
     """Return the wanted values that a scope does not have. Temporary ones do not count, because they end by themselves.
 
     *assignments* are the effective ones of the scope.
     """
     present = merge(assignment for assignment in assignments if not assignment.for_s)
-    pushed = {key: to_pushed_value(key, value) for key, value in wanted.items()}
+    pushed = {key: encode_value(key, value) for key, value in wanted.items()}
     return {key: value for key, value in wanted.items() if not is_same(look_up(present, key), pushed[key])}
 
 
-def find_surplus(assignments: Iterable[Assignment], wanted: Iterable[str]) -> dict[str, Any]:
+def keys_to_prune(assignments: Iterable[Assignment], wanted: Iterable[str]) -> dict[str, Any]:
     """Return the permanent values of a scope by key, except the wanted ones.
 
     An object and the parts that were pushed later are one value, unless a part is wanted.
@@ -48,17 +48,19 @@ def is_same(present: Any, value: Any) -> bool:
 
 
 def parse_edits(
-    view: View, scope: str, texts: Mapping[str, str | None], shown: Mapping[str, Any]
+    snapshot: FleetSnapshot, scope: str, texts: Mapping[str, str | None], shown: Mapping[str, Any]
 ) -> tuple[dict[str, Any], list[str]]:
     """Return the values to push for changed texts, and the keys to unset.
 
     Of a dict, these are only the changed entries: the others can be defaults, or belong to other pushes. *shown* are
     the values that the person edited, with asterisks in place of passwords.
     """
-    own, present = merge(view.assignments(scope)), {it.info.key: it.value for it in view.settings(scope)}
+    own, present = merge(snapshot.assignments(scope)), {it.info.key: it.value for it in snapshot.settings(scope)}
     values: dict[str, Any] = {}
     unset: list[str] = []
-    for key, value in view.parse(scope, {key: _decode(shown.get(key), text) for key, text in texts.items()}).items():
+    for key, value in snapshot.parse(
+        scope, {key: _decode(shown.get(key), text) for key, text in texts.items()}
+    ).items():
         before, pushed = shown.get(key), look_up(own, key)
         if not isinstance(before, dict) or not isinstance(value, dict):
             values[key] = value

@@ -12,7 +12,7 @@ MAX_SCHEMAS_BYTES = 1_000_000
 """All schemas that a command reads. Reading them can take some seconds if they were made for that."""
 
 
-class Reports:
+class WorkerIndex:
     """Nothing of this is signed: it helps people, and nothing else depends on it."""
 
     def __init__(self, topics: Topics, workers: Iterable[Worker], schemas: Mapping[str, bytes]) -> None:

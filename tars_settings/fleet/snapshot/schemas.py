@@ -16,12 +16,12 @@ from tars_settings.protocol.names import ALL, KeySet, service_of
 from tars_settings.protocol.status import hash_schema
 from tars_settings.schema.lookup import find_keys, suggest
 from tars_settings.schema.model import Schema, SettingInfo, describe_message, mask_defaults, parse_schema
-from tars_settings.schema.validation import find_error
+from tars_settings.schema.validation import validation_error
 
 MAX_ERRORS = 10
 
 
-class ScopeReport:
+class ScopeSchema:
     """The workers of a scope, and what they say about its settings. Releases and services can differ."""
 
     def __init__(
@@ -156,7 +156,9 @@ class ScopeReport:
             if any(part.local for schema in self.schemas for part in schema.find(key)):
                 text = f"{key} never comes from the fleet: set it in the environment of each worker"
                 raise ObjectionError(text, is_mistake=True)
-        found = ((key, find_error(schema, key, value)) for schema in self.schemas for key, value in values.items())
+        found = (
+            (key, validation_error(schema, key, value)) for schema in self.schemas for key, value in values.items()
+        )
         if errors := list(dict.fromkeys(f"{key} {error}" for key, error in found if error)):
             more = [f"and {len(errors) - MAX_ERRORS} more errors"] if len(errors) > MAX_ERRORS else []
             raise ObjectionError("; ".join([*errors[:MAX_ERRORS], *more]), is_mistake=True)

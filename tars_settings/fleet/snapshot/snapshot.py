@@ -1,4 +1,4 @@
-"""`View`: what an operator's computer knows at one moment.
+"""`FleetSnapshot`: what an operator's computer knows at one moment.
 
 A worker has `live.current`, an object that never changes and that a push replaces. Operators have a view. All answers
 of a view belong together. None of them sends anything, waits for the network, or writes a file.
@@ -12,18 +12,18 @@ from typing import Any
 from msgspec.structs import replace
 
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.history.journals import Pushes
+from tars_settings.fleet.history.journals import Journals
 from tars_settings.fleet.history.log import Changes, PastPush, is_complete_at, list_assignments, rename
 from tars_settings.fleet.history.rollback import RollbackPlanner
-from tars_settings.fleet.snapshot.index import Reports
-from tars_settings.fleet.snapshot.schemas import ScopeReport
+from tars_settings.fleet.snapshot.index import WorkerIndex
+from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.settings import Setting, find_settings
 from tars_settings.fleet.snapshot.workers import Note, Worker, describe_problems, find_notes, has_received
 from tars_settings.protocol.entries import as_ordinary_keys
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment, effective, merge
 from tars_settings.protocol.names import ALL, KeySet, scopes_above, service_of
-from tars_settings.schema.encoding import to_pushed_value
+from tars_settings.schema.encoding import encode_value
 from tars_settings.schema.lookup import find_keys, suggest
 from tars_settings.schema.model import Schema, describe_message
 from tars_settings.schema.parsing import parse_texts
@@ -34,13 +34,13 @@ MAX_NAMES = 10
 MAX_REFUSALS = 10_000
 
 
-class View:
+class FleetSnapshot:
     """What was pushed is signed. What workers report is not: it helps people, and nothing else depends on it."""
 
-    def __init__(self, pushes: Pushes, reports: Reports) -> None:
+    def __init__(self, pushes: Journals, reports: WorkerIndex) -> None:
         self.pushes = pushes
         self.reports = reports
-        self._scope_reports: dict[str, ScopeReport] = {}
+        self._scope_reports: dict[str, ScopeSchema] = {}
         self._secrets: dict[str, set[str]] = {}
 
     # Scopes
@@ -94,7 +94,7 @@ class View:
 
     def check(self, scope: str, values: Mapping[str, Any], unset: Iterable[str] = ()) -> dict[str, Any]:
         """Return the values in JSON. Raises ObjectionError if they do not fit what workers say about their settings."""
-        report, json = self.report(scope), {key: to_pushed_value(key, value) for key, value in values.items()}
+        report, json = self.report(scope), {key: encode_value(key, value) for key, value in values.items()}
         report.check_masks(json)
         report.check_keys(values)
         self.require(scope, *unset)
@@ -220,12 +220,12 @@ class View:
 
     # Settings, as the workers describe them
 
-    def report(self, scope: str) -> ScopeReport:
+    def report(self, scope: str) -> ScopeSchema:
         """Return what the workers of a scope say about its settings."""
         if scope not in self._scope_reports:
             workers = self.workers(scope)
             schemas = self.reports.schemas(scope, workers)
-            self._scope_reports[scope] = ScopeReport(scope, workers, schemas, self._find_secrets)
+            self._scope_reports[scope] = ScopeSchema(scope, workers, schemas, self._find_secrets)
         return self._scope_reports[scope]
 
     def _find_secrets(self, service: str) -> set[str]:

@@ -15,7 +15,7 @@ from tars_settings.protocol.names import is_name, scopes_above
 from tars_settings.protocol.status import Status
 from tars_settings.protocol.store import JournalStore
 
-PATIENCE_S = 10
+GRACE_PERIOD_S = 10
 """How long a worker may take to receive a push before this is a problem."""
 
 PROBLEMS = {
@@ -138,7 +138,7 @@ def read_report(worker: Worker) -> Iterator[Note]:
 def find_notes(worker: Worker, store: JournalStore, now_unix_s: float) -> Iterator[Note]:
     """Yield everything that is known about a worker, its problems first: see `Fleet.notes`."""
     journals = [journal for scope in worker.scopes for journal in store.journals(scope)]
-    late = [journal for journal in journals if not 0 <= now_unix_s - journal.changed_at < PATIENCE_S]
+    late = [journal for journal in journals if not 0 <= now_unix_s - journal.changed_at < GRACE_PERIOD_S]
     report = list(read_report(worker))
     yield from (note for note in report if note.is_problem)
     if worker.is_online and store.cipher.read_key_id not in worker.status.read_keys:

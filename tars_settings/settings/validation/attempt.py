@@ -194,7 +194,7 @@ class Attempt(Generic[S]):
         return [assignment for leaf, assignment in leaves.items() if unused.isdisjoint(keys_above(leaf))]
 
 
-class Search(Generic[S]):
+class Resolver(Generic[S]):
     """Tries to make valid settings with different assignments.
 
     Values that were accepted before stay without a new validation until a push changes them, even if they would not be

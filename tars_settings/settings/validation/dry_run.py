@@ -12,7 +12,7 @@ from tars_settings.settings.validation.attempt import S
 from tars_settings.settings.validation.snapshot import select
 
 
-class Rehearsal(NamedTuple):
+class DryRun(NamedTuple):
     """What would become of the fleet's values."""
 
     refused: Sequence[Refusal]
@@ -22,9 +22,9 @@ class Rehearsal(NamedTuple):
     """Required settings without a value. Then pydantic does not reach the validators of the whole class."""
 
 
-def rehearse(model: type[S], local: LocalValues, assignments: Sequence[Assignment]) -> Rehearsal:
+def dry_run(model: type[S], local: LocalValues, assignments: Sequence[Assignment]) -> DryRun:
     """Validate the fleet's values with a class. Those of this process are used only for required settings."""
     required = {name for f in fields_of(model).values() if f.info and f.info.is_required() for name in f.inputs}
     values = {name: value for name, value in local.values.items() if name in required}
     snapshot, missing = select(model, replace(local, values=values, above={}), assignments)
-    return Rehearsal(snapshot.refused, (*snapshot.unknown, *snapshot.hidden), missing)
+    return DryRun(snapshot.refused, (*snapshot.unknown, *snapshot.hidden), missing)

@@ -17,10 +17,10 @@ from types import MappingProxyType
 from typing import Generic
 
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.precedence import Replacements
+from tars_settings.protocol.precedence import LastWriteIndex
 from tars_settings.protocol.status import Refusal
-from tars_settings.protocol.temporary import TAKE_BACK_S
-from tars_settings.settings.validation.attempt import AssignmentId, Attempt, S, Search, assignment_id, top_level_field
+from tars_settings.protocol.temporary import CANCEL_TTL_S
+from tars_settings.settings.validation.attempt import AssignmentId, Attempt, Resolver, S, assignment_id, top_level_field
 from tars_settings.settings.validation.timeline import Timeline
 
 MAX_WORK = 100_000
@@ -36,7 +36,7 @@ class Selection(Generic[S]):
     """One replay of a timeline. *first* is the failed validation of all assignments together."""
 
     def __init__(
-        self, search: Search[S], assignments: Sequence[Assignment], pinned: Iterable[Assignment], first: Attempt[S]
+        self, search: Resolver[S], assignments: Sequence[Assignment], pinned: Iterable[Assignment], first: Attempt[S]
     ) -> None:
         self._search = search
         self._first = first
@@ -65,7 +65,7 @@ class Selection(Generic[S]):
     def rejections(self, excluded: Excluded) -> list[Refusal]:
         """Return the rejections to report, oldest first: those of values that no accepted push has replaced."""
         current = _current(self._timeline.assignments(len(self._events)), excluded)
-        ids = {assignment_id(a) for a in current if a.for_s == TAKE_BACK_S or not a.is_ended}
+        ids = {assignment_id(a) for a in current if a.for_s == CANCEL_TTL_S or not a.is_ended}
         return [
             refusal
             for id_ in sorted(excluded, key=self._timeline.position)
@@ -183,7 +183,7 @@ class Selection(Generic[S]):
 def _current(assignments: Iterable[Assignment], excluded: Excluded) -> Iterator[Assignment]:
     """Yield the assignments that no later one of their scope replaces. Excluded assignments replace nothing."""
     for _, group in groupby(assignments, key=attrgetter("scope")):
-        later = Replacements()
+        later = LastWriteIndex()
         for assignment in reversed(list(group)):
             if not later.is_replaced(assignment.key, 0, assignment.for_s > 0):
                 yield assignment

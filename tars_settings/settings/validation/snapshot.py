@@ -26,7 +26,7 @@ from tars_settings.protocol.shadowing import find_shadowed
 from tars_settings.protocol.status import Refusal, Shadow
 from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.validation.aliases import PushedNames, separate_classes, use_field_names
-from tars_settings.settings.validation.attempt import Attempt, S, Search, assignment_id
+from tars_settings.settings.validation.attempt import Attempt, Resolver, S, assignment_id
 from tars_settings.settings.validation.selection import NOTHING, Excluded, Selection
 
 
@@ -74,7 +74,7 @@ def build_snapshot(
     Raises:
         ValidationError: the values of this process are invalid or incomplete. This happens only if they are new.
     """
-    search = Search(model, local, previous.settings if previous else None, former, settings)
+    search = Resolver(model, local, previous.settings if previous else None, former, settings)
     if previous is None:
         assignments = assignments or last_known_good()
     assignments = separate_classes(model, assignments)
@@ -101,7 +101,7 @@ def select(model: type[S], local: LocalValues, assignments: Sequence[Assignment]
 
     If there are such settings, the snapshot has no valid settings object.
     """
-    search = Search(model, local, None, None, None)
+    search = Resolver(model, local, None, None, None)
     assignments = separate_classes(model, assignments)
     named = use_field_names(model, assignments)
     selection = Selection(search, named, (), search.attempt(named))
@@ -125,7 +125,7 @@ def _use_part(
     assignments: Sequence[Assignment],
     previous: Snapshot[S] | None,
     last_known_good: Callable[[], Sequence[Assignment]],
-    search: Search[S],
+    search: Resolver[S],
 ) -> Snapshot[S]:
     """Return settings with a part of the assignments, after the *first* attempt with all of them failed."""
     has_new_values = search.has_new_local_values

@@ -14,7 +14,7 @@ from tars_settings.protocol.epochs import order_of
 from tars_settings.protocol.merge import Assignment, PushId
 from tars_settings.protocol.names import keys_above
 from tars_settings.protocol.reasons import rolled_back_since
-from tars_settings.protocol.temporary import TAKE_BACK_S, ends_at
+from tars_settings.protocol.temporary import CANCEL_TTL_S, ends_at
 from tars_settings.settings.validation.attempt import AssignmentId, assignment_id
 
 
@@ -102,12 +102,14 @@ def _removes_since(assignment: Assignment) -> int | None:
     if (since := rolled_back_since(assignment.reason)) is not None:
         return since
     # A temporary unset only hides a value for a while.
-    return 0 if assignment.for_s == TAKE_BACK_S or (assignment.is_unset and not assignment.for_s) else None
+    return 0 if assignment.for_s == CANCEL_TTL_S or (assignment.is_unset and not assignment.for_s) else None
 
 
 def _before_expiry(assignment: Assignment) -> Assignment:
     """Return an assignment as it was when it was pushed. One that cancels a temporary value never starts."""
-    return replace(assignment, is_ended=False) if assignment.is_ended and assignment.for_s > TAKE_BACK_S else assignment
+    return (
+        replace(assignment, is_ended=False) if assignment.is_ended and assignment.for_s > CANCEL_TTL_S else assignment
+    )
 
 
 def _with_expiries(events: Iterable[Event], pushes: dict[PushId, list[Assignment]]) -> Iterator[Event]:
