@@ -238,7 +238,7 @@ def _describe_setting(setting: Setting, inherited: Any, schema: Schema) -> Setti
         text="" if is_hidden else write(setting.value),
         inherited="" if info.secret else write(inherited),
         # The assignment of `audio` contains all settings below `audio`, secrets too.
-        assignment=assignment and replace(assignment, value=None),
+        assignment=assignment and replace(assignment, value=None, order=0),
         services=setting.services,
         source=setting.source,
     )

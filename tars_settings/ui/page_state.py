@@ -108,7 +108,8 @@ def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment) -> dict
     scope, key = assignment.scope, assignment.key
     shown = mask_value(snapshot.mask(scope, {key: assignment.value})[key], assignment.is_secret)
     text = write_text(snapshot.schema(service_of(scope)), key, shown)
-    return asdict(replace(assignment, value=None)) | {"text": text, "for_all_at": for_all_at(assignment)}
+    fields = {name: value for name, value in asdict(replace(assignment, value=None)).items() if name != "order"}
+    return fields | {"text": text, "for_all_at": for_all_at(assignment)}
 
 
 def _find_kept_values(fleet: Fleet, notes: Iterable[Note]) -> list[Note]:

@@ -15,9 +15,9 @@ import pytest
 from pydantic import ValidationError, model_validator
 
 from tars_settings import Settings, join
-from tars_settings.connection import client
-from tars_settings.connection import handler as delegate
+from tars_settings.connection import client, handler
 from tars_settings.connection.handler import ClientHandler, Subscriptions
+from tars_settings.connection.mqtt import Connection
 from tars_settings.errors import BrokerError
 from tars_settings.protocol import catchup
 from tars_settings.protocol.crypto import FleetKey, Signer
@@ -46,8 +46,8 @@ def test_a_worker_follows_again_after_a_thousand_failed_connections(
 ) -> None:
     monkeypatch.setattr(client, "MAX_RECONNECT_DELAY_S", 0.0)
     attempts = []
-    connect = client.Connection.open
-    monkeypatch.setattr(client.Connection, "open", lambda *args: (attempts.append(1), connect(*args)))
+    connect = Connection.open
+    monkeypatch.setattr(Connection, "open", lambda *args: (attempts.append(1), connect(*args)))
     fleet.broker.stop()
     with join(SttSettings) as live:
         wait_until(lambda: len(attempts) > 1100, 100)
@@ -99,11 +99,11 @@ def test_problems_that_alternate_are_logged_once(
 ) -> None:
     attempts = []
 
-    def fail(connection: client.Connection, timeout_s: float) -> None:
+    def fail(connection: Connection, timeout_s: float) -> None:
         attempts.append(1)
         raise BrokerError(f"no {'answer' if len(attempts) % 2 else 'route'}")
 
-    monkeypatch.setattr(client.Connection, "open", fail)
+    monkeypatch.setattr(Connection, "open", fail)
     with join(SttSettings):
         wait_until(lambda: len(attempts) > 10)
     assert caplog.messages == ["no answer", "no route"]
@@ -246,7 +246,7 @@ def test_a_denied_topic_is_tried_again(monkeypatch: pytest.MonkeyPatch) -> None:
         def subscriptions(self) -> list[str]:
             return ["a"]
 
-    monkeypatch.setattr(delegate, "RETRY_S", -1.0)
+    monkeypatch.setattr(handler, "RETRY_S", -1.0)
     requests: list[list[str]] = []
     link = Subscriptions(SimpleNamespace(subscribe=lambda topics, **_: requests.append(topics)))
     for answer, denied in (Subscribed(("a",), ("a",)), {"a": "let this user read it"}), (Subscribed(("a",)), {}):
