@@ -79,7 +79,7 @@ class FleetMachine(RuleBasedStateMachine):
         temporary = [entry.key for entry in own.log if self.now < entry.expires < math.inf]
         if not self._push(scope, changes, ttl, force=True):
             return
-        keys = [entry.key for entry in own.pushes[-1].entries]
+        keys, earlier = [entry.key for entry in own.pushes[-1].entries], own.pushes[-1].before
         if form == "to" and len(own.pushes) > 1:
             self._return_to(scope, own.pushes[-2])
         else:
@@ -87,8 +87,10 @@ class FleetMachine(RuleBasedStateMachine):
         if not any(overlaps(key, *temporary) for key in keys):  # A temporary value that was cancelled does not return.
             for host in self._online():
                 old, new = before[host.name], self.states[host.name]
-                # A rollback pushes the earlier value again. If the worker had rejected it, it may accept it now.
+                # A rollback pushes the earlier value again. A worker that had rejected it may now accept a part.
                 is_retried = not was_valid[host.name] and (new.values - old.values) & self.pushed & self._live_values()
+                is_part = any(overlaps(entry.key, *keys) and entry.key not in keys for entry in earlier)
+                is_retried = is_retried or (not was_valid[host.name] and is_part)
                 assert is_retried or new.comparable == old.comparable, f"{host.name} was not restored"
 
     @rule(pair=pairs, key=choices, variant=choices, thousands=st.tuples(*2 * [st.sampled_from([1, 2, 3])]))

@@ -1,7 +1,7 @@
 """Which values a worker rejects when pushes to several scopes conflict."""
 
 import pytest
-from pydantic import Field, model_validator
+from pydantic import BaseModel, Field, model_validator
 
 from tars_settings import Settings
 from tars_settings.protocol.merge import Assignment
@@ -22,6 +22,14 @@ class PoolSettings(Settings, service="app"):
         if self.low > self.high:
             raise ValueError("low is above high")
         return self
+
+
+class Pool(BaseModel):
+    size: int = Field(default=1, le=500)
+
+
+class NestedSettings(Settings, service="app"):
+    pool: Pool = Pool()
 
 
 def push(scope, undoes=0, ttl=0, **values):
@@ -101,3 +109,14 @@ def test_running_and_restarted_workers_resolve_a_conflict(steps, changed, reject
     for snapshot in (running, build_snapshot(PoolSettings, local, assignments_at(steps, now))):
         assert snapshot.settings.model_dump(exclude_defaults=True) == changed
         assert sorted(refusal.epoch for refusal in snapshot.refused) == rejected
+
+
+def test_a_part_that_was_unset_from_an_object_stays_gone():
+    steps = [
+        push(GROUP, pool={"size": 7}),
+        push(GROUP, **{"pool.size": 8}),
+        push(SERVICE, pool={"size": 600}),
+        push(GROUP, **{"pool.size": UNSET}),
+    ]
+    snapshot = build_snapshot(NestedSettings, read_local_values(NestedSettings), assignments_at(steps, 99))
+    assert (snapshot.settings.pool.size, [refusal.epoch for refusal in snapshot.refused]) == (1, [3])

@@ -106,7 +106,8 @@ class Selection(Generic[S]):
         if self._attempts_left > 0 and self._attempt({}, end).is_valid_so_far:
             return {}
         is_expiry = self._events[position].is_expiry
-        if (is_expiry or self._attempts_left > 0) and self._timeline.removed_by(position):
+        is_removal = self._timeline.removed_by(position) or self._timeline.trimmed_by(position)
+        if is_expiry or (is_removal and self._attempts_left > 0):
             if self._attempt(excluded, end).is_valid_so_far:
                 return self._retry(excluded, end)
             rewritten = self._replay_without_removed(excluded, position)
@@ -153,18 +154,25 @@ class Selection(Generic[S]):
         """Replay the timeline through a removal, without the values that it and the removals since then remove."""
         removed: dict[AssignmentId, None] = {}
         gone = {id_ for id_, refusal in excluded.items() if refusal is None}
+        tombstones: set[AssignmentId] = set()
         start, cursor = position, position + 1
         while cursor > start:  # Newest first: a removal that was itself rolled back removes nothing.
             cursor -= 1
+            ignored = {*excluded, *removed}
+            ids = self._timeline.removed_by(cursor, ignored)
             # A rejected rollback has still removed a value if the worker fell back to the one before it.
-            ids = self._timeline.removed_by(cursor, {*excluded, *removed})
             ids += [id_ for id_ in self._timeline.removed_by(cursor, removed) if id_ in gone]
             removed |= dict.fromkeys(ids)
-            start = min([start, *map(self._timeline.position, ids)])
+            if trimmed := self._timeline.trimmed_by(cursor):
+                tombstones |= {assignment_id(a) for a in self._events[cursor].assignments if a.is_unset} - ignored
+            start = min([start, *map(self._timeline.position, (*ids, *trimmed))])
         result: Excluded = {**self._excluded_before(start), **removed}
+        # A part of an object cannot be left out, so the tombstone that removes it applies from the start.
+        pinned, self._pinned = self._pinned, self._pinned | tombstones
         for cursor in range(start, position + 1):
             if not self._events[cursor].is_expiry:
                 result = self._accept_push(result, cursor)
+        self._pinned = pinned
         return result
 
     def _is_harmless(self, before: Excluded, after: Excluded, position: int) -> bool:
@@ -176,7 +184,7 @@ class Selection(Generic[S]):
         if not new.is_valid_so_far or not set(new.missing) <= set(present.missing):
             return False
         removed = self._timeline.removed_by(position)
-        since = min(map(self._timeline.position, removed)) if self._events[position].is_rollback else 0
+        since = min(map(self._timeline.position, removed), default=0) if self._events[position].is_rollback else 0
         return not any(after.get(id_) and self._timeline.position(id_) >= since for id_ in present.in_use())
 
 

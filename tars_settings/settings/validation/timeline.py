@@ -79,6 +79,18 @@ class Timeline:
             if earlier.for_s or not assignment.for_s
         ]
 
+    def trimmed_by(self, position: int) -> list[AssignmentId]:
+        """Return the earlier objects from which an event removes a part."""
+        event = self.events[position]
+        return [
+            assignment_id(earlier)
+            for assignment in event.assignments
+            if assignment.is_unset and not assignment.for_s
+            for key in keys_above(assignment.key)[1:]
+            for earlier in self._at_or_below[assignment.scope, key]
+            if earlier.key == key and isinstance(earlier.value, dict) and self._pushed_at[earlier.push] < position
+        ]
+
     def is_removed(self, id_: AssignmentId, end: int) -> bool:
         """Return whether an event before *end* removes an assignment."""
         return self._removed_at.get(id_, end) < end
