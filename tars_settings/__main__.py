@@ -1,4 +1,4 @@
-"""`python -m tars_settings` is the command `tars-settings`."""
+"""The entry point for `python -m tars_settings`, equivalent to the `tars-settings` command."""
 
 from tars_settings.cli import main
 

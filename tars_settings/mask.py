@@ -1,8 +1,9 @@
-"""Masks for secrets. This is the only module that decides which parts of a value people see.
+"""Secret masking. This is the only module that decides which parts of a value are displayed.
 
-- A secret is replaced as a whole. Its type, or a signed push, says that it is one.
-- A text is also replaced if its name has a word such as `password`: many classes declare an API key as a `str`.
-- In every other string, the credentials in URLs, DSNs and HTTP header lines are replaced.
+- A value that its type or a signed push marks as secret is masked entirely.
+- A string is also masked if its name contains a word such as `password`, because many classes declare API keys as plain
+  `str`.
+- In all other strings, credentials in URLs, DSNs and HTTP header lines are masked.
 """
 
 import re
@@ -10,20 +11,22 @@ from typing import Any
 from urllib.parse import unquote
 
 MASK = "**********"
-"""Is shown in place of a secret."""
+"""The placeholder displayed instead of a secret."""
 
 _WORD = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+")
-"""A word of a name such as `DB_PASSWORD`, `db.password` or `dbPassword`."""
+"""Matches each word in a name such as `DB_PASSWORD`, `db.password` or `dbPassword`."""
 _SECRET_WORD = re.compile("(apikey|credential|jwt|pass(code|phrase|wd|word)?|psk|pwd|secret|token)s?")
 _KEY_WORD = re.compile("keys?")
-"""With another word before it, this is a secret: `openai_key` and `openai.key`."""
+"""Indicates a secret only after another word, as in `openai_key` and `openai.key`."""
 _SECRET_HEADER = re.compile(r"\b(authorization|cookies?|(auth|authorization|cookie) header)$")
 """Matches the last words of a name only: `cookie_name` and `authorization_url` are not secret."""
 _SECRET_COLLECTION = re.compile(r"\b(apikeys|cookies|passwords|secrets|tokens|\w+ keys)$")
 """The name of a dict or model whose entries are all secret, such as `api_keys` in `api_keys.openai`."""
 
-_LOGIN = re.compile(r"(//[^/:\s]*:).*")
-_BARE_LOGIN = re.compile(r"""(^:|(?:^|(?<=["'=,(]))(?:sips?:)?(?!git@|(?:mailto|sips?|xmpp):|\w:\\)\w[\w.+%@-]*:).+""")
+_URL_CREDENTIALS = re.compile(r"(//[^/:\s]*:).*")
+_DSN_CREDENTIALS = re.compile(
+    r"""(^:|(?:^|(?<=["'=,(]))(?:sips?:)?(?!git@|(?:mailto|sips?|xmpp):|\w:\\)\w[\w.+%@-]*:).+"""
+)
 """`user:password` in a DSN without a scheme. Git remotes, `mailto:ann@host` and Windows paths only look like one."""
 _HEADER_LINE = re.compile(r"(authorization: *(?:basic|bearer|digest|token) +|cookie: *[\w.-]+=)\S.*", re.I)
 _PARAMETER = re.compile(r"((?:password|passwd|pwd|secret|token|(?:access|account|api|private)_?key)=)[^\s&;]+", re.I)
@@ -46,7 +49,7 @@ def _split_words(name: str) -> list[str]:
 
 
 def mask_value(value: Any, is_secret: bool = False, key: str = "") -> Any:
-    """Return a value as people see it. Without the *key* of its setting, only the names inside of a dict count."""
+    """Return a value with its secrets masked. Without the setting's *key*, only names inside dicts are checked."""
     if is_secret and value is not None:
         return MASK
     if isinstance(value, dict):
@@ -60,24 +63,24 @@ def mask_value(value: Any, is_secret: bool = False, key: str = "") -> Any:
 
 
 def mask_passwords(text: str) -> str:
-    """Return a text with asterisks in place of passwords, as in `mqtt://ann:secret@host` and `?password=secret`.
+    """Mask the passwords in a string, as in `mqtt://ann:secret@host` and `?password=secret`.
 
-    A password can contain any character, so it ends at the last `@` of the line. It is better to hide too much.
-    Without a scheme, as in `ann:secret@host`, whitespace ends the DSN: otherwise ordinary sentences would match.
+    A password can contain any character, so the mask errs on the safe side and extends to the last `@` on the line.
+    Without a scheme, as in `ann:secret@host`, whitespace terminates the DSN, or ordinary sentences would match.
     """
-    text = "\n".join(map(_mask_login, text.split("\n")))
+    text = "\n".join(map(_mask_url_credentials, text.split("\n")))
     if "@" in text:
-        text = re.sub(r"\S+", _mask_bare_login, text)
+        text = re.sub(r"\S+", _mask_dsn_credentials, text)
     return _HEADER_LINE.sub(rf"\1{MASK}", _PARAMETER.sub(rf"\1{MASK}", text))
 
 
-def _mask_login(line: str) -> str:
+def _mask_url_credentials(line: str) -> str:
     before, at, after = line.rpartition("@")
-    return _LOGIN.sub(rf"\1{MASK}", before) + at + after
+    return _URL_CREDENTIALS.sub(rf"\1{MASK}", before) + at + after
 
 
-def _mask_bare_login(word: re.Match[str]) -> str:
+def _mask_dsn_credentials(word: re.Match[str]) -> str:
     before, at, after = word[0].rpartition("@")
-    if "://" in before or after.startswith("sha256:"):  # a URL, or a container image with a digest
+    if "://" in before or after.startswith("sha256:"):  # A URL, or a container image with a digest.
         return word[0]
-    return _BARE_LOGIN.sub(rf"\1{MASK}", before) + at + after
+    return _DSN_CREDENTIALS.sub(rf"\1{MASK}", before) + at + after

@@ -1,4 +1,4 @@
-"""Text that people read."""
+"""String helpers for user-facing output."""
 
 import json
 import unicodedata
@@ -6,31 +6,31 @@ from collections.abc import Iterable, Sequence
 from typing import Protocol
 
 _JOINERS = "\u00ad\u200c\u200d"
-"""Invisible characters of ordinary texts: Persian words and emoji need them."""
+"""Invisible characters with legitimate uses, for example in Persian words and emoji."""
 
 
 def printable(text: str) -> str:
-    """Return text in one line that cannot control a terminal. All that is printed or logged passes through here.
+    """Return a single line that is safe for a terminal. All printed and logged output passes through here.
 
-    Control characters, line breaks, and marks that change the direction of the text are shown as codes.
+    Control characters, line breaks and bidirectional marks are replaced with escape sequences.
     """
     return text if text.isascii() and text.isprintable() else "".join(map(_escape, text))
 
 
 def has_words(texts: Iterable[str], words: str) -> bool:
-    """Return whether some texts contain all words of another one, in any order and case."""
+    """Return whether every search term in *words* occurs in *texts*, ignoring order and case."""
     text = " ".join(texts).lower()
     return all(word in text for word in words.lower().split())
 
 
 def list_names(names: Sequence[str], limit: int) -> str:
-    """Return the first names, and how many more there are."""
+    """Join up to *limit* names with commas, followed by the number omitted."""
     more = f" and {len(names) - limit} more" if len(names) > limit else ""
     return f"{', '.join(names[:limit])}{more}"
 
 
 def to_text(value: object) -> str:
-    """Return a value of a setting as people type it."""
+    """Format a value as it is written on the command line: strings verbatim, everything else as JSON."""
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
 
@@ -40,11 +40,11 @@ def _escape(char: str) -> str:
 
 
 class Authored(Protocol):
-    """Anything that knows who pushed it."""
+    """An object that records the author of a push."""
 
     @property
     def by(self) -> str:
-        """The person, as the computer of the writer named it. It can be empty."""
+        """The user, as reported by the writer's host. May be empty."""
 
     @property
     def writer(self) -> str:
@@ -52,5 +52,5 @@ class Authored(Protocol):
 
 
 def author(push: Authored) -> str:
-    """Return who pushed: the person, and the name of the writer's key if it differs."""
+    """Format the author of a push: the user, followed by the writer key's name if that differs."""
     return push.writer if push.by in ("", push.writer) else f"{push.by} ({push.writer})"

@@ -1,4 +1,4 @@
 """The version of this library."""
 
 VERSION = "0.5.0"
-"""The package is built with it. Programs made by PyInstaller have the module, but no metadata of packages."""
+"""The source of the package version. It is a constant because PyInstaller bundles omit package metadata."""

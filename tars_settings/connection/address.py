@@ -1,4 +1,4 @@
-"""The address of a broker, and the certificates for it."""
+"""Broker URLs and their TLS configuration."""
 
 import socket
 import ssl
@@ -11,17 +11,17 @@ from tars_settings.errors import BrokerError, ConfigurationError
 DEFAULT_PORTS = {"mqtt": 1883, "mqtts": 8883, "ws": 80, "wss": 443, "mqtt+unix": 0}
 AWS_PORT = 443
 AWS_DOMAINS = (".amazonaws.com", ".amazonaws.com.cn")
-"""Here, AWS finds out by names in the TLS handshake that a client speaks MQTT. Traefik refuses these names."""
+"""On port 443, AWS uses ALPN to recognize MQTT clients. Traefik rejects its protocol names, hence this check."""
 extra_schemes: set[str] = set()
 """Schemes added by `register_scheme`. `tars_settings.testing` adds `memory`."""
 
 
 @dataclass(frozen=True)
 class BrokerAddress:
-    """The location of a broker, and how to log in. `str()` and `repr()` do not show the password.
+    """A broker's location and credentials. `str()` and `repr()` omit the password.
 
-    *host* is the path of the socket if the scheme is `mqtt+unix`. *path* is the path of a websocket. *ca*, *cert* and
-    *key* are files: the authority that signed the broker's certificate, and the certificate and key of this client.
+    For `mqtt+unix`, *host* is the socket path. *path* is the WebSocket path. *ca*, *cert* and *key* are the file paths
+    of the CA certificate, the client certificate and the client's private key.
     """
 
     scheme: str
@@ -36,7 +36,7 @@ class BrokerAddress:
 
     @property
     def is_websocket(self) -> bool:
-        """Whether MQTT packets travel in a websocket."""
+        """Whether the connection uses WebSocket."""
         return self.scheme in ("ws", "wss")
 
     @property
@@ -46,13 +46,13 @@ class BrokerAddress:
 
     @classmethod
     def parse(cls, url: str) -> Self:
-        """Read a URL such as `mqtts://user:password@broker.example:8883?ca=/etc/ca.pem`.
+        """Parse a URL such as `mqtts://user:password@broker.example:8883?ca=/etc/ca.pem`.
 
-        Raises ConfigurationError if it is not valid. The message does not repeat the URL, which may contain a password.
+        Raises ConfigurationError if it is invalid. The message omits the URL, which may contain a password.
         """
         try:
             parts = urlsplit(url.strip())
-            if "," in parts.netloc.rpartition("@")[2]:  # Some other clients accept a list.
+            if "," in parts.netloc.rpartition("@")[2]:  # Some other clients accept a list of hosts.
                 raise _invalid("name one broker, or one DNS name for all")
             port = parts.port or DEFAULT_PORTS.get(parts.scheme, 0)
         except ValueError:
@@ -63,7 +63,7 @@ class BrokerAddress:
         is_unix = parts.scheme == "mqtt+unix"
         address = cls(
             scheme=parts.scheme,
-            # RFC 6874 writes the interface of a link-local address as [fe80::1%25eth0].
+            # RFC 6874 encodes the zone of a link-local address as [fe80::1%25eth0].
             host=unquote(parts.path) if is_unix else (parts.hostname or "").replace("%25", "%"),
             port=port,
             username=None if parts.username is None else unquote(parts.username),
@@ -105,14 +105,14 @@ def _invalid(problem: str) -> ConfigurationError:
 
 
 def tls_context(address: BrokerAddress) -> ssl.SSLContext:
-    """Return what an encrypted connection needs. Raises BrokerError if a certificate cannot be read."""
+    """Create the TLS context for a broker. Raises BrokerError if a certificate cannot be loaded."""
     try:
         context = ssl.create_default_context(cafile=address.ca)
         if address.ca:
-            # From Python 3.13 on, authorities that were made as mosquitto's manual says would be refused.
+            # Python 3.13 and later would reject a CA created by following mosquitto's documentation.
             context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         if address.cert:
-            context.load_cert_chain(address.cert, address.key, password="")  # never read it from the terminal
+            context.load_cert_chain(address.cert, address.key, password="")  # Never prompt for a passphrase.
         if address.port == AWS_PORT and address.host.endswith(AWS_DOMAINS) and not address.is_websocket:
             context.set_alpn_protocols(["x-amzn-mqtt-ca" if address.cert else "mqtt"])
     except OSError as error:

@@ -1,9 +1,9 @@
-"""Forks and the end of a process, for its clients.
+"""Fork safety and exit handling for all clients in a process.
 
-Their threads end before the fork, and others continue. Otherwise a lock that a thread holds would stay locked in the
-child, and Python would warn about a fork of a process with several threads.
+Client threads stop before a fork, and new ones start afterwards. Otherwise a lock held by a thread would stay locked in
+the child, and Python would warn about forking a multi-threaded process.
 
-Code in C can fork without Python's hooks. Then a child has no thread that follows the fleet, until `notice_fork`.
+C code can fork without running Python's hooks. Such a child receives no updates until `notice_fork` is called.
 """
 
 import atexit
@@ -18,17 +18,17 @@ TIMEOUT_S = 1.0
 
 
 clients: WeakSet[Any] = WeakSet()
-"""Each `Client`, which describes the methods that are called here."""
+"""Every started `Client`. That class documents the fork hooks called here."""
 process_lock = threading.RLock()
-"""Held while the process forks, and while clients start and end."""
+"""Held during a fork, and while clients start and stop."""
 _process_id = os.getpid()
 
 
 def notice_fork() -> None:
-    """Let the clients of this process continue if it was forked without Python's hooks. Otherwise, do nothing."""
+    """Restart the clients if this process was forked without Python's hooks. Otherwise do nothing."""
     if os.getpid() == _process_id:
         return
-    # A thread of the parent may have held the lock. It does not exist here.
+    # The lock may be held by a parent thread that does not exist in this process.
     is_locked = process_lock.acquire(timeout=TIMEOUT_S)
     if os.getpid() != _process_id:
         _restart_clients()
@@ -36,10 +36,10 @@ def notice_fork() -> None:
         process_lock.release()
 
 
-def find_fork_problem() -> str:
-    """Return why processes that are forked from this one will not follow the fleet, or an empty text.
+def diagnose_fork() -> str:
+    """Return why children forked from this process will not receive updates, or an empty string.
 
-    uWSGI loads the program in one process, and forks the others without Python's hooks.
+    uWSGI loads the application in one process and forks its workers without running Python's hooks.
     """
     uwsgi: Any = sys.modules.get("uwsgi")
     will_fork = uwsgi and not uwsgi.worker_id() and (uwsgi.masterpid() or uwsgi.numproc > 1)

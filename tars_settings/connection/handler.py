@@ -1,4 +1,4 @@
-"""The process that a client connects, as the client sees it."""
+"""The callbacks through which a worker or an operator plugs into a `Client`, and their subscriptions."""
 
 import math
 import time
@@ -9,50 +9,50 @@ from tars_settings.connection.transport import Transport
 from tars_settings.protocol.events import Publish, Received, Subscribed
 
 RETRY_S = 60.0
-"""When to subscribe again to topics that the broker has denied."""
+"""The delay before retrying a denied subscription."""
 
 
 class ClientHandler:
-    """The part of a process that a client works for. All methods are called on the client's thread."""
+    """The callbacks of a client's owner. They run on the client's thread unless noted otherwise."""
 
     continues_after_fork = True
     """Whether a forked child also needs the client."""
 
     turn = 0
-    """How many other processes of this host report before this one."""
+    """This process's position when the processes on a host stagger their reports."""
 
     @property
     def helper(self) -> Thread | None:
-        """A thread of the delegate that must end before the process forks."""
+        """A thread of the handler that must exit before the process forks."""
         return None
 
     def subscriptions(self) -> Collection[str]:
-        """Return the topics whose messages `receive` gets. This is called after all events."""
+        """Return the topics to deliver to `receive`. Called after each batch of events."""
         return ()
 
     def own_topics(self) -> Collection[str]:
-        """Return more topics, on which `receive` gets only what others publish."""
+        """Return topics that this process publishes to, and on which `receive` gets only other clients' messages."""
         return ()
 
     def optional_topics(self) -> Collection[str]:
-        """Return topics that this process can do without: some brokers end a session that may not read a topic."""
+        """Return topics that this process can do without. Some brokers drop the session if a topic is denied."""
         return ()
 
     def last_will(self) -> Publish | None:
-        """Return what the broker publishes if this process disappears."""
+        """Return the MQTT will, which the broker publishes if this process disconnects unexpectedly."""
         return None
 
     def update_settings(self) -> None:
-        """Compute the settings again, because journals changed."""
+        """Recompute the settings after the journals have changed."""
 
     def save(self) -> None:
-        """Store what this process needs to start without the network. Raises StorageError."""
+        """Persist what this process needs to start offline. Raises StorageError."""
 
     def receive(self, message: Received) -> None:
-        """Take a message that is not for the peer."""
+        """Handle a message that is not for the peer."""
 
     def announcements(self) -> Iterable[Publish]:
-        """Return the messages to publish now. This is called after all events."""
+        """Return the messages to publish now. Called after each batch of events."""
         return ()
 
     def farewell(self) -> Iterable[Publish]:
@@ -60,44 +60,44 @@ class ClientHandler:
         return ()
 
     def release(self) -> None:
-        """Give back what belongs to this process. This is the last call."""
+        """Release the handler's resources. This is the last callback."""
 
     def restart_after_fork(self) -> None:
-        """Get ready to work in a forked child. This is called on the thread that forked."""
+        """Reinitialize in a forked child. Called on the thread that forked."""
 
 
 class Subscriptions:
-    """One connection to the broker, and what a delegate has subscribed to."""
+    """A broker connection and the handler's subscriptions on it."""
 
     def __init__(self, connection: Transport) -> None:
         self.connection = connection
         self.started_s = time.monotonic()
         self.denied: dict[str, str] = {}
-        """Topics of the delegate that the broker does not let it read, with what to do."""
+        """The handler's topics that the broker denied, each with a hint for the operator."""
         self._subscriptions: set[str] = set()
         self._retry_s = math.inf
 
-    def subscribe(self, delegate: ClientHandler, may_read: Callable[[str], bool]) -> None:
-        """Subscribe to all topics that the delegate needs now."""
-        if time.monotonic() > self._retry_s:  # The access rules may be repaired by now.
+    def subscribe(self, handler: ClientHandler, may_read: Callable[[str], bool]) -> None:
+        """Subscribe to any topics that the handler needs and that are not yet subscribed."""
+        if time.monotonic() > self._retry_s:  # The ACLs may have been fixed by now.
             self._retry_s = math.inf
             self._subscriptions -= self.denied.keys()
-        needed, own = delegate.subscriptions(), delegate.own_topics()
-        optional = filter(may_read, delegate.optional_topics())
+        needed, own = handler.subscriptions(), handler.own_topics()
+        optional = filter(may_read, handler.optional_topics())
         for wanted, skip_own in ((needed, False), (own, True), (optional, False)):
             if topics := set(wanted) - self._subscriptions:
                 self._subscriptions |= topics
                 self.connection.subscribe(sorted(topics), skip_own=skip_own)
 
-    def receive(self, answer: Subscribed) -> None:
-        """Remember which subscriptions the broker denies."""
-        for topic in self._subscriptions.intersection(answer.topics):
+    def receive(self, suback: Subscribed) -> None:
+        """Record which subscriptions the broker denied."""
+        for topic in self._subscriptions.intersection(suback.topics):
             self.denied.pop(topic, None)
-            if topic in answer.denied:
-                self.denied[topic] = answer.advice
+            if topic in suback.denied:
+                self.denied[topic] = suback.advice
                 self._retry_s = time.monotonic() + RETRY_S
 
     def publish(self, messages: Iterable[Publish]) -> None:
-        """Publish messages of the delegate and of other threads."""
+        """Publish messages on this connection, in order."""
         for message in messages:
             self.connection.publish(message.topic, message.payload, retain=message.retain)

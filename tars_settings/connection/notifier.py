@@ -1,4 +1,4 @@
-"""Waiting for a condition, from threads and from asyncio tasks alike."""
+"""A condition variable that both threads and asyncio tasks can wait on."""
 
 import math
 import os
@@ -13,30 +13,30 @@ if TYPE_CHECKING:
 
 RETRY_S = 5.0
 MAX_WAIT_S = 0.5 if os.name == "nt" else threading.TIMEOUT_MAX
-"""On Windows before Python 3.14, Ctrl-C has no effect while a thread waits."""
+"""On Windows before Python 3.14, Ctrl-C cannot interrupt a waiting thread."""
 
 T = TypeVar("T")
 
 
 class Notifier:
-    """A lock that guards some state, and a way to wait until that state satisfies a condition.
+    """A lock that guards shared state, with blocking and async waits for a condition on that state.
 
-    Conditions are called with the lock held, so they must be fast and must not call the user's code.
+    Conditions run with the lock held, so they must be fast and must not call user code.
     """
 
     def __init__(self) -> None:
         self.reset()
 
     def reset(self) -> None:
-        """Forget all threads and tasks that wait: a forked child does not have them."""
+        """Discard the lock and all waiters, which do not exist in a forked child."""
         self.lock = threading.RLock()
         self._changed = threading.Condition(self.lock)
         self._futures: set[asyncio.Future[None]] = set()
         self.retry: Callable[[], object] | None = None
-        """Called every few seconds while a thread waits, if the thread that would notify it could not be started."""
+        """Called every few seconds by waiting threads if the notifying thread could not be started."""
 
     def notify(self) -> None:
-        """Let all threads and tasks that wait look at the state again."""
+        """Wake all waiting threads and tasks to re-evaluate their conditions."""
         with self.lock:
             self._changed.notify_all()
             futures, self._futures = self._futures, set()
@@ -45,7 +45,7 @@ class Notifier:
                 future.get_loop().call_soon_threadsafe(_finish, future)
 
     def wait(self, condition: Callable[[], T], timeout_s: float | None = None) -> T:
-        """Block until *condition* returns a true value or the time is over, and return its last result."""
+        """Block until *condition* returns a truthy value or the timeout elapses. Return its last result."""
         end_s = math.inf if timeout_s is None else time.monotonic() + timeout_s
         with self.lock:
             while not (result := condition()) and (left_s := end_s - time.monotonic()) > 0:
@@ -55,8 +55,8 @@ class Notifier:
             return result
 
     async def wait_async(self, condition: Callable[[], T], timeout_s: float | None = None) -> T:
-        """Do the same as `wait` without blocking the event loop."""
-        import asyncio  # takes 20 ms, and the command line does not need it
+        """Like `wait`, without blocking the event loop."""
+        import asyncio  # Slow to import, and the CLI does not need it.
 
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):

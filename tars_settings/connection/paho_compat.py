@@ -1,6 +1,6 @@
-"""Clients of paho-mqtt that behave alike with version 1.6 and 2.
+"""A compatibility layer that makes paho-mqtt 1.6 behave like version 2.
 
-Other MQTT libraries in the same program may need version 1.6.
+Other MQTT libraries in the same application may require 1.6.
 """
 
 import socket
@@ -15,24 +15,24 @@ from paho.mqtt.packettypes import PacketTypes
 
 
 def create_client(client_id: str, version: int, transport: str) -> Client:
-    """Return a client whose callbacks get the arguments of version 2, after `translate_callbacks()`."""
+    """Create a paho client. Call `translate_callbacks()` on a `LegacyClient` to get version 2 callbacks."""
     options: Any = {"protocol": version, "transport": transport, "reconnect_on_failure": False}
     if hasattr(paho, "CallbackAPIVersion"):
         return Client(paho.CallbackAPIVersion.VERSION2, client_id, **options)
     if transport == "unix":
-        options["transport"] = "tcp"  # until the socket is opened
-    return OldClient(client_id, **options)  # type: ignore[arg-type]
+        options["transport"] = "tcp"  # `_create_socket_connection` opens the Unix socket instead.
+    return LegacyClient(client_id, **options)  # type: ignore[arg-type]
 
 
-class OldClient(Client):
-    """The client of paho-mqtt 1.6.1. That is the last release before 2, so its private methods stay as they are."""
+class LegacyClient(Client):
+    """The paho-mqtt 1.6.1 client. That is the final 1.x version, so the private methods used here will not change."""
 
     connect_timeout: float
     _keepalive: Any
     _ping_s: int
 
     def translate_callbacks(self) -> None:
-        """Call the callbacks, which must be set already, with the arguments of version 2."""
+        """Wrap the callbacks so that they receive version 2 arguments. They must already be set."""
         callbacks: Any = self
         on_connect, on_disconnect = callbacks.on_connect, callbacks.on_disconnect
         on_subscribe, on_publish = callbacks.on_subscribe, callbacks.on_publish
@@ -56,13 +56,13 @@ class OldClient(Client):
         callbacks.on_subscribe, callbacks.on_publish = subscribed, published
 
     def _handle_disconnect(self) -> Any:
-        """Take the broker's reason also from a short packet, which paho 1.6 ignores."""
+        """Read the broker's reason code even from a short DISCONNECT packet, where paho 1.6 ignores it."""
         reason = self._in_packet["packet"][:1] or b"\0"
         self._loop_rc_handle(_reason(PacketTypes.DISCONNECT, reason[0]))
         return 0
 
     def _create_socket_connection(self) -> socket.socket:
-        # Until the session begins, paho 1.6 waits for answers as long as for a ping.
+        # paho 1.6 uses the keepalive interval as its handshake timeout.
         self._ping_s, self._keepalive = self._keepalive, self.connect_timeout
         self._connect_timeout = self.connect_timeout
         if not self._host.startswith("/"):
@@ -84,7 +84,7 @@ def _reason(packet_type: int, answer: Any, meanings: Mapping[int, int] = Mapping
 
 
 _REFUSALS = {1: 0x84, 2: 0x85, 3: 0x88, 4: 0x86, 5: 0x87}
-"""Answers of an MQTT 3.1.1 broker, with the reason codes of MQTT 5 that mean the same."""
+"""Maps MQTT 3.1.1 CONNACK return codes to MQTT 5 reason codes."""
 
 _ERRORS = {**dict.fromkeys(range(0x80), 0x80), paho.MQTT_ERR_KEEPALIVE: 0x8D, paho.MQTT_ERR_PROTOCOL: 0x82}
-"""Paho's errors, likewise."""
+"""Maps paho's error codes to MQTT 5 reason codes."""

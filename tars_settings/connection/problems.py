@@ -1,4 +1,4 @@
-"""Why a process is not connected, and what to do next."""
+"""Error messages and hints for connection failures."""
 
 import socket
 import ssl
@@ -13,7 +13,7 @@ INCOMPLETE_READ = "the read timed out before it was complete. Try again, or chec
 
 
 def explain(error: Exception) -> str:
-    """Return one sentence for the reason, and one with advice."""
+    """Return the cause of a connection error, followed by a hint."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return _CERTIFICATE_PROBLEMS.get(error.verify_code, f"{error.verify_message}. Check the broker's certificate")
     for kind, explanation in _NETWORK_PROBLEMS.items():
@@ -32,7 +32,7 @@ _CERTIFICATE_PROBLEMS = {
     **dict.fromkeys((62, 64), _OTHER_HOST),
     **dict.fromkeys(range(80, 94), _INCOMPLETE),
 }
-"""By OpenSSL's number of the error."""
+"""Messages by OpenSSL verification error code."""
 
 _NETWORK_PROBLEMS: dict[type[Exception], str] = {
     socket.gaierror: "the host is not known. Check its name, and the network of this machine",

@@ -1,4 +1,4 @@
-"""Direct access to single retained messages of a broker, without a peer."""
+"""Reading and writing individual retained messages directly, without a peer."""
 
 import time
 
@@ -34,7 +34,7 @@ def write_retained(connection: Connection, topic: str, payload: bytes) -> None:
     """Publish a retained message and read it back. Raises BrokerError if the broker does not return it."""
     connection.publish(topic, payload)
     end_s = time.monotonic() + TIMEOUT_S
-    while read_retained(connection, topic, RETRY_S) != payload:  # NATS confirms a message before it stores it.
+    while read_retained(connection, topic, RETRY_S) != payload:  # NATS acknowledges a message before storing it.
         if time.monotonic() > end_s:
             raise BrokerError(
                 f"the broker does not return messages on {topic}. Allow this user to read and write them, and enable "

@@ -1,4 +1,4 @@
-"""Shortening a journal without losing a value (PROTOCOL rules W2 and W3)."""
+"""Journal compaction: dropping superseded assignments without losing a value (PROTOCOL rules W2 and W3)."""
 
 from collections.abc import Collection, Container, Iterable, Iterator, Sequence
 from typing import NamedTuple
@@ -13,31 +13,31 @@ EpochAndKey = tuple[int, str]
 
 
 class Entry(NamedTuple):
-    """A delta in a journal, and its JSON, which can have fields that this release does not know."""
+    """A delta with its original JSON, which may contain fields that this version does not know."""
 
     text: bytes
     delta: Delta | None
-    """None if this release cannot interpret the delta. Then it stays as it is."""
+    """None if this version cannot interpret the delta. Compaction leaves such an entry untouched."""
 
     @property
     def epoch(self) -> int:
-        """The number of the push."""
+        """The epoch of the delta, even if the delta cannot be interpreted."""
         return self.delta.epoch if self.delta else parse_epoch(self.text)
 
 
-def shorten(
+def compact(
     entries: Sequence[Entry],
     number_complete: int,
     complete_since: int,
     ungranted: Collection[EpochAndKey],
     refusals: Collection[EpochAndKey],
 ) -> Iterator[tuple[list[Entry], int]]:
-    """Yield what a journal keeps, with the epoch since which nothing is missing. Each result is shorter than the last.
+    """Yield increasingly compact versions of a journal, each with the epoch since which its history is complete.
 
-    At first, the newest deltas are complete, and values stay that workers use in place of refused ones. At the end,
-    only the newest value of each key is left, without reasons.
+    The first version keeps the latest deltas intact, and the values that workers fall back to after a rejection. The
+    last keeps only the latest value of each key, and only the final delta's reason.
     """
-    rejected = {*ungranted, *find_refused((entry.delta for entry in entries if entry.delta), refusals)}
+    rejected = {*ungranted, *rejected_assignments((entry.delta for entry in entries if entry.delta), refusals)}
     for number in range(number_complete, -1, -1):
         yield prune(entries, number, complete_since, rejected)
     kept, since = prune(entries, 0, complete_since, ungranted)
@@ -48,10 +48,11 @@ def shorten(
 def prune(
     entries: Sequence[Entry], number_complete: int, complete_since: int, rejected: Collection[EpochAndKey]
 ) -> tuple[list[Entry], int]:
-    """Drop assignments that later ones replaced, but nothing from the newest deltas.
+    """Drop superseded assignments from all but the latest *number_complete* deltas.
 
-    Return the rest, and the epoch since which nothing is missing. Nothing else may be dropped: it would come back with
-    the first old disk. A *rejected* assignment does not replace one that is not rejected, because that one is used.
+    Returns the remaining entries and the epoch since which the history is complete. Nothing else may be dropped,
+    because any stale replica would resurrect it. A *rejected* assignment does not supersede an accepted one, which
+    workers still use.
     """
     number_old = max(0, len(entries) - number_complete)
     everything, accepted = LastWriteIndex(to_journal_key), LastWriteIndex(to_journal_key)
@@ -72,17 +73,17 @@ def prune(
     is_complete = True
     for position, entry in enumerate(entries[:number_old]):
         if entry.delta:
-            gone = {key for key in entry.delta.keys if is_replaced(entry.delta, key, position)}
-            is_complete = is_complete and not gone
+            superseded = {key for key in entry.delta.keys if is_replaced(entry.delta, key, position)}
+            is_complete = is_complete and not superseded
             last_epoch = entry.delta.epoch
-            entry = _without_keys(entry, gone) if gone else entry
+            entry = _without_keys(entry, superseded) if superseded else entry
         if entry.delta is None or entry.delta.keys:
             kept.append(entry)
     return [*kept, *entries[number_old:]], complete_since if is_complete else max(complete_since, last_epoch)
 
 
-def find_refused(deltas: Iterable[Delta], refusals: Collection[EpochAndKey]) -> set[EpochAndKey]:
-    """Return the assignments that workers refuse. A refusal without a key belongs to the whole push."""
+def rejected_assignments(deltas: Iterable[Delta], refusals: Collection[EpochAndKey]) -> set[EpochAndKey]:
+    """Return the assignments that workers reject. A rejection without a key covers the whole push."""
     keys_by_epoch: dict[int, set[str]] = {}
     for epoch, key in refusals:
         keys_by_epoch.setdefault(epoch, set()).add(key)
@@ -100,10 +101,10 @@ def _without_reason(entry: Entry) -> Entry:
     return _replace(entry, replace(entry.delta, reason="")) if entry.delta else entry
 
 
-def _without_keys(entry: Entry, gone: Container[str]) -> Entry:
+def _without_keys(entry: Entry, superseded: Container[str]) -> Entry:
     assert entry.delta
-    values = {key: value for key, value in entry.delta.values.items() if key not in gone}
-    removed = tuple(key for key in entry.delta.removed if key not in gone)
+    values = {key: value for key, value in entry.delta.values.items() if key not in superseded}
+    removed = tuple(key for key in entry.delta.removed if key not in superseded)
     return _replace(entry, replace(entry.delta, values=values, removed=removed))
 
 

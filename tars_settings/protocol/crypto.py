@@ -25,20 +25,21 @@ TAG_BYTES = 16
 
 
 def short_hash(data: bytes) -> str:
-    """Return the first 16 bytes of SHA-512 of *data* in hex: the id of a key or of a signed line."""
+    """Return the id of a key or signed line: the first 16 bytes of its SHA-512 digest, in hex."""
     return crypto_hash_sha512(data)[:16].hex()
 
 
 @lru_cache(1024)
 def derive_key(key: bytes, name: str) -> bytes:
-    """Return a key for one purpose, from which neither *key* nor other derived keys can be computed (M2)."""
+    """Derive a subkey for one purpose. It reveals neither *key* nor any other subkey (M2)."""
     return hmac.digest(key, name.encode(), "sha256")
 
 
 def encrypt(key: bytes, topic: str, content: bytes, compression_level: int = -1) -> bytes:
-    """Return the payload for *topic* (M1).
+    """Compress and encrypt *content* for *topic* (M1).
 
-    The nonce is made of the content. So all peers make the same payload of it, and need no good random numbers.
+    Encryption is deterministic: the nonce is derived from the content, so all peers produce the same payload and none
+    needs a secure random source.
     """
     compressed = zlib.compress(content, compression_level)
     nonce = hmac.digest(key, b"nonce " + topic.encode() + b" " + compressed, "sha256")[:NONCE_BYTES]
@@ -46,32 +47,32 @@ def encrypt(key: bytes, topic: str, content: bytes, compression_level: int = -1)
 
 
 def sealed_size(content: bytes) -> int:
-    """Return the size of the payload that `encrypt` makes of *content*."""
+    """Return the size of *content* after compression and encryption."""
     return NONCE_BYTES + len(zlib.compress(content)) + TAG_BYTES
 
 
 def decrypt(keys: Sequence[bytes], topic: str, payload: bytes) -> bytes | None:
-    """Return the content of a payload, or None if no key decrypts it or if it is too large (M1)."""
+    """Return a payload's plaintext, or None if no key decrypts it or it exceeds the size limit (M1)."""
     for key in keys:
         try:
             compressed = _open(payload[NONCE_BYTES:], topic.encode(), payload[:NONCE_BYTES], key)
             decompressor = zlib.decompressobj()
             content = decompressor.decompress(compressed, MAX_CONTENT_BYTES)
-        except (CryptoError, ValueError, zlib.error):  # ValueError: shorter than an empty message.
+        except (CryptoError, ValueError, zlib.error):  # ValueError: the payload is too short.
             continue
         return content if decompressor.eof else None
     return None
 
 
 class ReplyKey:
-    """A new pair of keys, for answers that only this process can read. Other members of the fleet cannot."""
+    """An ephemeral key pair for query responses, which no other member of the fleet can decrypt."""
 
     def __init__(self) -> None:
         self._public_key, self._private_key = crypto_box_keypair()
         self.address = self._public_key.hex()
 
     def open(self, sealed: bytes) -> bytes:
-        """Return the content of an answer, or an empty one if it is for somebody else."""
+        """Decrypt a response. Return empty bytes if it was sealed for another key."""
         try:
             return crypto_box_seal_open(sealed, self._public_key, self._private_key)
         except CryptoError:
@@ -79,12 +80,12 @@ class ReplyKey:
 
 
 def seal(address: str, content: bytes) -> bytes:
-    """Encrypt an answer for the owner of a mailbox."""
+    """Encrypt a response for the `ReplyKey` with this address."""
     return crypto_box_seal(content, bytes.fromhex(address))
 
 
 class Signer:
-    """A private Ed25519 key: of a writer, or the root key that signs trust documents."""
+    """An Ed25519 private key: a writer key, or the root key that signs trust documents."""
 
     def __init__(self, seed: bytes) -> None:
         self._key = SigningKey(seed)
@@ -93,7 +94,7 @@ class Signer:
 
     @classmethod
     def parse(cls, text: str) -> "Signer":
-        """Read the form that `str()` returns. Raises ConfigurationError for anything else."""
+        """Parse the format that `str()` returns. Raises ConfigurationError if the key is invalid."""
         label, _, encoded = text.strip().partition(":")
         seed = _from_base64(encoded) if label == "private" else b""
         if len(seed) != 32:
@@ -107,23 +108,23 @@ class Signer:
         return f"<Signer {self.key_id}>"
 
     def sign(self, purpose: str, fleet_id: str, body: bytes) -> str:
-        """Return the signature of a journal's or trust document's body in hex (M3)."""
+        """Return the hex signature of a message body (M3)."""
         return self._key.sign(_signed_bytes(purpose, fleet_id, self.key_id, body)).signature.hex()
 
 
 def verify(public_key: str, purpose: str, fleet_id: str, body: bytes, signature: str) -> bool:
-    """Return whether the owner of *public_key* signed *body* for this purpose and fleet (M3)."""
+    """Return whether *signature* is valid for this key, purpose, fleet and body (M3)."""
     try:
         message = _signed_bytes(purpose, fleet_id, key_id(public_key), body)
         VerifyKey(bytes.fromhex(public_key)).verify(message, bytes.fromhex(signature))
     except (CryptoError, ValueError):
         return False
-    return len(signature) == 128  # `fromhex` skips blanks.
+    return len(signature) == 128  # `fromhex` ignores whitespace.
 
 
 @lru_cache(1024)
 def key_id(public_key: str) -> str:
-    """Return the id of a public key: for a writer's key, the writer's id."""
+    """Return the id of a public key. The id of a writer key is also the writer's id."""
     return short_hash(bytes.fromhex(public_key))
 
 
@@ -132,28 +133,28 @@ def _signed_bytes(purpose: str, fleet_id: str, signer_id: str, body: bytes) -> b
 
 
 class FleetKey(Struct, frozen=True):
-    """The public key of the first root, and the keys that decrypt messages (M2). Each worker has one.
+    """The first root's public key and the symmetric keys that decrypt messages (M2). Every worker needs one.
 
-    The text form is `_all:<data>`, or `<service>:<data>` for a key that reads the messages of one service only. While
-    the read key is replaced, the variable contains two keys, separated by a comma. The first one encrypts.
+    The string format is `_all:<data>`, or `<service>:<data>` for a key restricted to one service. During a rotation,
+    the environment variable holds two comma-separated keys, and the first is used for encryption.
     """
 
     root: str
-    """The first root's public key. Its id is the id of the fleet."""
+    """The first root's public key, whose id is the fleet id."""
     service: str
     read_keys: tuple[bytes, ...]
-    """The first one encrypts. In a key for one service, each consists of the key of `_all` and that of the service."""
+    """The first key encrypts. In a service key, each item is the `_all` subkey followed by the service's subkey."""
     later_roots: tuple[str, ...] = ()
-    """The ids of later roots that this member knows. They have their own variable, which earlier releases ignore."""
+    """The pinned ids of later roots. They come from a separate environment variable, which older versions ignore."""
 
     @classmethod
     def create(cls, root: str, read_key: bytes) -> "FleetKey":
-        """Return the key of a whole fleet."""
+        """Return a key for all services of a fleet."""
         return cls(root, ALL, (read_key,))
 
     @classmethod
     def parse(cls, text: str) -> "FleetKey":
-        """Read the form that `str()` returns. Raises ConfigurationError for anything else."""
+        """Parse the format that `str()` returns. Raises ConfigurationError if the key is invalid."""
         root, service = "", ""
         read_keys: list[bytes] = []
         for part in text.split(","):
@@ -168,7 +169,7 @@ class FleetKey(Struct, frozen=True):
         return cls(root, service, tuple(read_keys))
 
     def with_later_roots(self, text: str) -> "FleetKey":
-        """Return the key with the ids of later roots from their variable. Raises ConfigurationError for other texts."""
+        """Return a copy that pins these comma-separated root ids. Raises ConfigurationError if one is invalid."""
         ids = tuple(part.strip() for part in text.split(","))
         if not all(re.fullmatch("[0-9a-f]{32}", root_id) for root_id in ids):
             raise ConfigurationError("not the id of a root key: copy it again from `tars-settings keys worker _all`")
@@ -186,9 +187,9 @@ class FleetKey(Struct, frozen=True):
         return key_id(self.root)
 
     def keys_for(self, service: str) -> tuple[bytes, ...]:
-        """Return the encryption keys of a service, or of `_all`. The first one encrypts; all are tried to decrypt.
+        """Return the subkeys of a service or of `_all`. The first encrypts, and all are tried for decryption.
 
-        Returns an empty tuple for a service that this key cannot read.
+        Returns an empty tuple if this key has no access to the service.
         """
         if self.service == ALL:
             return tuple(derive_key(key, service) for key in self.read_keys)
@@ -198,45 +199,45 @@ class FleetKey(Struct, frozen=True):
 
     @property
     def read_key_ids(self) -> tuple[str, ...]:
-        """The ids of the read keys, which a fleet key for one service shares with the key of the whole fleet (T8)."""
+        """The ids of the read keys. A service key has the same ids as the key that it was derived from (T8)."""
         return tuple(map(short_hash, self.keys_for(ALL)))
 
     def with_last(self, read_key_ids: Collection[str]) -> "FleetKey":
-        """Return the same key, but read keys with these ids come last, so that they do not encrypt (T8)."""
+        """Return a copy with these read keys moved to the end, so that they are not used for encryption (T8)."""
         keys = sorted(zip(self.read_key_ids, self.read_keys, strict=True), key=lambda pair: pair[0] in read_key_ids)
         return replace(self, read_keys=tuple(key for _, key in keys))
 
     def for_service(self, service: str) -> "FleetKey":
-        """Return a key that reads the messages of one service, and nothing of other services."""
+        """Return a key restricted to one service and `_all`."""
         pairs = zip(self.keys_for(ALL), self.keys_for(service), strict=True)
         return FleetKey(self.root, service, tuple(common + own for common, own in pairs), self.later_roots)
 
 
 class Cipher:
-    """Encrypts and decrypts the messages of a fleet, each with the key of its service."""
+    """Encrypts and decrypts a fleet's messages, choosing the subkey by the topic's service."""
 
     def __init__(self, fleet_key: FleetKey, topics: Topics) -> None:
         self._fleet_key = fleet_key
         self._topics = topics
 
     def encrypt(self, topic: str, content: bytes) -> bytes:
-        """Return the payload of a message. Raises ConfigurationError if the fleet key belongs to another service."""
+        """Encrypt a message. Raises ConfigurationError if the fleet key is restricted to another service."""
         keys = self._fleet_key.keys_for(self._topics.service(topic))
         if not keys:
             raise ConfigurationError(f"the fleet key is for {self._fleet_key.service} only and cannot write to {topic}")
         return encrypt(keys[0], topic, content)
 
     def decrypt(self, topic: str, payload: bytes) -> bytes | None:
-        """Return the content of a message, or None if it is garbage."""
+        """Return a message's plaintext, or None if it cannot be decrypted."""
         return decrypt(self._fleet_key.keys_for(self._topics.service(topic)), topic, payload)
 
     @cached_property
     def read_key_id(self) -> str:
-        """The id of the read key that encrypts."""
+        """The id of the read key used for encryption."""
         return self._fleet_key.read_key_ids[0]
 
     def find_read_key(self, topic: str, payload: bytes) -> str:
-        """Return the id of the read key that a message is encrypted with, or an empty text if it is garbage."""
+        """Return the id of the read key that decrypts a message, or an empty string if none does."""
         keys = zip(self._fleet_key.read_key_ids, self._fleet_key.keys_for(self._topics.service(topic)), strict=False)
         return next((key_id for key_id, key in keys if decrypt([key], topic, payload) is not None), "")
 
@@ -246,7 +247,7 @@ def _to_base64(data: bytes) -> str:
 
 
 def _from_base64(text: str) -> bytes:
-    """Decode URL-safe or standard Base64, with optional padding. Return no bytes if the text is invalid."""
+    """Decode URL-safe or standard Base64, with optional padding. Return empty bytes for invalid input."""
     standard = text.replace("-", "+").replace("_", "/")
     try:
         return base64.b64decode(standard + "=" * (-len(text) % 4), validate=True)

@@ -1,7 +1,7 @@
-"""Dict entries whose names no field can have, such as `quotas.living-room` (PROTOCOL rules K1 and S1).
+"""Dict entries whose names are not identifiers, such as `quotas.living-room` (PROTOCOL rules K1 and S1).
 
-Journals store them under a separate prefix, so that versions before 0.4.0 keep them without reading them. This module
-is the only place where that matters: everything above it sees an ordinary key below the dict.
+Journals store them under a separate prefix, so that versions before 0.4.0 preserve but ignore them. This module hides
+that encoding: higher layers see an ordinary key below the dict.
 """
 
 from collections import defaultdict
@@ -16,9 +16,9 @@ from tars_settings.protocol.names import is_entry, keys_above, to_journal_key
 
 
 def as_ordinary_keys(assignments: Sequence[Assignment]) -> Sequence[Assignment]:
-    """Return the assignments of one scope in a form in which the spelling of a name makes no difference.
+    """Normalize one scope's assignments so that prefixed entries behave like ordinary keys.
 
-    The tombstones that accompany a dict are dropped. Entries that a dict's writer did not know are repeated after it.
+    The tombstones that accompany a dict are dropped. Entries that the dict's writer had not seen are repeated after it.
     """
     if not any(is_entry(assignment.key) for assignment in assignments):
         return assignments
@@ -35,9 +35,9 @@ def as_ordinary_keys(assignments: Sequence[Assignment]) -> Sequence[Assignment]:
 
 
 def tombstones(values: Mapping[str, Any], removed: Iterable[str], stored: Sequence[Assignment]) -> list[str]:
-    """Return the entries that a push must unset, because it replaces their dict with one that lacks them.
+    """Return the entries that a push must unset because it replaces their dict with one that omits them.
 
-    *stored* are all assignments of the scope as the journals have them, expired ones included.
+    *stored* lists all of the scope's assignments as the journals store them, including expired ones.
     """
     changes = dict.fromkeys(removed) | dict(values)
     entries = {a.key for a in effective(stored, to_journal_key) if not a.is_unset}
@@ -45,7 +45,7 @@ def tombstones(values: Mapping[str, Any], removed: Iterable[str], stored: Sequen
 
 
 def _unknown_entries(assignments: Sequence[Assignment]) -> dict[int, list[Assignment]]:
-    """Return copies of the entries that outlive a later dict, by the `id` of the assignment that they follow."""
+    """Return copies of the entries that outlive a later dict, keyed by the `id` of the assignment that they follow."""
     permanent = effective((assignment for assignment in assignments if not assignment.for_s), to_journal_key)
     later: dict[str, tuple[int, Assignment]] = {a.key: (n, a) for n, a in enumerate(permanent) if not is_entry(a.key)}
     result, repeated = defaultdict[int, list[Assignment]](list), set[str]()
@@ -61,7 +61,7 @@ def _unknown_entries(assignments: Sequence[Assignment]) -> dict[int, list[Assign
 
 
 def _is_lacking(changes: Mapping[str, Any], key: str) -> bool:
-    """Return whether a key is an entry, and some changes replace what is around it with something that lacks it."""
+    """Return whether *key* is an entry whose parent *changes* replaces with a value that omits the entry."""
     around = [upper for upper in keys_above(key)[1:] if upper in changes] if is_entry(key) else []
     return bool(around) and not _contains(around[0], changes[around[0]], key)
 

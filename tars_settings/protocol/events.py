@@ -1,4 +1,4 @@
-"""Events that a peer receives, and effects that it returns."""
+"""The inputs (events) and outputs (effects) of the `Peer` state machine."""
 
 from typing import NamedTuple
 
@@ -8,7 +8,7 @@ from tars_settings.protocol.lines import Line
 
 
 class Event(Struct, frozen=True):
-    """An event for a peer."""
+    """The base class of all inputs to a peer."""
 
 
 class Connected(Event, frozen=True):
@@ -16,22 +16,22 @@ class Connected(Event, frozen=True):
 
 
 class Disconnected(Event, frozen=True):
-    """The connection ended."""
+    """The connection was closed or lost."""
 
     reason: str = ""
 
 
 class Subscribed(Event, frozen=True):
-    """The broker answered a subscription."""
+    """The broker acknowledged a subscription."""
 
     topics: tuple[str, ...]
     denied: tuple[str, ...] = ()
     advice: str = "let this user read it"
-    """What to do about denied topics."""
+    """A hint on how to get access to the denied topics."""
 
 
 class Received(Event, frozen=True):
-    """A message arrived. *retained* is true if the broker had stored it and sent it because of a subscription."""
+    """A message arrived. *retained* is true if the broker replayed it from storage in response to a subscription."""
 
     topic: str
     payload: bytes
@@ -45,51 +45,51 @@ class OtherReceived(Event, frozen=True):
 
 
 class PublishDenied(Event, frozen=True):
-    """The broker refused a message. Only MQTT 5 brokers report this."""
+    """The broker rejected a message. Only MQTT 5 brokers report this."""
 
     topic: str
     reason: str
 
 
 class Written(Event, frozen=True):
-    """This process signed a journal or trust document. *lines* is everything that belongs on the topic."""
+    """This process signed a journal or trust document. *lines* is the topic's complete new content."""
 
     topic: str
     lines: tuple[Line, ...]
 
 
 class TakenBack(Event, frozen=True):
-    """The broker did not accept a message of this process. *payload* is what the topic had before; it may be empty."""
+    """A write that the broker did not accept is reverted. *payload* is the topic's previous message, possibly empty."""
 
     topic: str
     payload: bytes
 
 
 class ScopesAdded(Event, frozen=True):
-    """The process needs more scopes. *messages* are those that its disk has."""
+    """The process needs additional scopes. *messages* is the content of its local replica."""
 
     scopes: tuple[str, ...]
     messages: dict[str, bytes]
 
 
 class CatchUpRequested(Event, frozen=True):
-    """The process needs to know everything that the broker has at this moment, or only on some topics."""
+    """The process needs an up-to-date read of *topics*, or of all topics if none are given."""
 
     topics: tuple[str, ...] = ()
 
 
 class TimerElapsed(Event, frozen=True):
-    """The time that `Peer.next_timer_s` names has come."""
+    """The clock has reached `Peer.next_timer_s`."""
 
 
 class Subscribe(Struct, frozen=True):
-    """Subscribe to these topics in one packet. The broker repeats its messages, also for a subscription that exists."""
+    """Subscribe to these topics in one packet. The broker resends retained messages even for existing subscriptions."""
 
     topics: tuple[str, ...]
 
 
 class Publish(Struct, frozen=True):
-    """Publish a message with QoS 1. The broker stores it, unless it is a question or an answer."""
+    """Publish a message. All except queries and their responses are retained and use QoS 1."""
 
     topic: str
     payload: bytes
@@ -97,15 +97,15 @@ class Publish(Struct, frozen=True):
 
 
 class Save(Struct, frozen=True):
-    """Store what `Peer.messages` returns for these topics on disk, in place of what is stored there."""
+    """Write the result of `Peer.messages` for these topics to the local replica."""
 
     topics: tuple[str, ...]
     is_urgent: bool = False
-    """Whether to do so before the program uses the new settings."""
+    """Whether the write must precede the application's use of the new settings."""
 
 
 class SettingsChanged(Struct, frozen=True):
-    """Journals or the trust document changed, or a temporary value ended: compute the settings again."""
+    """The settings must be recomputed: a journal or the trust document changed, or a temporary value expired."""
 
 
 Effect = Subscribe | Publish | Save | SettingsChanged
@@ -115,6 +115,6 @@ class Now(NamedTuple):
     """The time of an event."""
 
     s: float
-    """A monotonic clock."""
+    """Monotonic time in seconds."""
     unix_s: float
-    """Seconds since 1970. This clock may be wrong, and it may jump."""
+    """Wall time as a Unix timestamp. It may be skewed and may jump."""

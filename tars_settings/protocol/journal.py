@@ -32,23 +32,23 @@ class Delta(Struct, frozen=True, omit_defaults=True, dict=True):
 
     epoch: Epoch
     at: Count
-    """Seconds since 1970 on the writer's clock."""
+    """A Unix timestamp from the writer's clock."""
     by: str = ""
     reason: str = ""
     values: dict[str, Any] = field(name="set", default_factory=dict)
     removed: tuple[str, ...] = field(name="unset", default=())
     for_s: Count = 0
-    """The number of seconds for which a temporary delta applies. 0 means that it is permanent."""
+    """The TTL in seconds, or 0 for a permanent delta."""
     time: Count = 0
-    """When the push was made, if *at* does not say it (V2)."""
+    """The time of the push, if it differs from *at* (V2)."""
     secret: tuple[str, ...] = ()
-    """All keys whose values in this scope are secret, changed or not, so that every operator's computer masks them."""
+    """All secret keys of the scope, changed or not, so that every operator can mask their values."""
     signers: tuple[str, ...] = ()
-    """The names of the writers who signed the push before this one took it over (X1), the first one first."""
+    """The names of the writers who signed the push before a takeover (X1), original author first."""
     after: Count = 0
-    """The epoch of the last push that the writer knew. 0 if that is the number before *epoch*."""
+    """The epoch of the last push that the writer had seen, or 0 if that is `epoch - 1`."""
     order: Count = 0
-    """The place among the pushes to other scopes, in milliseconds. 0 if the time of the push already gives it (W8)."""
+    """The sort key across scopes, in milliseconds, or 0 if the timestamp already gives the right order (W8)."""
 
     @cached_property
     def keys(self) -> tuple[str, ...]:
@@ -57,17 +57,17 @@ class Delta(Struct, frozen=True, omit_defaults=True, dict=True):
 
 
 Deltas = Mapping[bytes, Delta | None]
-"""Deltas by their JSON. None if this release cannot interpret a delta (J2)."""
+"""Deltas keyed by their JSON. The value is None if this version cannot interpret the delta (J2)."""
 
 
-class _Number(Struct):
-    """What every release can read of a delta."""
+class _EpochOnly(Struct):
+    """The part of a delta that every version can parse."""
 
     epoch: Epoch
 
 
-class _LaterDelta(_Number):
-    """The form in which a later release writes what earlier ones must not apply."""
+class _FutureDelta(_EpochOnly):
+    """The format that newer versions use for deltas that older ones must not apply."""
 
     for_s: dict[str, Raw]
 
@@ -89,9 +89,9 @@ class Journal(Struct, frozen=True, dict=True):
     trust_version: int = 0
     complete_since: int = 0
     deltas_by_text: Deltas = {}
-    """All deltas in the order of the journal."""
+    """All deltas, in journal order."""
     has_lone_surrogate: bool = False
-    """Whether a text has half of a surrogate pair. The first release skips the whole journal."""
+    """Whether a string contains a lone surrogate, which makes version 0.1.0 skip the whole journal."""
 
     @property
     def id(self) -> str:
@@ -100,7 +100,7 @@ class Journal(Struct, frozen=True, dict=True):
 
     @property
     def is_used(self) -> bool:
-        """Whether this release knows what the journal means."""
+        """Whether this version supports the journal's format."""
         return self.line.version == VERSION
 
     @cached_property
@@ -116,7 +116,7 @@ class Journal(Struct, frozen=True, dict=True):
 
     @cached_property
     def skipped_epochs(self) -> tuple[int, ...]:
-        """The epochs of the deltas that have no effect, because this release cannot interpret them."""
+        """The epochs of the deltas that this version skips because it cannot interpret them."""
         if len(self.deltas) == len(self.deltas_by_text):
             return ()
         if not self.is_used:
@@ -125,49 +125,49 @@ class Journal(Struct, frozen=True, dict=True):
 
     @cached_property
     def changed_at(self) -> int:
-        """When the last push was written, on the clock of its writer. 0 if the journal has none."""
+        """The writer's timestamp of the latest push, or 0 if the journal is empty."""
         return max((delta.time or delta.at for delta in self.deltas), default=0)
 
     @cached_property
     def last_epoch(self) -> int:
-        """The highest epoch in this journal; 0 if it has no delta."""
+        """The highest epoch in this journal, or 0 if it is empty."""
         return max((delta.epoch for delta in self._parsed_deltas), default=0)
 
     @cached_property
     def sealed_bytes(self) -> int:
-        """The size of a message with this journal alone."""
+        """The size of an encrypted message that contains only this journal."""
         return sealed_size(self.line.text)
 
     def covers(self, other: "Journal") -> bool:
-        """Return whether this journal replaces every assignment of the other one (J4)."""
+        """Return whether this journal contains or supersedes every assignment in *other* (J4)."""
         if self.line.version > other.line.version or self.has_lone_surrogate > other.has_lone_surrogate:
-            return False  # Releases that read the other journal could not read this one.
+            return False  # Some versions that can read `other` cannot read this journal.
         missing = other.deltas_by_text.keys() - self.deltas_by_text.keys()
         return all(self._replaces(other.deltas_by_text[text]) for text in missing)
 
     def _replaces(self, delta: Delta | None) -> bool:
-        if delta is None:  # A later release may interpret it.
+        if delta is None:  # A newer version may be able to interpret it.
             return False
         if delta.epoch > self.last_epoch:
             return not delta.keys
-        return all(self._replacements.is_replaced(key, delta.epoch, delta.for_s > 0) for key in delta.keys)
+        return all(self._last_writes.is_replaced(key, delta.epoch, delta.for_s > 0) for key in delta.keys)
 
     @cached_property
-    def _replacements(self) -> LastWriteIndex:
+    def _last_writes(self) -> LastWriteIndex:
         """The highest epoch of each key."""
-        replacements = LastWriteIndex(to_journal_key)
+        index = LastWriteIndex(to_journal_key)
         for delta in sorted(self._parsed_deltas, key=attrgetter("epoch")):
             for key in delta.keys:
-                replacements.add(key, delta.epoch, delta.for_s > 0)
-        return replacements
+                index.add(key, delta.epoch, delta.for_s > 0)
+        return index
 
 
 def parse_journal(
     line: Line, scope: str, writer: Writer, fleet_id: str, older: Iterable[Journal] = (), others: Iterable[Writer] = ()
 ) -> Journal | None:
-    """Return the journal in a line, or None if this writer did not sign it for this scope (J1).
+    """Verify and parse a journal. Return None unless *writer* signed it for this scope (J1).
 
-    Deltas that the writer's *older* journals have are taken from there: that is faster. Signatures of *others* stay.
+    Deltas already parsed in the writer's *older* journals are reused for speed. Valid signatures by *others* are kept.
     """
     signed = line.signed_by([writer.key], "journal", fleet_id, (other.key for other in others))
     if signed is None:
@@ -179,26 +179,26 @@ def parse_journal(
         return None
     known = {text: delta for journal in older for text, delta in journal.deltas_by_text.items()}
     deltas: dict[bytes, Delta | None] = {}
-    for text in map(bytes, body.deltas):  # Of equal deltas, the last one counts (J3).
+    for text in map(bytes, body.deltas):  # The last of several identical deltas counts (J3).
         deltas[text] = deltas.pop(text, None) or known.get(text) or parse_delta(text)
     return Journal(signed, writer.id, body.trust, body.complete_since, deltas, has_lone_surrogate)
 
 
 def parse_epoch(text: bytes) -> int:
-    """Return the epoch of a delta, also if this release cannot interpret the delta. It is 0 if there is none."""
-    number = parse_json(text, _Number)
-    return number.epoch if number else 0
+    """Return a delta's epoch, even if this version cannot interpret the delta, or 0 if it has none."""
+    parsed = parse_json(text, _EpochOnly)
+    return parsed.epoch if parsed else 0
 
 
-def is_for_later_releases(text: bytes) -> bool:
-    """Return whether a delta was written by a later release, which knows what it means."""
-    return parse_json(text, _LaterDelta) is not None
+def is_future_delta(text: bytes) -> bool:
+    """Return whether a delta uses the format reserved for newer versions."""
+    return parse_json(text, _FutureDelta) is not None
 
 
 def parse_delta(data: bytes | Raw) -> Delta | None:
-    """Return a delta, or None if this release cannot interpret it (J2)."""
+    """Parse a delta. Return None if this version cannot interpret it (J2)."""
     delta = parse_json(data, Delta)
-    if delta is None and MARK in (text := bytes(data)):  # It has no effect, but a later push can replace it.
+    if delta is None and MARK in (text := bytes(data)):  # It has no effect, but a later push can supersede it.
         delta = parse_json(replace_marks(text), Delta)
     keys = delta.keys if delta else ()
     if delta is None or len(set(keys)) != len(keys) or not all(map(is_key, keys)):
@@ -206,32 +206,32 @@ def parse_delta(data: bytes | Raw) -> Delta | None:
     return _with_keys(delta, from_journal_key) if ENTRY.encode() in bytes(data) else delta
 
 
-def encode_delta(delta: Delta, former: bytes = b"{}") -> bytes:
-    """Return the JSON of a delta, with all fields of its *former* JSON that this release does not know."""
+def encode_delta(delta: Delta, previous: bytes = b"{}") -> bytes:
+    """Encode a delta as JSON, preserving the unknown fields of its *previous* encoding."""
     has_entries = any(map(is_entry, (*delta.keys, *delta.secret)))
-    return encode_over(_with_keys(delta, to_journal_key) if has_entries else delta, former)
+    return encode_over(_with_keys(delta, to_journal_key) if has_entries else delta, previous)
 
 
-def _with_keys(delta: Delta, change: Callable[[str], str]) -> Delta:
-    values = {change(key): value for key, value in delta.values.items()}
-    removed, secret = tuple(map(change, delta.removed)), tuple(map(change, delta.secret))
+def _with_keys(delta: Delta, convert: Callable[[str], str]) -> Delta:
+    values = {convert(key): value for key, value in delta.values.items()}
+    removed, secret = tuple(map(convert, delta.removed)), tuple(map(convert, delta.secret))
     return replace(delta, values=values, removed=removed, secret=secret)
 
 
 def collect_deltas(journals: Iterable[Journal], *later: Deltas) -> dict[bytes, Delta | None]:
-    """Return the deltas that one writer's journals have side by side, and later ones, in their order (J3)."""
+    """Return the deltas of one writer's concurrent journals, followed by *later* ones, in order (J3)."""
     result: dict[bytes, Delta | None] = {}
     for deltas in (*(journal.deltas_by_text for journal in sorted(journals, key=attrgetter("id"))), *later):
         for text, delta in deltas.items():
-            if MARK not in text:  # Earlier releases would skip the whole journal.
-                result.pop(text, None)  # Of equal deltas, the last one counts.
+            if MARK not in text:  # Older versions would skip the whole journal.
+                result.pop(text, None)  # The last of several identical deltas counts.
                 result[text] = delta
     return result
 
 
 def drop_covered(journals: Iterable[Journal]) -> tuple[Journal, ...]:
-    """Return the journals of one writer and scope that exist side by side (J4, J5). The order has no effect."""
-    # Of equal lines, the one with the most signatures stays. Members can change a version, because it is not signed.
+    """Return the journals of one writer and scope that no other covers, regardless of input order (J4, J5)."""
+    # Among duplicates, keep the best-signed line. The format version is unsigned, so any member can alter it.
     by_signatures = sorted(journals, key=lambda journal: sorted(journal.line.signatures))
     candidates = {(journal.line.version, journal.id): journal for journal in by_signatures}.values()
     kept = [a for a in candidates if not any(_is_dropped_for(a, b) for b in candidates if b is not a)]
@@ -243,7 +243,7 @@ def drop_covered(journals: Iterable[Journal]) -> tuple[Journal, ...]:
 
 
 def _fit_on_topic(journals: Collection[Journal]) -> bool:
-    """Return whether peers read a message with all these journals."""
+    """Return whether a message with all these journals is within the size that peers accept."""
     content_bytes = sum(len(journal.line.text) + 1 for journal in journals)
     return content_bytes <= MAX_CONTENT_BYTES and sum(journal.sealed_bytes for journal in journals) <= MAX_TOPIC_BYTES
 

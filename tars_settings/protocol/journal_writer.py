@@ -1,4 +1,4 @@
-"""Writing a journal (PROTOCOL section 8)."""
+"""Building and signing a writer's journal (PROTOCOL section 8)."""
 
 from collections.abc import Collection, Iterable
 from operator import attrgetter
@@ -8,7 +8,7 @@ from msgspec import Raw
 
 from tars_settings.errors import PushError
 from tars_settings.limits import MAX_CONTENT_BYTES, MAX_INTEGER, MAX_JOURNAL_BYTES
-from tars_settings.protocol.compaction import Entry, EpochAndKey, shorten
+from tars_settings.protocol.compaction import Entry, EpochAndKey, compact
 from tars_settings.protocol.crypto import Signer, sealed_size
 from tars_settings.protocol.journal import (
     Delta,
@@ -26,11 +26,11 @@ from tars_settings.protocol.takeover import NO_TAKEOVER, Takeover
 from tars_settings.protocol.trust import Writer
 
 COMPLETE_DELTAS = 10
-"""How many of the newest deltas keep all of their assignments, so that they can be undone (W2)."""
+"""The number of recent deltas that compaction leaves intact, so that they can be rolled back (W2)."""
 REVISION_KEY = "_"
-"""Not a setting: names of fields do not begin with an underscore.
+"""A dummy key that cannot collide with a setting, because field names never start with an underscore.
 
-Its epochs count from 1. Operators with 0.1.0 would take the highest one for the last push, and cannot take it back.
+Its epochs count from 1: version 0.1.0 would treat a high epoch as the last push, and could not roll it back.
 """
 
 
@@ -43,13 +43,13 @@ def sign_journal(
     refusals: Collection[EpochAndKey] = (),
     max_bytes: int = MAX_JOURNAL_BYTES,
 ) -> Line:
-    """Return the writer's new journal: all deltas of its present journals, and the new ones (W2).
+    """Return the writer's new signed journal: its current deltas plus the new ones, compacted (W2).
 
-    *refusals* are the values that workers report as refused. Such a worker uses the value before it, so the journal
-    keeps that one too. If the message has no room for it, `complete_since` of the journal is the last epoch.
+    *refusals* are the values that workers have rejected. Those workers fall back to the previous value, so the journal
+    keeps that value too. If it does not fit, the journal's `complete_since` is the last epoch.
 
-    Raises PushError if the writer may not set one of the keys, if workers could not read a delta, or if the journal is
-    larger than *max_bytes*, which brokers retain (W4).
+    Raises PushError if the writer lacks permission for a key, if workers could not parse a delta, or if the journal
+    exceeds *max_bytes*, the size that brokers retain (W4).
     """
     signed = [*new_deltas, *filter(None, takeover.deltas.values())]
     writer = check_grants(store, scope, signer, (key for delta in signed for key in delta.keys))
@@ -62,15 +62,15 @@ def sign_journal(
     deltas = collect_deltas(own_journals, takeover.deltas, new)
     changed = Journal(Line("", b"", {}), writer.id, deltas_by_text=deltas)
     if (new_deltas or takeover.deltas) and any(journal.covers(changed) for journal in own_journals):
-        # The old journal has the same epochs, so peers could keep it. With a new value of another key they do not.
+        # The old journal has the same epochs, so peers might prefer it. A write to the dummy key prevents that.
         revisions = [delta.epoch for delta in deltas.values() if delta and REVISION_KEY in delta.keys]
         revision = Delta(1 + max(revisions, default=0), 0, removed=(REVISION_KEY,), for_s=1)
         deltas[encode_delta(revision)] = revision
     entries = sorted((Entry(text, delta) for text, delta in deltas.items()), key=attrgetter("epoch"))
     complete_since = max([takeover.complete_since, *(journal.complete_since for journal in own_journals)])
 
-    ungranted = _find_ungranted(writer, scope, deltas)
-    for kept, since in shorten(entries, COMPLETE_DELTAS, complete_since, ungranted, refusals):
+    ungranted = _ungranted_assignments(writer, scope, deltas)
+    for kept, since in compact(entries, COMPLETE_DELTAS, complete_since, ungranted, refusals):
         line = _sign(store, scope, signer, kept, since)
         if sealed_size(line.text) <= max_bytes and len(line.text) <= MAX_CONTENT_BYTES:
             return line
@@ -81,7 +81,7 @@ def sign_journal(
 
 
 def check_grants(store: JournalStore, scope: str, signer: Signer, keys: Iterable[str]) -> Writer:
-    """Return the writer. Raises PushError if it may not set one of the keys, or if one is not valid."""
+    """Return the signer's writer. Raises PushError if it is unlisted, or if a key is invalid or not granted."""
     writer = store.trust.writers.get(signer.key_id)
     if writer is None:
         raise PushError(
@@ -97,8 +97,8 @@ def check_grants(store: JournalStore, scope: str, signer: Signer, keys: Iterable
     return writer
 
 
-def _find_ungranted(writer: Writer, scope: str, deltas: Deltas) -> set[EpochAndKey]:
-    """Return the assignments that have no effect, because the grants do not include all keys of their push (J2)."""
+def _ungranted_assignments(writer: Writer, scope: str, deltas: Deltas) -> set[EpochAndKey]:
+    """Return the assignments that are ignored because the grants do not cover every key of their push (J2)."""
     without_effect = [delta for delta in deltas.values() if delta and not writer.may_set(scope, *delta.keys)]
     return {(delta.epoch, key) for delta in without_effect for key in delta.keys}
 
@@ -111,7 +111,7 @@ def _sign(store: JournalStore, scope: str, signer: Signer, entries: Iterable[Ent
 
 def _check_readable(delta: Delta) -> None:
     try:
-        text = b"[[[%s]]]" % encode_delta(delta)  # As deep as it is nested in a line.
+        text = b"[[[%s]]]" % encode_delta(delta)  # The nesting depth that a delta has inside a line.
     except (TypeError, ValueError, RecursionError):
         text = b""
     is_readable = parse_delta(text[3:-3]) == delta and all(is_plain(to_journal_key(key)) for key in delta.keys)

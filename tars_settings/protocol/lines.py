@@ -1,4 +1,4 @@
-"""Signed lines, of which journals and trust documents consist (PROTOCOL rules M3, M4, M5)."""
+"""Signed lines: the envelope format of journals and trust documents (PROTOCOL rules M3, M4, M5)."""
 
 import re
 from collections.abc import Collection, Iterable
@@ -16,9 +16,9 @@ _TO_BRACES = bytes.maketrans(b"[]", b"{}")
 _OTHERS = bytes(set(range(256)) - set(b'"[]{}'))
 
 MARK = b"\xff"
-"""Takes the place of the backslash in half of a surrogate pair. No text in UTF-8 has this byte."""
+"""Replaces the backslash in the escape of a lone surrogate. This byte never occurs in valid UTF-8."""
 _ESCAPES = re.compile(rb"\\u[dD][89abAB]..\\u[dD][c-fC-F]..|(\\u[dD][89a-fA-F]..)|\\.")
-"""All escapes in JSON. The group matches the halves that are alone."""
+"""Matches every JSON escape. The group captures lone surrogates."""
 
 T = TypeVar("T")
 
@@ -33,23 +33,23 @@ class Line(Struct, frozen=True):
     """One signed line. Its body is parsed only after a signature was verified."""
 
     id: str
-    """The id of the body. Lines with the same id are equal (M4)."""
+    """The hash of the body. Lines with the same id are equal (M4)."""
     body: bytes
     signatures: dict[str, str]
     version: int = VERSION
-    """A line with a higher version is passed on, and has no effect here (M5)."""
+    """The format version. Lines in a newer format are relayed but not applied (M5)."""
 
     @property
     def text(self) -> bytes:
-        """The line as it is written."""
+        """The line in its wire format."""
         return msgspec.json.encode(_Envelope(self.version, self.signatures, Raw(self.body)))
 
     def signed_by(
         self, public_keys: Collection[str], purpose: str, fleet_id: str, others: Iterable[str] = ()
     ) -> "Line | None":
-        """Return the line with the signatures of these keys, or None if one of them did not sign it (M3).
+        """Verify that all *public_keys* signed the line, and return it, or None if one did not (M3).
 
-        Valid signatures of *others* stay, too. The rest is left out, because a stranger could have added it.
+        Valid signatures by *others* are kept. All remaining signatures are stripped, because anyone could add them.
         """
         signatures = {}
         for public_key in public_keys:
@@ -73,41 +73,41 @@ class Line(Struct, frozen=True):
 
 
 def parse_lines(content: bytes) -> list[Line]:
-    """Return the lines of a decrypted message. Lines in another form are skipped."""
+    """Parse the lines of a decrypted message, skipping malformed ones."""
     lines = (_parse_line(text) for text in content.split(b"\n", MAX_LINES)[:MAX_LINES])
     return [line for line in lines if line is not None]
 
 
 def join_lines(lines: Iterable[Line]) -> bytes:
-    """Return the content of a message with these lines."""
+    """Serialize lines into the plaintext of a message."""
     return b"\n".join(line.text for line in lines)
 
 
 def sign_line(purpose: str, fleet_id: str, body: bytes, signers: Iterable[Signer]) -> Line:
-    """Return a new line with one signature of each signer."""
+    """Return a new line signed by every signer."""
     signatures = {signer.key_id: signer.sign(purpose, fleet_id, body) for signer in signers}
     return Line(short_hash(body), body, signatures)
 
 
 def parse_json(data: bytes | Raw, content_type: type[T]) -> T | None:
-    """Return the decoded JSON, or None if it is not of this type or cannot be decoded at all."""
+    """Decode JSON as *content_type*. Return None if it is malformed or does not match the type."""
     try:
         return msgspec.json.decode(data, type=content_type)
     except (msgspec.MsgspecError, ValueError, RecursionError):
         return None
 
 
-def encode_over(content: Struct, former: bytes) -> bytes:
-    """Return the JSON of *content*, with all fields of a *former* object that this release does not know."""
+def encode_over(content: Struct, previous: bytes) -> bytes:
+    """Encode *content* as JSON, preserving the unknown fields of the *previous* JSON object."""
     known = msgspec.json.decode(msgspec.json.encode(content), type=dict[str, Raw])
     names = {field.encode_name for field in msgspec.structs.fields(content)}
-    fields = msgspec.json.decode(former, type=dict[str, Raw]).items()
+    fields = msgspec.json.decode(previous, type=dict[str, Raw]).items()
     kept = {name: known.get(name, value) for name, value in fields if name in known or name not in names}
     return msgspec.json.encode(kept | known)
 
 
 def parse_with_source(data: bytes, content_type: type[T], name: str) -> tuple[T, bytes] | None:
-    """Return the decoded JSON, and the exact text of its `Raw` field *name*. None if it is not of this type."""
+    """Return the decoded JSON and the exact bytes of its `Raw` field *name*, or None if decoding fails."""
     marked = data
     content = parse_json(data, content_type)
     if content is None:
@@ -121,21 +121,21 @@ def parse_with_source(data: bytes, content_type: type[T], name: str) -> tuple[T,
 
 
 def mark_lone_surrogates(data: bytes) -> bytes:
-    r"""Return JSON of the same length, with a mark in each half of a surrogate pair that is alone, such as `"\ud83d"`.
+    r"""Replace the backslash of each lone surrogate, such as `"\ud83d"`, with `MARK`. The length is unchanged.
 
-    JavaScript writes them if a text was cut within an emoji. msgspec refuses everything around such a text. With marks,
-    it refuses only the `Raw` part that has one, so one push is skipped (J2).
+    JavaScript emits lone surrogates when a string is truncated inside an emoji, and msgspec then rejects the whole
+    document. With marks, it rejects only the affected `Raw` part, so only one push is skipped (J2).
     """
     return _ESCAPES.sub(lambda match: match[0].replace(b"\\", MARK) if match[1] else match[0], data)
 
 
 def replace_marks(data: bytes) -> bytes:
-    """Return JSON that can be decoded, with the character U+FFFD for each mark."""
+    """Make marked JSON decodable by replacing each marked surrogate with U+FFFD."""
     return re.sub(MARK + rb"u[dD][89a-fA-F]..", rb"\\ufffd", data)
 
 
 def is_nested_too_deeply(text: bytes) -> bool:
-    """Return whether readers skip a line because its arrays and objects are nested too deeply."""
+    """Return whether a line's arrays and objects exceed `MAX_NESTING`. Readers skip such lines."""
     if b"\\" in text:
         text = text.replace(rb"\\", b"").replace(rb"\"", b"")
     quotes_and_braces = text.translate(_TO_BRACES, _OTHERS).replace(b'""', b"")

@@ -1,19 +1,18 @@
-"""A peer: the state machine that keeps the journals of a process equal to those of its fleet (PROTOCOL sections 6, 7).
+"""The state machine that replicates a fleet's journals to one process (PROTOCOL sections 6 and 7).
 
-`handle(event, now)` takes what happened, changes the state, and returns what to do: subscribe, publish, save, or
-compute the settings again. The caller carries out these effects in their order. The peer has no thread, clock or
-socket.
+`handle(event, now)` updates the state and returns effects: subscribe, publish, save, or recompute the settings. The
+caller executes them in order. The peer has no thread, clock or socket.
 
-A *session* is one connection to a broker. It begins with a *catch-up*: the peer subscribes to the trust document and
-to all journals, collects them in a copy of its store, and puts the copy in force when everything has arrived. So
-settings change once, however many messages there are, and never by a half-read state. Catch-ups are repeated every
-ten minutes. Between them, each message takes effect at once.
+A *session* is one connection to a broker. It starts with a *catch-up*: the peer subscribes to the trust document and
+all journals, collects them in a copy of its store, and commits the copy once everything has arrived. Settings therefore
+change once, however many messages there are, and never reflect a partial read. Catch-ups repeat every ten minutes.
+Between them, each message takes effect immediately.
 
-A broker can lose messages. So the peer compares what the broker *shows* on a topic with what it has itself. If a line
-is missing there, the peer plans a *repair*: it waits for a random time, because all other peers notice the same, and
-publishes what it has, unless another peer was faster.
+A broker can lose messages, so the peer compares each topic's retained lines with its own. If a line is missing, it
+schedules a *repair*: it republishes the topic after a random delay, unless another peer does so first. The jitter
+matters because all peers notice the loss at the same time.
 
-Messages can arrive in any order and more than once. `JournalStore` has the same result for each order.
+Messages may be reordered or duplicated. `JournalStore` converges to the same state regardless.
 """
 
 import math
@@ -21,7 +20,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from random import Random
 
-from tars_settings.protocol.catchup import CatchUp, Pass, lacks_lines, note_lines
+from tars_settings.protocol.catchup import CatchUp, Pass, lacks_lines, record_retained
 from tars_settings.protocol.crypto import FleetKey
 from tars_settings.protocol.events import (
     CatchUpRequested,
@@ -51,22 +50,24 @@ from tars_settings.protocol.temporary import TemporaryValues
 
 CATCH_UP_INTERVAL_S = 600.0
 RETRY_INTERVAL_S = 60.0
-"""When to catch up again if the last time ended before everything had been read, or was the first one on a connection.
+"""The delay before the next catch-up if the last one was incomplete or was the first of its session.
 
-After a failure, a cluster of brokers can show an old state for a while.
+After a failure, a broker cluster may serve stale data for a while.
 """
 FIRST_RETRY_S = 5.0
-"""When to repeat a truncated catch-up, unless the previous one was truncated too."""
+"""The delay before retrying a truncated catch-up, unless the previous one was truncated too."""
 TRUNCATED = (
     "reading from the broker timed out, so settings or workers may be missing: check the network and the broker's load"
 )
-TIMES = "/times"
-"""The end of the name under which the times of temporary values are stored beside a journal. No release takes it for a
-topic."""
-REPETITION_DELAY_S = 20.0
-"""When to publish a changed topic once more (P6)."""
-LATE_REPETITION_DELAY_S = 300.0
-"""After a change that happened while this peer was away. Most others have known it for long."""
+ARRIVAL_TIMES_SUFFIX = "/times"
+"""The suffix of the replica key that stores when a journal's temporary values arrived.
+
+No version mistakes such a key for a topic.
+"""
+REBROADCAST_DELAY_S = 20.0
+"""The delay before a changed topic is rebroadcast (P6)."""
+LATE_REBROADCAST_DELAY_S = 300.0
+"""The rebroadcast delay for a change made while this peer was offline, which most other peers already have."""
 
 
 class Session:
@@ -75,44 +76,46 @@ class Session:
     def __init__(self, catch_up: CatchUp) -> None:
         self.catch_up: CatchUp | None = catch_up
         self.next_catch_up_s = math.inf
-        self.shown: dict[str, frozenset[str]] = {}
-        """The ids of the lines that the broker has on each topic."""
+        self.retained_ids: dict[str, frozenset[str]] = {}
+        """The ids of the lines that the broker retains, by topic."""
         self.denied: dict[str, str] = {}
         self.had_foreign_trust = False
-        """Whether nobody replaced a trust document that the fleet key does not decrypt."""
-        self.unanswered_repairs: set[str] = set()
-        """Topics to publish again when the broker answers. It may have the repair of another peer on its way (P1)."""
+        """Whether the last catch-up finished with a trust document that the fleet key cannot decrypt."""
+        self.unacked_repairs: set[str] = set()
+        """Topics to republish after the broker's SUBACK. Until then, another peer's repair may be in flight (P1)."""
 
 
 class Peer:
-    """Keeps the journals of some scopes equal to those of all other peers."""
+    """Keeps the journals of a set of scopes in sync with all other peers."""
 
     def __init__(self, fleet_key: FleetKey, topics: Topics, scopes: Iterable[str], random: Random) -> None:
         self.store = JournalStore(fleet_key, topics, scopes)
-        """The journals in force. They do not change while the peer catches up."""
+        """The committed journals. A catch-up works on a copy until it finishes."""
         self.completed_catch_ups = 0
-        """How many catch-ups have ended, including truncated ones."""
+        """The number of finished catch-ups, including truncated ones."""
         self.is_truncated = False
         """Whether the last catch-up timed out before the broker had sent everything (R4)."""
         self.repaired_topics: set[str] = set()
-        """Topics that this peer has published again, because the broker had lost something."""
+        """The topics that this peer has republished because the broker had lost lines."""
         self.forged_messages = 0
-        """How many messages on its topics were damaged, or not signed by a writer."""
+        """The number of received messages that were corrupt or not signed by a listed writer."""
         self._random = random
         self._temporary = TemporaryValues()
         self._repairs = Schedule(random)
-        self._repetitions = Schedule(random)
-        """Changed topics, which are published once more. A bridge that connects can have swapped old and new messages,
-        and then the other broker shows the old ones (P6)."""
+        self._rebroadcasts = Schedule(random)
+        """Changed topics to publish once more (P6).
+
+        A connecting bridge can swap old and new messages, which leaves the other broker with the old ones.
+        """
         self._session: Session | None = None
-        self._overwritten: dict[str, bytes] = {}
-        """What topics had before this process wrote a message that the broker has not shown yet (W5)."""
+        self._unconfirmed: dict[str, bytes] = {}
+        """The previous payload of each topic with a local write that the broker has not confirmed (W5)."""
 
     def load(self, messages: Mapping[str, bytes], now: Now) -> None:
-        """Begin with the messages that are stored on disk."""
+        """Load messages from the local replica."""
         self.store.load(messages)
         for topic in messages:
-            if topic.endswith(TIMES):
+            if topic.endswith(ARRIVAL_TIMES_SUFFIX):
                 self._temporary.load(messages[topic], now)
         self._temporary.track(self.store, now)
         self._temporary.end(now)
@@ -124,7 +127,7 @@ class Peer:
 
     @property
     def is_catching_up(self) -> bool:
-        """Whether the peer is reading everything that the broker has."""
+        """Whether a catch-up is in progress."""
         return self._session is not None and self._session.catch_up is not None
 
     @property
@@ -137,54 +140,56 @@ class Peer:
         """When to send the next TimerElapsed, on the monotonic clock."""
         session = self._session
         if session is None:
-            return self._temporary.next_end_s
+            return self._temporary.next_expiry_s
         if session.catch_up:
-            return min(self._temporary.next_end_s, self._repairs.next_s, session.catch_up.deadline_s)
-        return min(self._temporary.next_end_s, self._repairs.next_s, self._repetitions.next_s, session.next_catch_up_s)
+            return min(self._temporary.next_expiry_s, self._repairs.next_s, session.catch_up.deadline_s)
+        return min(
+            self._temporary.next_expiry_s, self._repairs.next_s, self._rebroadcasts.next_s, session.next_catch_up_s
+        )
 
     @property
     def ended(self) -> frozenset[Period]:
-        """The temporary values whose time is over."""
+        """The periods of the temporary values that have expired."""
         return frozenset(self._temporary.ended)
 
     @property
     def confirmed_store(self) -> JournalStore:
-        """The journals in force, without what this process wrote and the broker has not shown yet."""
-        if not self._overwritten:
+        """The committed journals, without local writes that the broker has not confirmed."""
+        if not self._unconfirmed:
             return self.store
         store = self.store.copy()
-        for topic, payload in self._overwritten.items():
+        for topic, payload in self._unconfirmed.items():
             store.reset(topic, payload)
         return store
 
     def assignments(self, scopes: Iterable[str]) -> list[Assignment]:
-        """Return the assignments that count in some scopes, the weakest scope first, as `merge` expects them."""
+        """Return the authorized assignments of *scopes*. For `merge`, pass the lowest-precedence scope first."""
         return self.store.assignments(scopes, self._temporary.ended)
 
     def ended_early(self) -> list[Assignment]:
-        """Return the temporary values that would apply if the clock had never been wrong, scope after scope."""
+        """Return the temporary values that expired only because of clock skew, grouped by scope."""
         early = self._temporary.ended_early
         scopes = sorted({period.scope for period in early})
-        present = effective(self.store.assignments(scopes, self._temporary.ended - early))
-        return [a for a in present if Period(a.scope, a.at, a.for_s) in early]
+        in_effect = effective(self.store.assignments(scopes, self._temporary.ended - early))
+        return [a for a in in_effect if Period(a.scope, a.at, a.for_s) in early]
 
     def messages(self, topics: Iterable[str]) -> dict[str, bytes]:
-        """Return the messages of these topics, to store them on disk, and the times of their temporary values.
+        """Return what to persist for these topics: their payloads and the arrival times of their temporary values.
 
-        A push that the broker may not have is left out. Otherwise the next command would publish an interrupted push.
+        Unconfirmed writes are omitted. Otherwise the next command would publish a push that was interrupted.
         """
-        payloads = {topic: self._overwritten.get(topic, self._payload(topic)) for topic in topics}
+        payloads = {topic: self._unconfirmed.get(topic, self._payload(topic)) for topic in topics}
         for topic in [topic for topic in payloads if topic != self.store.topics.trust]:
-            payloads[topic + TIMES] = self._temporary.encode(self.store.topics.scope(topic))
+            payloads[topic + ARRIVAL_TIMES_SUFFIX] = self._temporary.encode(self.store.topics.scope(topic))
         return {topic: payload for topic, payload in payloads.items() if payload}
 
     def is_stored(self, topic: str) -> bool:
-        """Return whether the broker has everything that this peer has for a topic (W5)."""
+        """Return whether the broker retains every line that this peer has for a topic (W5)."""
         session = self._session
-        return session is not None and not lacks_lines(self.store, topic, session.shown)
+        return session is not None and not lacks_lines(self.store, topic, session.retained_ids)
 
     def denials(self, scope: str = "") -> list[str]:
-        """Return why the broker does not send everything, or all journals of a scope. Each reason is one sentence."""
+        """Return messages that describe the denied subscriptions, optionally only those of one scope."""
         start = f"{self.store.topics.prefix}/{scope}/" if scope else ""
         topics: defaultdict[str, list[str]] = defaultdict(list)
         for topic, advice in sorted(self._session.denied.items()) if self._session else ():
@@ -197,9 +202,9 @@ class Peer:
 
     @property
     def key_problem(self) -> str:
-        """Why this peer must not write with its fleet key. Empty if it may."""
+        """Why this peer must not write with its fleet key, or an empty string if it may."""
         session, trust = self._session, self.store.topics.trust
-        if self.store.is_key_replaced:
+        if self.store.is_key_rotated:
             return "your fleet key was replaced: set TARS_SETTINGS_FLEET_KEY to the new one"
         if session and session.had_foreign_trust and not self.is_stored(trust):
             return (
@@ -210,7 +215,7 @@ class Peer:
         return ""
 
     def problems(self, now: Now) -> list[str]:
-        """Return what an operator should know about the fleet's messages, one sentence for each problem."""
+        """Return one message for each replication problem that an operator should know about."""
         session, trust = self._session, self.store.topics.trust
         if session is None:
             return []
@@ -218,7 +223,7 @@ class Peer:
         if self.is_truncated:
             result.append(TRUNCATED)
         if key_problem := self.key_problem:
-            return [*result, key_problem]  # Without the right key, every message looks damaged.
+            return [*result, key_problem]  # Without the right key, every message looks corrupt.
         if self.store.trust.document is None and session.catch_up is None:
             result.append(
                 f"the broker has no valid trust document on {trust}: check its address and the fleet key. If it has "
@@ -234,13 +239,13 @@ class Peer:
         return result
 
     def handle(self, event: Event, now: Now) -> list[Effect]:
-        """Process an event and all timers that have ended. Return the effects to carry out."""
-        effects = [*self._react(event, now), *self._catch_up(now), *self._repair(now)]
-        if self._temporary.end(now):  # with every event, because somebody can have corrected the clock
+        """Process an event and any timers that are due. Return the effects to execute, in order."""
+        effects = [*self._dispatch(event, now), *self._catch_up(now), *self._repair(now)]
+        if self._temporary.end(now):  # Checked on every event, because the wall clock may have been corrected.
             effects.append(SettingsChanged())
         return effects
 
-    def _react(self, event: Event, now: Now) -> Iterator[Effect]:
+    def _dispatch(self, event: Event, now: Now) -> Iterator[Effect]:
         match event:
             case Connected():
                 self._session = Session(CatchUp(Pass.FIRST, self.store.copy(), now.s))
@@ -252,12 +257,12 @@ class Peer:
             case Received() | OtherReceived() if self._session:
                 yield from self._receive(event, self._session, now)
             case PublishDenied() if self._session and not self._session.catch_up:
-                # Everything is published again after a catch-up. The access rules may be repaired until then.
+                # The next catch-up republishes the topic. The ACLs may have been fixed by then.
                 self._session.next_catch_up_s = min(self._session.next_catch_up_s, now.s + RETRY_INTERVAL_S)
             case Written():
                 yield from self._write(event, now)
             case TakenBack():
-                self._take_back(event, now)
+                self._revert(event, now)
                 yield SettingsChanged()
             case ScopesAdded(scopes, messages):
                 self.store = self.store.copy(scopes)
@@ -270,10 +275,10 @@ class Peer:
         if session.catch_up:
             session.catch_up.on_subscribed(event, now.s)
             return
-        for topic in session.unanswered_repairs.intersection(event.topics):
-            session.unanswered_repairs.remove(topic)
+        for topic in session.unacked_repairs.intersection(event.topics):
+            session.unacked_repairs.remove(topic)
             if not self.is_stored(topic):
-                yield from self._publish_again(topic, self.store)
+                yield from self._republish(topic, self.store)
 
     def _start_catch_up(
         self,
@@ -282,11 +287,11 @@ class Peer:
         messages: Mapping[str, bytes] | None = None,
         topics: Collection[str] = (),
     ) -> None:
-        """Begin a new pass, over some topics or over all. It continues with what an unfinished one has read."""
+        """Start a pass over *topics*, or over all topics. It keeps whatever an unfinished pass has read."""
         known: dict[str, frozenset[str]] = {}
         if topics and self._session and not (self._session.catch_up or self._session.denied or self.is_truncated):
-            known = dict.fromkeys(self.store.journal_topics(), frozenset()) | self._session.shown
-            lost = (*self._repairs.topics, *self._session.unanswered_repairs)
+            known = dict.fromkeys(self.store.journal_topics(), frozenset()) | self._session.retained_ids
+            lost = (*self._repairs.topics, *self._session.unacked_repairs)
             for topic in (self.store.topics.trust, *topics, *lost):
                 known.pop(topic, None)
         if self._session:
@@ -309,22 +314,22 @@ class Peer:
             candidate = self.store.copy()
             candidate.add(event.topic, event.payload)
             if candidate.trust != self.store.trust:
-                self._start_catch_up(now)  # R5: the journals are read again before the document takes effect.
+                self._start_catch_up(now)  # R5: reread the journals before the document takes effect.
         if session.catch_up:
             session.catch_up.on_received(event, now.s)
             return
         store = self.store.copy()
         ids = store.add(event.topic, event.payload)
-        note_lines(session.shown, event.topic, ids)
+        record_retained(session.retained_ids, event.topic, ids)
         self.forged_messages += bool(event.payload and not ids and not self.key_problem)
-        if changed := self._put_in_force(store, now):
-            self._repetitions.cancel(event.topic)
-            self._repetitions.plan(event.topic, now.s, REPETITION_DELAY_S)
+        if changed := self._commit(store, now):
+            self._rebroadcasts.cancel(event.topic)
+            self._rebroadcasts.plan(event.topic, now.s, REBROADCAST_DELAY_S)
             yield SettingsChanged()
             yield Save(tuple(changed), self._temporary.has_new)
         if self.is_stored(event.topic):
             self._repairs.cancel(event.topic)
-            self._repetitions.cancel(event.topic, now.s)
+            self._rebroadcasts.cancel(event.topic, now.s)
         else:
             self._repairs.plan(event.topic, now.s)
 
@@ -332,27 +337,27 @@ class Peer:
         return self.store.payload(topic) if self.store.lines(topic) else b""
 
     def _write(self, written: Written, now: Now) -> Iterator[Effect]:
-        """Publish a message of this process. A trust document takes effect when the broker returns it (T4)."""
+        """Publish a local write. A trust document takes effect only when the broker echoes it (T4)."""
         if written.topic != self.store.topics.trust:
             store = self.store.copy()
             store.add_lines(written.topic, written.lines)
-            self._overwritten.setdefault(written.topic, self._payload(written.topic))
-            self._put_in_force(store, now)
+            self._unconfirmed.setdefault(written.topic, self._payload(written.topic))
+            self._commit(store, now)
             yield SettingsChanged()
         if self._session:
             if self._session.catch_up:
                 self._session.catch_up.store.add_lines(written.topic, written.lines)
             yield Publish(written.topic, self.store.cipher.encrypt(written.topic, join_lines(written.lines)))
 
-    def _take_back(self, message: TakenBack, now: Now) -> None:
+    def _revert(self, message: TakenBack, now: Now) -> None:
         store = self.store.copy()
         store.reset(message.topic, message.payload)
-        self._put_in_force(store, now)
+        self._commit(store, now)
         if self._session and self._session.catch_up:
             self._session.catch_up.store.reset(message.topic, message.payload)
 
-    def _put_in_force(self, store: JournalStore, now: Now) -> list[str]:
-        """Replace the store by a changed copy, and return the topics that changed."""
+    def _commit(self, store: JournalStore, now: Now) -> list[str]:
+        """Replace the store with an updated copy, and return the topics that changed."""
         changed = store.changes_since(self.store)
         self.store = store
         if changed:
@@ -360,7 +365,7 @@ class Peer:
         return changed
 
     def _catch_up(self, now: Now) -> Iterator[Effect]:
-        """Continue to read everything that the broker has, or begin again when it is time."""
+        """Advance the current catch-up, or start one if it is due."""
         session = self._session
         if session is None:
             return
@@ -370,12 +375,12 @@ class Peer:
             return
         yield from catch_up.next_subscriptions()
         if catch_up.is_complete or now.s >= catch_up.deadline_s:
-            yield from self._end_catch_up(catch_up, session, now)
-            if now.s >= session.next_catch_up_s:  # The pass has read only some topics.
+            yield from self._finish_catch_up(catch_up, session, now)
+            if now.s >= session.next_catch_up_s:  # A partial pass does not reschedule the full one.
                 yield from self._catch_up(now)
 
-    def _end_catch_up(self, catch_up: CatchUp, session: Session, now: Now) -> Iterator[Effect]:
-        """Put everything in force that was read, and plan the repair of what the broker has lost."""
+    def _finish_catch_up(self, catch_up: CatchUp, session: Session, now: Now) -> Iterator[Effect]:
+        """Commit what the catch-up read, and schedule repairs for what the broker has lost."""
         session.catch_up = None
         is_first = catch_up.kind is Pass.FIRST
         is_settled = catch_up.has_read_everything and not catch_up.denied and not is_first
@@ -385,19 +390,19 @@ class Peer:
         self.is_truncated = catch_up.is_truncated
         if catch_up.kind is not Pass.SOME or self.is_truncated:
             session.next_catch_up_s = now.s + interval_s * (0.9 + 0.2 * self._random.random())
-        session.shown, session.denied = catch_up.shown, catch_up.denied
+        session.retained_ids, session.denied = catch_up.retained_ids, catch_up.denied
         session.had_foreign_trust = catch_up.has_foreign_trust
         self.completed_catch_ups += 1
-        former = self.store
-        if changed := self._put_in_force(catch_up.store, now):
+        previous = self.store
+        if changed := self._commit(catch_up.store, now):
             for topic in changed:
                 if not is_first:
-                    self._repetitions.plan(topic, now.s, REPETITION_DELAY_S)
-                elif former.lines(topic):  # An empty disk does not show that anything changed.
-                    self._repetitions.plan(topic, now.s, LATE_REPETITION_DELAY_S)
+                    self._rebroadcasts.plan(topic, now.s, REBROADCAST_DELAY_S)
+                elif previous.lines(topic):  # With nothing cached, there is no evidence of a change.
+                    self._rebroadcasts.plan(topic, now.s, LATE_REBROADCAST_DELAY_S)
             yield SettingsChanged()
-        self._overwritten = {topic: old for topic, old in self._overwritten.items() if not self.is_stored(topic)}
-        # Everything is saved again, because the disk may have lost something. Messages that it has are not written.
+        self._unconfirmed = {topic: old for topic, old in self._unconfirmed.items() if not self.is_stored(topic)}
+        # Save every topic, in case the replica has lost data. The replica skips unchanged messages.
         topics = [topic for topic in self.store.journal_topics() if topic not in catch_up.known]
         yield Save((self.store.topics.trust, *topics), bool(changed) and self._temporary.has_new)
         self._repairs.cancel_all()
@@ -405,13 +410,13 @@ class Peer:
             self._repairs.plan(topic, now.s)
 
     def _repair(self, now: Now) -> Iterator[Effect]:
-        """Publish again what the broker has lost."""
+        """Run the repairs and rebroadcasts that are due."""
         session, trust = self._session, self.store.topics.trust
         if session is None:
             return
         store = self.store
         if session.catch_up:
-            # Peers need the trust document to finish catching up, so it is restored at once (P2).
+            # Peers cannot finish catching up without the trust document, so its repair must not wait (P2).
             store = session.catch_up.store
             if session.catch_up.lacks_trust:
                 self._repairs.plan(trust, now.s)
@@ -419,16 +424,16 @@ class Peer:
                 self._repairs.cancel(trust)
         for topic in self._repairs.take_due(now.s):
             if session.catch_up:
-                yield from self._publish_again(topic, store)
+                yield from self._republish(topic, store)
             else:
-                session.unanswered_repairs.add(topic)
+                session.unacked_repairs.add(topic)
                 yield Subscribe((topic,))
         if not session.catch_up:
-            for topic in filter(store.lines, self._repetitions.take_due(now.s)):
-                yield from self._publish_again(topic, store)
+            for topic in filter(store.lines, self._rebroadcasts.take_due(now.s)):
+                yield from self._republish(topic, store)
 
-    def _publish_again(self, topic: str, store: JournalStore) -> Iterator[Effect]:
-        if not store.is_key_replaced:  # Nobody else could read the message, except a thief of the old key.
+    def _republish(self, topic: str, store: JournalStore) -> Iterator[Effect]:
+        if not store.is_key_rotated:  # After a rotation, only an attacker with the old key could read the message.
             if not self.is_stored(topic):
                 self.repaired_topics.add(topic)
             yield Publish(topic, store.payload(topic))

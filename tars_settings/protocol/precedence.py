@@ -1,4 +1,4 @@
-"""When a later assignment replaces an earlier one (PROTOCOL rule J3)."""
+"""The last-writer-wins rule: when a later assignment supersedes an earlier one (PROTOCOL rule J3)."""
 
 from collections.abc import Callable
 
@@ -6,27 +6,27 @@ from tars_settings.protocol.names import keys_above
 
 
 class LastWriteIndex:
-    """The last time that each key was assigned. Any number that grows can be the time: an epoch, or a position.
+    """Tracks when each key was last assigned. Time is any increasing number, such as an epoch or a position.
 
-    An assignment replaces earlier ones at its key and below. A temporary one does not replace permanent ones.
-    *spell* converts keys before they are compared: rules about journals pass `to_journal_key`.
+    An assignment supersedes earlier ones at and below its key, but a temporary one never supersedes a permanent one.
+    *normalize* converts keys before comparison: rules that operate on journals pass `to_journal_key`.
     """
 
-    def __init__(self, spell: Callable[[str], str] = str) -> None:
-        self._spell = spell
+    def __init__(self, normalize: Callable[[str], str] = str) -> None:
+        self._normalize = normalize
         self._last: dict[str, int] = {}
         self._last_permanent: dict[str, int] = {}
 
     def add(self, key: str, time: int, is_temporary: bool) -> None:
-        """Note that a key was assigned. Later times come last."""
-        key = self._spell(key)
+        """Record an assignment. Calls must be in chronological order."""
+        key = self._normalize(key)
         self._last[key] = time
         if not is_temporary:
             self._last_permanent[key] = time
 
     def is_replaced(self, key: str, since: int, is_temporary: bool) -> bool:
-        """Return whether an assignment from the time *since* or later replaces an older one at this key."""
-        key, last = self._spell(key), self._last if is_temporary else self._last_permanent
-        if last.get(key, -1) >= since:  # This is fast: a hostile writer can make peers compare millions of keys.
+        """Return whether an assignment made at or after *since* supersedes an older one at this key."""
+        key, last = self._normalize(key), self._last if is_temporary else self._last_permanent
+        if last.get(key, -1) >= since:  # Fast path: a malicious writer can make peers compare millions of keys.
             return True
         return "." in key and any(last.get(upper, -1) >= since for upper in keys_above(key))

@@ -1,4 +1,4 @@
-"""Which pushed values a stronger scope overrides (PROTOCOL rule H7)."""
+"""Detection of pushed values that a higher-precedence scope overrides (PROTOCOL rule H7)."""
 
 from collections.abc import Sequence
 from itertools import groupby
@@ -12,7 +12,7 @@ from tars_settings.protocol.names import overlap
 
 
 def find_shadowed(assignments: Sequence[Assignment]) -> list[tuple[Assignment, Assignment]]:
-    """Return each effective assignment whose value does not reach a worker, with the one that overrides it."""
+    """Return each shadowed assignment, paired with the assignment that overrides it."""
     scopes = [list(group) for _, group in groupby(assignments, attrgetter("scope"))]
     result = []
     for number, own in enumerate(scopes[:-1]):
@@ -26,7 +26,7 @@ def find_shadowed(assignments: Sequence[Assignment]) -> list[tuple[Assignment, A
         for assignment in contested:
             if not _contains(look_up(in_effect, assignment.key), look_up(wanted, assignment.key)):
                 winners = [a for a in origins_at(origins, assignment.key).values() if a.push in places]
-                # A weaker object can have taken the place of a null in between.
+                # A dict from a lower scope may have replaced an intermediate null.
                 winners = winners or [a for a in others if overlap(a.key, assignment.key) and not a.is_unset]
                 result.append((assignment, max(winners, key=lambda a: places[a.push])))
     return result
@@ -37,7 +37,7 @@ def _field(assignment: Assignment) -> str:
 
 
 def _contains(value: Any, part: Any) -> bool:
-    """Return whether a value has everything of *part*. Stronger scopes may add entries to an object."""
+    """Return whether *value* includes all of *part*. Higher-precedence scopes may add entries to a dict."""
     if isinstance(value, dict) and isinstance(part, dict):
         return all(_contains(value.get(name, UNSET), inner) for name, inner in part.items())
     return bool(value == part)

@@ -1,4 +1,4 @@
-"""The secret settings of a scope, which each push names (PROTOCOL section 4)."""
+"""The secret settings of a scope, as declared in its signed pushes (PROTOCOL section 4)."""
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
@@ -9,17 +9,17 @@ from tars_settings.protocol.trust import Writer
 
 
 class SignedSecrets:
-    """The settings that pushes to one scope call secret.
+    """The settings that pushes to one scope mark as secret.
 
-    A push speaks about all values that the scope has then. So a value is secret if its own push says so, or a later
-    one. After a setting was unset, only the next push decides.
+    A push's list covers every value in the scope at that time, so a value is secret if its own push or any later push
+    marks it. Once a setting is unset, earlier marks do not apply to its next value.
     """
 
     def __init__(self, scope: str, journals: Iterable[Journal], writers: Mapping[str, Writer]) -> None:
         self._last = defaultdict[str, int](int)
-        """The epoch of the last push that names a key."""
+        """The epoch of the last push that marked each key."""
         self._last_below = defaultdict[str, int](int)
-        """The same for a key and all keys below it."""
+        """The epoch of the last push that marked each key or one of its descendants."""
         for journal in journals:
             for delta in journal.deltas:
                 for key in delta.secret:
@@ -31,10 +31,10 @@ class SignedSecrets:
 
     @property
     def keys(self) -> Collection[str]:
-        """All keys that were ever called secret."""
+        """All keys that were ever marked as secret."""
         return self._last.keys()
 
     def cover(self, key: str, epoch: int) -> bool:
-        """Return whether the value that a push has given to a key is secret or contains a secret."""
+        """Return whether the value assigned to *key* at *epoch* is or contains a secret."""
         last = max(self._last.get(upper, 0) for upper in keys_above(key))
         return epoch <= max(last, self._last_below.get(key, 0))

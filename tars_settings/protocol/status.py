@@ -1,6 +1,6 @@
-"""The status messages of workers (PROTOCOL section 11).
+"""Worker status messages (PROTOCOL section 11).
 
-Any member of the fleet can write these messages. They help people; nothing is signed or allowed because of them.
+Any member of the fleet can write a status. It is informational: nothing is signed or authorized based on it.
 """
 
 import hashlib
@@ -21,71 +21,71 @@ Texts = Annotated[tuple[Text, ...], Meta(max_length=MAX_STATUS_ITEMS)]
 
 
 class Refusal(Struct, frozen=True, omit_defaults=True):
-    """A pushed value that a worker does not use, because its Settings class rejects it."""
+    """A pushed value that a worker's settings class rejects."""
 
     scope: Text
     epoch: Count
     key: Text = ""
-    """Empty if the error names no key: then the worker leaves out the whole push."""
+    """Empty if the error is not specific to a key, in which case the worker skips the whole push."""
     message: Text = ""
 
     def covers(self, scope: str, epoch: int, key: str) -> bool:
-        """Return whether this rejects a key of a push."""
+        """Return whether this rejection applies to a key of a push."""
         return (scope, epoch) == (self.scope, self.epoch) and (not self.key or overlap(self.key, key))
 
 
 class Shadow(Struct, frozen=True):
-    """A pushed value that is not in effect on a worker, because a stronger scope overrides it (H7)."""
+    """A pushed value that a higher-precedence scope overrides on a worker (H7)."""
 
     scope: Text
     key: Text
     by: Text
-    """The stronger scope."""
+    """The overriding scope."""
     epoch: Count
-    """The push to the stronger scope whose value is in effect."""
+    """The epoch of the overriding push."""
 
 
 class Status(Struct, frozen=True, omit_defaults=True):
     """The status of one worker process."""
 
     state: State | Text
-    """`catching up`, `ready`, `degraded` or `offline`. Later releases can have more states."""
+    """`catching up`, `ready`, `degraded` or `offline`. Newer versions may add states."""
     at: Count = 0
-    """When the worker wrote this, on its own clock. 0 if the connection was lost, because nobody knows when."""
+    """A Unix timestamp from the worker's clock, or 0 if the connection was lost at an unknown time."""
     trust: Count = 0
-    """The version of the trust document in force."""
+    """The version of the trust document in effect."""
     journals: Annotated[tuple[Text, ...], Meta(max_length=MAX_STATUS_KEYS)] = ()
     """The ids of all journals that the worker uses. Workers with the same ids have the same fleet values (H2)."""
     refused: Annotated[tuple[Refusal, ...], Meta(max_length=MAX_STATUS_ITEMS)] = ()
     """Pushed values that the settings class rejects, with `scope`, `epoch`, `key` and `message`."""
     hidden: Annotated[tuple[Text, ...], Meta(max_length=MAX_STATUS_KEYS)] = ()
-    """Keys whose fleet value is hidden by the worker's own environment."""
+    """Keys whose pushed value is overridden by the worker's environment."""
     problems: Texts = ()
-    """One sentence for each problem."""
+    """One message for each problem."""
     schemas: Texts = ()
-    """The hashes of the JSON Schemas of the worker's Settings classes."""
+    """The hashes of the JSON Schemas of the worker's settings classes."""
     release: Text = ""
-    """The version of this library."""
+    """The worker's version of tars-settings."""
     unknown: Annotated[tuple[Text, ...], Meta(max_length=MAX_STATUS_KEYS)] = ()
-    """Pushed keys that none of the worker's Settings classes has."""
+    """Pushed keys that none of the worker's settings classes defines."""
     read_keys: Texts = ()
-    """The ids of the read keys that the worker has. Earlier releases do not report them."""
+    """The ids of the worker's read keys. Older versions do not report them."""
     groups: Texts = ()
-    """The groups of the worker. Later ones override earlier ones."""
+    """The worker's groups, in order of increasing precedence."""
     restart: Annotated[tuple[Text, ...], Meta(max_length=MAX_STATUS_KEYS)] = ()
-    """Keys whose new value the worker uses after a restart."""
+    """Keys whose new value takes effect only after a restart."""
     forged: Count = 0
-    """How many messages were damaged or forged, rounded down to a power of two: a flood must cause few reports."""
+    """The number of corrupt or forged messages, rounded down to a power of two so that a flood causes few reports."""
     answers: bool = False
-    """Whether the worker answers questions (section 13). Earlier releases do not."""
+    """Whether the worker responds to queries (section 13). Older versions do not."""
     run: Text = ""
-    """A random text for each process (H3). Earlier releases do not report it."""
+    """A random id that is unique to the process (H3). Older versions do not report it."""
     entries: bool = False
-    """Whether the worker reads entries with any name (K1). Earlier releases do not."""
+    """Whether the worker supports dict entries with arbitrary names (K1). Older versions do not."""
     final: "Status | None" = None
-    """The worker's status just before a clean exit (H6). Only in a message that announces such an exit."""
+    """The worker's last status before a graceful shutdown (H6). Set only in the message that announces the shutdown."""
     shadowed: Annotated[tuple[Shadow, ...], Meta(max_length=MAX_SHADOWS)] | None = None
-    """Pushed values that a stronger scope overrides. None if there are too many, and before version 0.5.0."""
+    """Pushed values that a higher-precedence scope overrides. None if there are too many, and before version 0.5.0."""
     assigned: Annotated[tuple[Text, ...], Meta(max_length=MAX_STATUS_KEYS)] = ()
     """The keys in `hidden` that the application has overwritten by an assignment. A new push replaces such a value."""
 
@@ -95,20 +95,20 @@ class Status(Struct, frozen=True, omit_defaults=True):
 
 
 def encode_status(status: Status) -> bytes:
-    """Return the content of a status message."""
+    """Serialize a status as JSON."""
     return msgspec.json.encode(status)
 
 
 def parse_status(content: bytes) -> Status | None:
-    """Return the status in a message, or None if it is not a valid one."""
+    """Parse a status message. Return None if it is invalid."""
     return parse_json(content, Status)
 
 
 def hash_schema(content: bytes) -> str:
-    """Return the last part of the topic of a schema. So nobody can replace it by another one."""
+    """Return the hash that ends a schema's topic. Content addressing prevents a schema from being swapped."""
     return hashlib.sha256(content).hexdigest()[:16]
 
 
 def shorten_texts(texts: Collection[str], limit: int = MAX_STATUS_ITEMS) -> tuple[str, ...]:
-    """Return texts that fit into a status: the first ones, each with at most 300 characters."""
+    """Truncate strings to fit in a status: at most *limit* items of at most 300 characters."""
     return tuple(text[:MAX_STATUS_TEXT_LENGTH] for text in list(texts)[:limit])

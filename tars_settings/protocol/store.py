@@ -1,4 +1,4 @@
-"""The trust document and the journals that a peer has."""
+"""A peer's in-memory copy of the trust document and the journals."""
 
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 
@@ -16,7 +16,7 @@ from tars_settings.protocol.trust import FREE_VERSIONS, Trust, Writer
 
 
 class JournalStore:
-    """The trust and the journals of some scopes. It accepts messages in any order and any number of times."""
+    """The trust chain and the journals of a set of scopes. Adding messages is idempotent and order-independent."""
 
     def __init__(self, fleet_key: FleetKey, topics: Topics, scopes: Iterable[str]) -> None:
         self.topics = topics
@@ -25,14 +25,14 @@ class JournalStore:
         self.cipher = Cipher(fleet_key, topics)
         self._fleet_key = fleet_key
         self._journals: dict[str, tuple[Journal, ...]] = {}
-        """The journals of each topic that a listed writer may write to. Other topics are ignored."""
+        """The journals on each topic that a listed writer may write to. Other topics are ignored."""
         self._removed: dict[str, tuple[Journal, ...]] = {}
-        """The journals of removed writers. They count again if a new root voids the removal (T2)."""
+        """The journals of removed writers. They apply again if a new root voids the removal (T2)."""
         self.has_gaps = False
-        """Whether a journal on the disk was damaged."""
+        """Whether a journal loaded from disk was corrupt."""
 
     def copy(self, more_scopes: Iterable[str] = ()) -> "JournalStore":
-        """Return an independent store with the same content, for more scopes if any are given."""
+        """Return an independent copy, optionally with additional scopes."""
         store = JournalStore(self._fleet_key, self.topics, self.scopes.union(more_scopes))
         store.trust, store.cipher = self.trust, self.cipher
         store._journals, store._removed = dict(self._journals), self._removed
@@ -41,7 +41,7 @@ class JournalStore:
         return store
 
     def with_writers(self, writers: Collection[Writer], messages: Mapping[str, bytes]) -> "JournalStore":
-        """Return a copy that also has the journals of removed writers, for people who look at the history."""
+        """Return a copy that includes the journals of removed writers, for displaying the change history."""
         store = self.copy()
         if store.trust.document:
             document = replace(store.trust.document, writers=(*store.trust.document.writers, *writers))
@@ -52,8 +52,8 @@ class JournalStore:
         return store
 
     def load(self, messages: Mapping[str, bytes]) -> None:
-        """Add messages from disk."""
-        # Journals are verified with the keys that the trust document lists, so it comes first.
+        """Add messages from the local replica."""
+        # Load the trust document first: it lists the keys that verify the journals.
         for topic in sorted(messages, key=lambda topic: topic != self.topics.trust):
             self.add(topic, messages[topic])
             self.has_gaps |= self._journals.get(topic) == ()
@@ -61,13 +61,13 @@ class JournalStore:
     def add(self, topic: str, payload: bytes) -> frozenset[str]:
         """Merge a message into the store and return the ids of its valid lines.
 
-        The result is empty if the payload is garbage, or if the topic belongs to another scope or to an unknown writer.
+        The result is empty if the payload is invalid, or if the topic belongs to another scope or an unknown writer.
         """
         content = self.cipher.decrypt(topic, payload)
         return self.add_lines(topic, parse_lines(content) if content else [])
 
     def add_lines(self, topic: str, lines: Collection[Line]) -> frozenset[str]:
-        """Do the same as `add` for the decrypted lines of a message."""
+        """Like `add`, for lines that are already decrypted."""
         if topic == self.topics.trust:
             return self._add_trust(lines)
         journals = self._parse_journals(topic, lines)
@@ -79,15 +79,15 @@ class JournalStore:
         )
 
     def reset(self, topic: str, payload: bytes) -> None:
-        """Replace the journals of a topic by those in a message."""
+        """Replace a topic's journals with those in *payload*."""
         if topic in self._journals:
             self._journals[topic] = ()
             self.add(topic, payload)
 
     def accepts(self, topic: str) -> bool:
-        """Return whether a topic contains the trust document or a journal of one of the scopes."""
-        place = self.topics.parse_journal(topic)
-        return topic == self.topics.trust or (place is not None and place.scope in self.scopes)
+        """Return whether a topic is the trust topic or a journal topic in one of the store's scopes."""
+        parsed_topic = self.topics.parse_journal(topic)
+        return topic == self.topics.trust or (parsed_topic is not None and parsed_topic.scope in self.scopes)
 
     def journals(self, scope: str) -> list[Journal]:
         """Return the journals of all writers in one scope."""
@@ -98,28 +98,28 @@ class JournalStore:
         ]
 
     def lines(self, topic: str) -> tuple[Line, ...]:
-        """Return everything that belongs on a topic."""
+        """Return all lines that the broker should retain on a topic."""
         if topic == self.topics.trust:
             return self.trust.lines
         return tuple(journal.line for journal in self._journals.get(topic, ()))
 
     def payload(self, topic: str) -> bytes:
-        """Return the encrypted message with everything that belongs on a topic."""
+        """Return the encrypted message that the broker should retain on a topic."""
         return self.cipher.encrypt(topic, join_lines(self.lines(topic)))
 
     def journal_topics(self) -> list[str]:
-        """Return the topics of all writers whose grants touch the scopes of this store (R2)."""
+        """Return the journal topics of all writers with a grant in one of the store's scopes (R2)."""
         return list(self._journals)
 
     def changes_since(self, older: "JournalStore") -> list[str]:
-        """Return the topics that have other content than in an older store."""
+        """Return the topics whose content differs from *older*."""
         changed = [topic for topic, journals in self._journals.items() if journals != older._journals.get(topic, ())]
         return changed if self.trust == older.trust else [self.topics.trust, *changed]
 
     def find_replaced(self, older: "JournalStore") -> Iterator[tuple[str, Journal, int]]:
-        """Yield the journals of an older store with pushes that this one lacks: topic, journal, and the last such push.
+        """Yield `(topic, journal, epoch)` for each journal in *older* with pushes that this store no longer has.
 
-        A push is also lacking if only some of its values are left.
+        *epoch* is that of the last such push. A partly compacted push also counts as missing.
         """
         for topic in self.changes_since(older):
             present = {text for journal in self._journals.get(topic, ()) for text in journal.deltas_by_text}
@@ -129,16 +129,16 @@ class JournalStore:
                     yield topic, journal, max(delta.epoch for delta in deltas)
 
     def parse_journals(self, topic: str, content: bytes) -> list[Journal]:
-        """Return the valid journals in the content of a message, without adding them."""
+        """Return the valid journals in a decrypted message, without adding them to the store."""
         return self._parse_journals(topic, parse_lines(content))
 
     @property
-    def is_key_replaced(self) -> bool:
-        """Whether this member has only read keys that were replaced (T8)."""
+    def is_key_rotated(self) -> bool:
+        """Whether all of this member's read keys have been rotated out (T8)."""
         return self.cipher.read_key_id in self.trust.old_read_keys
 
     def missing_trust(self) -> tuple[int, str] | None:
-        """Return the newest trust version that a journal names and that is missing here, and the writer's name (R4)."""
+        """Return the highest missing trust version that a journal refers to, and that journal's writer name (R4)."""
         present = self.trust.version
         missing = [
             (journal.trust_version, self.trust.writers[journal.writer_id].name)
@@ -149,11 +149,11 @@ class JournalStore:
         return max(missing, default=None)
 
     def journal_ids(self, scopes: Iterable[str]) -> list[str]:
-        """Return the ids of all journals that are in use in some scopes."""
+        """Return the ids of the journals in effect in these scopes."""
         return [journal.id for scope in scopes for journal in self.journals(scope) if journal.is_used]
 
     def skipped_pushes(self) -> list[str]:
-        """Return a sentence for each push that this release cannot interpret (J2), the newest pushes first."""
+        """Return a message for each push that this version cannot interpret (J2), latest first."""
         pushes = {
             (epoch, scope, self.trust.writers[journal.writer_id].name)
             for scope in self.scopes
@@ -166,24 +166,24 @@ class JournalStore:
         ]
 
     def secret_keys(self, service: str) -> set[str]:
-        """Return the settings with a value that is signed as secret, for a service or for all services."""
+        """Return the keys whose current value a push marks as secret, for one service or for `_all`."""
         keys = set[str]()
         for scope in self.scopes:
             if service == ALL or service_of(scope) in (service, ALL):
                 signed = SignedSecrets(scope, self.journals(scope), self.trust.writers)
-                in_force = effective(self.assignments([scope], ended=())) if signed.keys else ()
-                keys.update(KeySet(a.key for a in in_force if a.is_secret and not a.is_unset).overlapping(signed.keys))
+                in_effect = effective(self.assignments([scope], ended=())) if signed.keys else ()
+                keys.update(KeySet(a.key for a in in_effect if a.is_secret and not a.is_unset).overlapping(signed.keys))
         return keys
 
     def assignments(self, scopes: Iterable[str], ended: Container[Period] | None = None) -> list[Assignment]:
-        """Return the assignments that count in some scopes: scope after scope, and in each the oldest first.
+        """Return the authorized assignments of these scopes, grouped by scope and oldest first within each.
 
-        *ended* is described at `find_assignments`.
+        See `find_assignments` for *ended*.
         """
         return [a for scope in scopes for a in as_ordinary_keys(self.stored_assignments(scope, ended))]
 
     def stored_assignments(self, scope: str, ended: Container[Period] | None = ()) -> list[Assignment]:
-        """Return the assignments of one scope exactly as its journals have them, for those who write journals."""
+        """Return one scope's assignments exactly as stored, for code that writes journals."""
         return find_assignments(scope, self.journals(scope), self.trust.writers, ended)
 
     def _add_trust(self, lines: Collection[Line]) -> frozenset[str]:
@@ -207,12 +207,12 @@ class JournalStore:
         self._removed = known
 
     def _parse_journals(self, topic: str, lines: Collection[Line]) -> list[Journal]:
-        place = self.topics.parse_journal(topic)
-        if place is None or topic not in self._journals:
+        parsed_topic = self.topics.parse_journal(topic)
+        if parsed_topic is None or topic not in self._journals:
             return []
         writers, older = self.trust.writers, self._journals[topic]
-        writer, others = writers[place.writer_id], writers.values()
+        writer, others = writers[parsed_topic.writer_id], writers.values()
         known = [journal for journal in older if journal.line in lines]
         new = [line for line in lines if all(line != journal.line for journal in known)]
-        parsed = (parse_journal(line, place.scope, writer, self.trust.fleet_id, older, others) for line in new)
+        parsed = (parse_journal(line, parsed_topic.scope, writer, self.trust.fleet_id, older, others) for line in new)
         return [*known, *(journal for journal in parsed if journal)]

@@ -1,4 +1,4 @@
-"""Taking over another writer's values, so that no setting changes when a writer leaves (PROTOCOL rule X1)."""
+"""Takeover: re-signing a writer's values, so that removing the writer changes no setting (PROTOCOL rule X1)."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
@@ -8,7 +8,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from tars_settings.protocol.epochs import MAX_EPOCH_GAP, next_epoch
-from tars_settings.protocol.journal import Delta, Deltas, collect_deltas, encode_delta, is_for_later_releases
+from tars_settings.protocol.journal import Delta, Deltas, collect_deltas, encode_delta, is_future_delta
 from tars_settings.protocol.merge import Assignment, effective, split_assignments
 from tars_settings.protocol.names import KeySet, keys_above, service_of, to_journal_key
 from tars_settings.protocol.store import JournalStore
@@ -16,11 +16,11 @@ from tars_settings.protocol.trust import Writer
 
 
 class Takeover(NamedTuple):
-    """What `sign_journal` adds to the journal of another writer."""
+    """The deltas that `sign_journal` adopts from another writer."""
 
     deltas: Deltas
     complete_since: int
-    """The epoch up to which former values are not known (W3)."""
+    """The epoch up to which the history is incomplete (W3)."""
 
 
 NO_TAKEOVER = Takeover({}, 0)
@@ -29,11 +29,11 @@ NO_TAKEOVER = Takeover({}, 0)
 def take_over(
     store: JournalStore, scope: str, writer: Writer, remaining: Writer, taker_id: str, now_unix_s: int = 0
 ) -> Takeover:
-    """Return the deltas of a writer that no longer count with its *remaining* grants.
+    """Return the deltas of *writer* that its *remaining* grants no longer authorize.
 
-    They keep their epochs, and with them their place in the history. This is impossible if another delta has the same
-    epoch, because the ids of the writers decide then, and if the epochs are far above all others (W1). In these cases,
-    the values that apply are pushed again.
+    The deltas keep their epochs, and so their place in the history. That is impossible if another delta shares an
+    epoch, because writer ids break the tie, or if the epochs are far above all others (W1). In those cases the
+    effective values are pushed again.
     """
     journals = [journal for journal in store.journals(scope) if journal.writer_id == writer.id]
     others = [journal for journal in store.journals(scope) if journal.writer_id != writer.id]
@@ -42,7 +42,7 @@ def take_over(
     lost = {text: delta for text, delta in own.items() if not remaining.may_set(scope, *delta.keys)}
     unknown: Deltas = {}
     if not remaining.may_write_to(scope):
-        unknown = {text: None for text, delta in all_texts.items() if delta is None and is_for_later_releases(text)}
+        unknown = {text: None for text, delta in all_texts.items() if delta is None and is_future_delta(text)}
     if not (lost or unknown):
         return NO_TAKEOVER
     assignments = store.stored_assignments(scope)
@@ -53,7 +53,7 @@ def take_over(
         taken = [(text, replace(delta, signers=(*delta.signers, writer.name))) for text, delta in lost.items()]
         by_text = {encode_delta(delta, text): delta for text, delta in taken}
         return Takeover({**by_text, **unknown}, max(journal.complete_since for journal in journals))
-    pushes = _push_again(assignments, writer.id, taker_id, store.secret_keys(service_of(scope)))
+    pushes = _repush(assignments, writer.id, taker_id, store.secret_keys(service_of(scope)))
     again = [
         replace(delta, epoch=max(epoch, next_epoch(others, taker_id, delta.keys)))
         for epoch, delta in enumerate(pushes, first_epoch)
@@ -62,10 +62,10 @@ def take_over(
     return Takeover({**by_text, **unknown}, first_epoch + len(again) - 1)
 
 
-def _push_again(
+def _repush(
     assignments: Sequence[Assignment], writer_id: str, taker_id: str, secret_keys: Iterable[str]
 ) -> Iterator[Delta]:
-    """Yield the pushes of a writer that still apply, and all later ones that they would replace, in their order."""
+    """Yield, in order, a writer's effective pushes and all later pushes that repeating them would supersede."""
     again: list[Assignment] = []
     keys: set[str] = set()
     for assignment in effective(assignments, to_journal_key):
@@ -78,7 +78,7 @@ def _push_again(
         secret = KeySet(values).overlapping(secret_keys)
         first = changes[0]
         signers = first.writer, *first.signers
-        if first.writer_id == taker_id:  # The last one signs its own push again.
+        if first.writer_id == taker_id:  # The taker is re-signing its own push.
             signers = signers[:-1]
         about = push.epoch, push.at, first.by, first.reason, values, removed, push.for_s
         yield Delta(*about, secret=secret, signers=signers, order=first.order)

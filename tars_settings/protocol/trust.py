@@ -1,4 +1,4 @@
-"""The list of writers and what each of them may set, signed by the root key (PROTOCOL section 3)."""
+"""The trust document: the root-signed list of writers and their grants (PROTOCOL section 3)."""
 
 from collections.abc import Collection, Iterable
 from functools import cached_property
@@ -16,13 +16,13 @@ from tars_settings.protocol.names import is_at_or_above, is_key, is_name, is_sco
 PublicKey = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
 ALL_GRANTS = "*"
 FREE_VERSIONS = 2**52
-"""Only a thief of the root key signs a document with a higher version."""
+"""Only an attacker with the root key would sign a document with a higher version."""
 MAX_LATER_LINES = 8
-"""The documents that are passed on, although only later releases know their form."""
+"""The maximum number of documents in a newer format that a peer relays."""
 
 
 class Writer(Struct, frozen=True):
-    """A signing key and what it may set."""
+    """A named public key and its grants."""
 
     name: str
     key: PublicKey
@@ -30,7 +30,7 @@ class Writer(Struct, frozen=True):
 
     @property
     def id(self) -> str:
-        """The writer's id, which its topics contain."""
+        """The writer's id, as used in its journal topics."""
         return key_id(self.key)
 
     def may_set(self, scope: str, *keys: str) -> bool:
@@ -60,7 +60,7 @@ def _grant_scope_includes(grant: str, scope: str) -> bool:
 
 
 class TrustDocument(Struct, frozen=True):
-    """The writers of a fleet at one time."""
+    """One version of a fleet's list of writers."""
 
     version: Annotated[int, Meta(ge=1, le=MAX_INTEGER)]
     root: PublicKey
@@ -68,15 +68,15 @@ class TrustDocument(Struct, frozen=True):
     at: int
     reason: str = ""
     removed: tuple[str, ...] = ()
-    """The ids of all removed writers. Their keys are never listed again: their old journals would count (T6)."""
+    """The ids of all removed writers. Their keys are never listed again, as that would revive their journals (T6)."""
     old_read_keys: tuple[str, ...] = ()
-    """The ids of all replaced read keys. Members do not encrypt with them (T8)."""
+    """The ids of all read keys that were rotated out. Members do not encrypt with them (T8)."""
     since: int = 0
-    """When the fleet began, in seconds since 1970, as far as a later document can say it. 0 in the first one."""
+    """The earliest known Unix timestamp of the fleet's existence, or 0 in the first document."""
 
     @property
     def began_at(self) -> int:
-        """When the fleet began, or a later time, in seconds since 1970."""
+        """A Unix timestamp at or after the fleet's creation."""
         return self.since or self.at
 
     def writer(self, writer_id: str) -> Writer | None:
@@ -84,7 +84,7 @@ class TrustDocument(Struct, frozen=True):
         return next((writer for writer in self.writers if writer.id == writer_id), None)
 
 
-class _Number(Struct):
+class _VersionOnly(Struct):
     version: int
 
 
@@ -92,40 +92,40 @@ class _RawDocument(Struct):
     writers: tuple[Raw, ...]
 
 
-def encode_document(document: TrustDocument, former: bytes) -> bytes:
-    """Return the JSON of a document that takes the place of a *former* one.
+def encode_document(document: TrustDocument, previous: bytes) -> bytes:
+    """Encode a document as the successor of the *previous* one.
 
-    What this release does not know stays, in the document and in each of its writers.
+    Unknown fields are preserved, both in the document and in each writer.
     """
     raw_writers = {
         msgspec.json.decode(raw, type=Writer).key: bytes(raw)
-        for raw in msgspec.json.decode(former, type=_RawDocument).writers
+        for raw in msgspec.json.decode(previous, type=_RawDocument).writers
     }
     writers = tuple(Raw(encode_over(writer, raw_writers.get(writer.key, b"{}"))) for writer in document.writers)
-    return encode_over(_RawDocument(writers), encode_over(document, former))
+    return encode_over(_RawDocument(writers), encode_over(document, previous))
 
 
 Signed = tuple[TrustDocument, Line]
 
 
 class Trust(Struct, frozen=True, dict=True):
-    """The writers of a fleet, and the chain of documents from the first root key to the present list."""
+    """A fleet's writers, and the chain of trust from the first root key to the current document."""
 
     first_root: PublicKey
     document: TrustDocument | None = None
-    """The document that is in force. Without one, no journal is valid (T1)."""
+    """The document in effect. Without one, no journal is valid (T1)."""
     newest_line: Line | None = None
-    """The line of that document."""
+    """The signed line of `document`."""
     root_changes: tuple[Line, ...] = ()
-    """The lines of all documents that named a new root, in order."""
+    """The lines of all documents that rotated the root key, in order."""
     root_since: int = 0
-    """The version of the document that named the current root."""
+    """The version of the document that introduced the current root."""
     later_lines: tuple[Line, ...] = ()
-    """Newer documents of the current root, in a form that only later releases know (M5)."""
+    """Newer documents from the current root, in a format that this version cannot read (M5)."""
     newest_with_old_keys: Signed | None = None
-    """The newest document that names replaced read keys. Documents of earlier releases leave them out."""
+    """The latest document that lists rotated read keys. Documents written by older versions omit them."""
     later_roots: tuple[str, ...] = ()
-    """The ids of the roots that must follow the first one, because this member knows them (T7)."""
+    """The pinned ids of the roots that must follow the first one (T7)."""
 
     @property
     def fleet_id(self) -> str:
@@ -160,7 +160,7 @@ class Trust(Struct, frozen=True, dict=True):
 
     @property
     def lines(self) -> tuple[Line, ...]:
-        """The lines for the trust topic: every document that changed the root, and the newest one (T3, T8)."""
+        """The lines to retain on the trust topic: every root rotation, and the latest document (T3, T8)."""
         lines = list(self.root_changes)
         for line in (self.newest_with_old_keys and self.newest_with_old_keys[1], self.newest_line):
             if line and line not in lines:
@@ -168,45 +168,45 @@ class Trust(Struct, frozen=True, dict=True):
         return (*lines, *self.later_lines)
 
     def with_lines(self, lines: Collection[Line]) -> "Trust":
-        """Return the trust after these documents. Invalid ones are ignored, and their order has no effect (T2).
+        """Return the trust after merging these documents, in any order. Invalid ones are ignored (T2).
 
-        A document that names a new root replaces every document of the old root, even one with a higher version.
-        Otherwise a fleet that was partitioned while the root changed would stay divided.
+        A root rotation supersedes every document of the old root, even one with a higher version. Otherwise a fleet
+        that was partitioned during the rotation would never converge.
         """
-        trust = self._follow(lines)
+        trust = self._walk_chain(lines)
         return trust if len(trust.root_changes) >= len(self.later_roots) else self
 
-    def _follow(self, lines: Collection[Line]) -> "Trust":
-        documents = [pair for line in lines if line.version == VERSION and (pair := self._read(line))]
+    def _walk_chain(self, lines: Collection[Line]) -> "Trust":
+        documents = [pair for line in lines if line.version == VERSION and (pair := self._verify(line))]
         if (step := len(self.root_changes)) < len(self.later_roots):
             documents = [pair for pair in documents if key_id(pair[0].root) == self.later_roots[step]]
         new_roots = [pair for pair in documents if pair[0].root != self.root]
         if new_roots:
-            document, line = min(new_roots, key=_age)
+            document, line = min(new_roots, key=_sort_key)
             changes = (*self.root_changes, line)
             trust = Trust(self.first_root, document, line, changes, document.version, later_roots=self.later_roots)
-            return trust._follow(lines)
+            return trust._walk_chain(lines)
         if self.document and self.newest_line:
             documents.append((self.document, self.newest_line))
         if not documents:
             return self
-        document, line = max(documents, key=_age)
+        document, line = max(documents, key=_sort_key)
         with_old_keys = [pair for pair in (*documents, self.newest_with_old_keys) if pair and pair[0].old_read_keys]
-        newest_with_old_keys = max(with_old_keys, key=_age, default=None)
+        newest_with_old_keys = max(with_old_keys, key=_sort_key, default=None)
         trust = replace(self, document=document, newest_line=line, newest_with_old_keys=newest_with_old_keys)
         return trust._with_later_lines(lines)
 
     def _with_later_lines(self, lines: Iterable[Line]) -> "Trust":
-        """Keep newer documents in a form that this release does not know, to pass them on (M5)."""
+        """Keep newer documents in a format that this version cannot read, in order to relay them (M5)."""
         others = [writer.key for writer in self.document.writers] if self.document else []
         later = (line for line in lines if line.version > VERSION)
         signed = filter(None, (line.signed_by([self.root], "trust", self.fleet_id, others) for line in later))
-        known = {(_number(line), line.id): line for line in (*self.later_lines, *signed)}
+        known = {(_document_version(line), line.id): line for line in (*self.later_lines, *signed)}
         newest = sorted(key for key in known if key[0] > self.version)[-MAX_LATER_LINES:]
         return replace(self, later_lines=tuple(known[key] for key in newest))
 
-    def _read(self, line: Line) -> Signed | None:
-        """Return the document in a line if the current root signed it, and the root that it names did too."""
+    def _verify(self, line: Line) -> Signed | None:
+        """Return a line's document if both the current root and the root that it declares have signed it."""
         signed = line.signed_by([self.root], "trust", self.fleet_id)
         document = parse_json(signed.body, TrustDocument) if signed else None
         if document is None or document.version <= self.root_since or not _is_well_formed(document):
@@ -218,15 +218,15 @@ class Trust(Struct, frozen=True, dict=True):
         return (document, signed) if signed else None
 
 
-def _age(pair: Signed) -> tuple[int, str, list[str]]:
+def _sort_key(pair: Signed) -> tuple[int, str, list[str]]:
     document, line = pair
     return document.version, line.id, sorted(line.signatures)
 
 
-def _number(line: Line) -> int:
-    """Return the version of a document that only later releases know."""
-    number = parse_json(line.body, _Number)
-    return number.version if number else 0
+def _document_version(line: Line) -> int:
+    """Return the version of a document in a newer format, or 0 if it has none."""
+    parsed = parse_json(line.body, _VersionOnly)
+    return parsed.version if parsed else 0
 
 
 def _is_well_formed(document: TrustDocument) -> bool:

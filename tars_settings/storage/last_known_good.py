@@ -1,11 +1,11 @@
-"""The last settings that were valid, sealed on disk. The only module that imports diskcache.
+"""The last-known-good settings, encrypted and HMAC-sealed on disk. The only module that imports diskcache.
 
-Opening a cache of diskcache writes to the disk, waits up to a minute for locks, and uses settings from the file that is
-opened. So a stored file is never opened in place: its seal is checked, and diskcache opens a temporary copy.
+Opening a diskcache cache writes to disk, waits up to a minute for locks, and applies configuration from the file
+itself. A stored file is therefore never opened in place: its seal is verified, and diskcache opens a temporary copy.
 
-It also takes milliseconds. So a process that saves keeps one cache open, and stores copies of its file.
+Opening is also slow, so a process that saves keeps one cache open and stores copies of its database file.
 
-diskcache is slow to import. Import this module only when it is needed.
+diskcache is slow to import, so import this module lazily.
 """
 
 import hashlib
@@ -30,37 +30,37 @@ from tars_settings.storage.private_files import private_directory, write_private
 SEAL_BYTES = 32
 MAX_FILE_BYTES = 2 * MAX_CONTENT_BYTES
 
-# The temporary copy needs no protection from power cuts.
+# The temporary copy does not need to survive a power loss.
 _SETTINGS = {"sqlite_journal_mode": "off", "sqlite_synchronous": 0, "cull_limit": 0}
 _KEY = "settings"
 _log = logging.getLogger(__name__)
 
 
 class BytesDisk(Disk):  # type: ignore[misc]  # diskcache has no types
-    """Stores bytes in the cache's database. The original also stores other values, as pickles, which can run code."""
+    """Stores only bytes, inline in the database. The base class also uses pickle, which can execute code."""
 
     def store(self, value: bytes, _read: bool, **_: object) -> tuple[int, int, None, bytes]:
-        """Return the columns for a value: size and mode, name of a separate file, and the value."""
+        """Return the database columns for a value: size, mode, filename and value."""
         return 0, MODE_RAW, None, value
 
     def fetch(self, _mode: int, _filename: str | None, value: object, _read: bool) -> bytes:
-        """Return the value from its columns."""
+        """Return the stored bytes. Raises ValueError for any other type."""
         if not isinstance(value, bytes):
             raise ValueError("the value is not bytes")
         return value
 
     def get(self, key: object, _raw: bool) -> object:
-        """Return the key from its columns."""
+        """Return the stored key without unpickling it."""
         return key
 
 
 class LastKnownGood:
-    """Settings by name, in one file each.
+    """Stores last-known-good settings in one file per name.
 
-    The first key encrypts and seals. All keys are tried to read, because there are two while a key is replaced (M2).
+    The first key encrypts and seals. Reading tries all keys, because there are two during a rotation (M2).
 
-    A process that saves needs a *process_name* that no other one has at that time, and calls `close()` at its end. If
-    it is killed, its temporary files stay until a process with the same name saves.
+    A process that saves needs a *process_name* that is unique among running processes, and must call `close()` before
+    it exits. If it is killed, its temporary files remain until a process with the same name saves.
     """
 
     def __init__(self, directory: Path, keys: Sequence[bytes], process_name: str = "", *, sync: bool = True) -> None:
@@ -70,25 +70,25 @@ class LastKnownGood:
         self._own_name = f"tars-settings-{short_hash(f'{directory} {process_name}'.encode())}"
         self._cache: Any = None
         self._written: dict[str, tuple[bytes, bytes]] = {}
-        """The digests of the content and of the file from the last save, by name."""
+        """By name, the digests of the content and of the file as last saved."""
 
     def load(self, name: str) -> bytes | None:
-        """Return the saved content, or None if it does not exist.
+        """Return the saved content, or None if there is none.
 
-        If the file was damaged or changed, log a warning and return None.
+        Logs a warning and returns None if the file is corrupt or has been tampered with.
         """
         try:
             return self._read(name, self._keys)
         except FileNotFoundError:
             return None
-        except Exception as error:  # diskcache also raises errors of sqlite3.
+        except Exception as error:  # diskcache also lets sqlite3 errors through.
             _log.warning("the last known good settings in %s cannot be used: %s", self._path(name), error)
             return None
 
     def save(self, name: str, content: bytes) -> None:
-        """Replace the saved content. Equal content is not written again.
+        """Replace the saved content atomically, unless it is unchanged.
 
-        Raises StorageError. Then the saved content is unchanged.
+        Raises StorageError on failure, and leaves the previous content in place.
         """
         if len(content) > MAX_CONTENT_BYTES:
             raise StorageError(f"{len(content)} bytes are too many for the last known good settings")
@@ -103,10 +103,10 @@ class LastKnownGood:
                         return
                 private_directory(self._directory)
                 self._cache = Cache(self._create_directory(self._own_name), disk=BytesDisk, **_SETTINGS)
-            # This runs with every push, so speed counts more than size.
+            # This runs on every push, so favor speed over size.
             self._cache[_KEY] = encrypt(self._keys[0], _topic(name), content, compression_level=1)
             data = Path(self._cache.directory, DBNAME).read_bytes()
-        except Exception as error:  # diskcache also raises errors of sqlite3.
+        except Exception as error:  # diskcache also lets sqlite3 errors through.
             self.close()
             raise StorageError(f"the last known good settings cannot be saved: {error}") from error
         sealed = _seal(self._keys[0], data) + data
@@ -149,13 +149,13 @@ class LastKnownGood:
         return self._directory / f"{name}.cache"
 
     def _create_directory(self, name: str) -> Path:
-        """Create a temporary directory, in place of one that a killed process has left.
+        """Create a temporary directory, replacing any that a killed process left behind.
 
-        At the end of the program, Python would delete a `TemporaryDirectory` that is in use.
+        `TemporaryDirectory` is unsuitable: Python would delete it at exit while it is still in use.
         """
         try:
             return _replace_directory(Path(gettempdir(), name))
-        except OSError:  # Some containers can write to their volumes only, or another user has this directory.
+        except OSError:  # Some containers can write only to their volumes, or another user owns the path.
             return _replace_directory(self._directory / name)
 
 

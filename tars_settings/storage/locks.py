@@ -1,4 +1,4 @@
-"""Locks between the processes of a host, and the numbers of worker processes."""
+"""Inter-process file locks, and the lock-based numbering of a host's worker processes."""
 
 import os
 import time
@@ -11,7 +11,7 @@ from tars_settings.limits import MAX_PROCESSES
 from tars_settings.storage.private_files import private_directory
 
 MAX_RESTART_S = 600.0
-"""Supervisors start a failing program again and again, with breaks of up to five minutes."""
+"""The window for detecting a crash loop. Supervisors back off for up to five minutes between restarts."""
 
 try:
     import fcntl
@@ -34,9 +34,9 @@ else:
 
 @contextmanager
 def exclusive(path: Path, timeout_s: float) -> Iterator[None]:
-    """Wait until no other process of this host is in a `with` block for the same file, but not longer than *timeout_s*.
+    """Hold a best-effort inter-process lock on a file for the duration of the block.
 
-    If the file cannot be used, do not wait.
+    Proceeds without the lock after *timeout_s*, or immediately if the file is unusable.
     """
     end_s, lock = time.monotonic() + timeout_s, None
     with suppress(OSError, StorageError):
@@ -47,16 +47,16 @@ def exclusive(path: Path, timeout_s: float) -> Iterator[None]:
         yield
     finally:
         if lock is not None:
-            # Closing is not enough: a child that was forked meanwhile has a copy of the descriptor.
+            # Closing is not enough: a child forked in the meantime shares the descriptor.
             _unlock(lock)
             os.close(lock)
 
 
 class ProcessNumber:
-    """The number of a process among the processes with the same name on this host (PROTOCOL rule H3).
+    """A number that distinguishes processes with the same name on this host (PROTOCOL rule H3).
 
-    It is taken until `release()`, or until the process ends. A forked child must call `release()` and claim a number of
-    its own: this closes the child's copy of the lock, and the parent keeps its number.
+    It is held until `release()` or process exit. A forked child must call `release()` and claim its own number. That
+    closes only the child's copy of the lock, so the parent keeps its number.
     """
 
     def __init__(self, number: int, lock: int | None) -> None:
@@ -64,7 +64,7 @@ class ProcessNumber:
         self._lock = lock
 
     def note_start(self) -> bool:
-        """Return whether the last process with this number began a short time ago, and did not end as it should."""
+        """Record a start. Return whether the number's previous holder started recently and exited uncleanly."""
         if self._lock is None:
             return False
         try:
@@ -75,17 +75,17 @@ class ProcessNumber:
         return last.st_size > 0 and abs(time.time() - last.st_mtime) < MAX_RESTART_S
 
     def note_end(self) -> None:
-        """Note that this process ends as it should."""
+        """Record a graceful shutdown."""
         if self._lock is not None:
             with suppress(OSError):
                 os.ftruncate(self._lock, 0)
 
     def is_deleted(self) -> bool:
-        """Return whether the file of the number was deleted, so that another process can have the same number."""
+        """Return whether the lock file was deleted, in which case another process can claim the same number."""
         return self._lock is not None and os.fstat(self._lock).st_nlink == 0
 
     def release(self) -> None:
-        """Make the number free again."""
+        """Release the number. Idempotent."""
         if self._lock is not None:
             # Closing is enough. Unlocking in a forked child would release the parent's lock.
             os.close(self._lock)
@@ -93,10 +93,10 @@ class ProcessNumber:
 
 
 def claim_process_number(directory: Path, name: str) -> ProcessNumber:
-    """Return the lowest free number for a process of this name, from 1 on.
+    """Claim the lowest free number for this process name, starting at 1.
 
-    If *directory* cannot be used, the number is the process id: it is unique on a host too, and in a container it is
-    usually the same after a restart.
+    Falls back to the PID if *directory* is unusable. A PID is also unique on a host, and in a container it is usually
+    stable across restarts.
     """
     with suppress(OSError, StorageError):
         private_directory(directory)
@@ -108,14 +108,14 @@ def claim_process_number(directory: Path, name: str) -> ProcessNumber:
 
 
 def _try_to_lock(path: Path) -> int | None:
-    """Return a descriptor that locks a file until it is closed, or None if another one does.
+    """Lock a file without blocking. Return the descriptor that holds the lock, or None if the lock is taken.
 
-    The file is never deleted: another process may have opened it already, and both would hold "the" lock.
+    The file is never deleted: another process may already have it open, and the two would lock different files.
     """
-    descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)  # Network drives lock only files that can be written.
+    descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)  # Network file systems lock only writable files.
     try:
         _lock(descriptor)
-    except (BlockingIOError, PermissionError):  # Windows and SMB drives raise the second one.
+    except (BlockingIOError, PermissionError):  # Windows and SMB shares raise PermissionError.
         os.close(descriptor)
         return None
     except OSError:

@@ -1,7 +1,7 @@
-"""Files and directories that only this user can change.
+"""Files and directories that only the current user can modify.
 
-Windows has neither modes nor user ids. There, the permissions of the directory protect the files, and those of a home
-directory admit only its user.
+Windows has no POSIX modes or user ids. There, files rely on the directory's ACL, which for a home directory admits only
+its owner.
 """
 
 import logging
@@ -19,9 +19,9 @@ _log = logging.getLogger("tars_settings")
 
 
 def private_directory(path: Path) -> Path:
-    """Return *path*. If it does not exist, create it and the directories above it with mode 0700.
+    """Return *path*, creating it and any missing parents with mode 0700.
 
-    Raises StorageError if that fails, or if another user can change the files in it.
+    Raises StorageError if that fails, or if another user can modify the directory.
     """
     try:
         for missing in reversed([directory for directory in (path, *path.parents) if not directory.is_dir()]):
@@ -32,7 +32,7 @@ def private_directory(path: Path) -> Path:
         raise StorageError(f"{problem}. Set TARS_SETTINGS_STATE_DIR to another one") from error
     if HAS_MODES and status.st_uid != os.geteuid():
         raise StorageError(f"{path} belongs to another user: use a new directory, for example {path / 'tars-settings'}")
-    # On a volume with `fsGroup`, Kubernetes lets a group write to all directories, and sets this bit.
+    # On a volume with `fsGroup`, Kubernetes makes all directories group-writable and sets the setgid bit.
     shared = 0o002 if status.st_mode & stat.S_ISGID else 0o022
     if HAS_MODES and status.st_mode & shared and _can_change_mode(path):
         raise StorageError(f"other users can change files in {path}: type 'chmod go-w {path}' or use another directory")
@@ -40,10 +40,10 @@ def private_directory(path: Path) -> Path:
 
 
 def read_private_file(path: Path) -> bytes:
-    """Return the content of a file that contains a key.
+    """Read a file that contains a key.
 
-    Raises ConfigurationError if the file cannot be read, or if other users can read it and this user can prevent that.
-    Docker, Kubernetes and systemd provide files that this user can only read, and their modes differ.
+    Raises ConfigurationError if the file is unreadable, or if other users can read it and this user could fix that.
+    Docker, Kubernetes and systemd mount secrets read-only with various modes, so those files are accepted.
     """
     try:
         with path.open("rb") as file:
@@ -55,31 +55,31 @@ def read_private_file(path: Path) -> bytes:
 
 
 def write_private_file(path: Path, content: bytes, *, sync: bool = True) -> None:
-    """Write a file with mode 0600. After a crash or a power cut it has the old content or the new one.
+    """Write a file with mode 0600 atomically: after a crash or power loss, it has the old or the new content.
 
-    A link stays, and the file to which it leads is written. A pipe or a device also stays, and receives the content.
-    Raises StorageError. Then an ordinary file is unchanged.
+    Symlinks are followed, and pipes and devices are written to directly. Raises StorageError on failure, and leaves a
+    regular file unchanged.
 
     Tests can turn off *sync* for speed. The write is then neither durable nor atomic: the file is briefly missing.
     """
     try:
-        if _is_ordinary(path):
-            _replace_content(Path(os.path.realpath(path)), content, sync=sync)
+        if _is_regular_file(path):
+            _write_atomically(Path(os.path.realpath(path)), content, sync=sync)
         else:
             path.write_bytes(content)
     except OSError as error:
         raise StorageError(f"{path} cannot be written: {error.strerror}") from error
 
 
-def _is_ordinary(path: Path) -> bool:
-    """Return whether a path leads to an ordinary file, or to a name that is free."""
+def _is_regular_file(path: Path) -> bool:
+    """Return whether a path resolves to a regular file or does not exist."""
     try:
         return stat.S_ISREG(path.stat().st_mode)
     except FileNotFoundError:
         return True
 
 
-def _replace_content(path: Path, content: bytes, *, sync: bool) -> None:
+def _write_atomically(path: Path, content: bytes, *, sync: bool) -> None:
     temporary = path.with_name(f".{path.name}.{os.urandom(8).hex()}")
     try:
         with open(temporary, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
@@ -94,7 +94,7 @@ def _replace_content(path: Path, content: bytes, *, sync: bool) -> None:
         temporary.unlink(missing_ok=True)
     if not sync:
         return
-    with suppress(OSError):  # Windows and some network drives cannot write the names of the files to the disk.
+    with suppress(OSError):  # Windows and some network file systems cannot fsync a directory.
         descriptor = os.open(path.parent, os.O_RDONLY)
         try:
             os.fsync(descriptor)
@@ -103,7 +103,7 @@ def _replace_content(path: Path, content: bytes, *, sync: bool) -> None:
 
 
 def replace_file(file: Path, path: Path) -> Path:
-    """Rename *file* to *path*. On Windows, try for a second, because no other program may be reading either of them."""
+    """Rename *file* to *path*. Retries for a second, because Windows fails while either file is open elsewhere."""
     for _ in range(100):
         with suppress(PermissionError):
             return file.replace(path)
@@ -112,9 +112,9 @@ def replace_file(file: Path, path: Path) -> Path:
 
 
 def move_aside(path: Path) -> None:
-    """Rename a damaged file, so that a new one can take its place. It replaces an older damaged file. Raises OSError.
+    """Quarantine a corrupt file as `NAME.damaged`, overwriting any earlier one. Raises OSError.
 
-    If SQLite's journal of the file remains, SQLite deletes it when it creates the new file.
+    SQLite deletes a leftover rollback journal itself when it creates the new database.
     """
     damaged = path.with_name(f"{path.name}.damaged")
     with suppress(FileNotFoundError):  # Another process has renamed it.
@@ -123,10 +123,9 @@ def move_aside(path: Path) -> None:
 
 
 def _can_change_mode(path: Path) -> bool:
-    """Return whether this process can change the permissions of a file or directory.
+    """Return whether this process can change the mode of a file or directory.
 
-    The only certain way is to try. Memory cards and Windows drives in containers have no modes: they refuse the change,
-    or ignore it.
+    The only reliable test is to try: SD cards and Windows drives mounted in containers reject or ignore `chmod`.
     """
     mode = path.stat().st_mode
     try:

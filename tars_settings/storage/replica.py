@@ -1,7 +1,7 @@
-"""The messages of a fleet on this host's disk, as they are on the broker. The only module that imports sqlite3.
+"""The local replica of the broker's retained messages. The only module that imports sqlite3.
 
-The payloads are encrypted and their content is signed, so readers check them like messages from the broker. A damaged
-file is replaced by a new one, because the broker and other workers have the messages too.
+Payloads are stored encrypted and signed, and readers verify them like messages from the broker. A corrupt database is
+replaced with a new one, because the broker and other workers also hold the messages.
 """
 
 import logging
@@ -24,13 +24,14 @@ _SCHEMA = [
     "CREATE TABLE messages (topic TEXT PRIMARY KEY, payload BLOB) WITHOUT ROWID",
     "CREATE TABLE past (topic TEXT, day TEXT, payload BLOB, PRIMARY KEY (topic, day)) WITHOUT ROWID",
 ]
-"""Several releases may run on one host, so a release that changes the schema must use another file name.
+"""Several versions may share a host, so any schema change requires a new file name.
 
-Tables with row ids have a separate index. After damage the two can disagree, and then a message is never replaced.
+The tables are WITHOUT ROWID because a rowid table has a separate index. Corruption can make the two disagree, after
+which a message would never be replaced.
 """
 
-# The first payload that is replaced on a day is the one with which the day began. It is empty for a new topic.
-_KEEP_REPLACED = """
+# Archive the first payload replaced each day, which is the one that the day started with. It is empty for a new topic.
+_ARCHIVE_REPLACED = """
     INSERT OR IGNORE INTO past
     SELECT :topic, :day, ifnull((SELECT payload FROM messages WHERE topic = :topic), x'')
     WHERE NOT EXISTS (SELECT 1 FROM messages WHERE topic = :topic AND payload = :payload)
@@ -45,25 +46,25 @@ _DELETE_OLD = f"""
 """
 
 _PRAGMAS = [
-    # Against files that were made to do harm: https://www.sqlite.org/security.html
+    # Hardening against malicious database files: https://www.sqlite.org/security.html
     "trusted_schema = OFF",
     "cell_size_check = ON",
     "mmap_size = 0",
     "cache_size = -2000",
 ]
-# With FULL, a power cut can take back the last transaction: the directory is not synced.
+# FULL does not sync the directory, so a power loss could roll back the last transaction.
 _SYNCED = ["synchronous = EXTRA"]
 _UNSYNCED = ["synchronous = OFF", "journal_mode = MEMORY"]
-_DAMAGE = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR, sqlite3.SQLITE_TOOBIG}
+_CORRUPTION_CODES = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR, sqlite3.SQLITE_TOOBIG}
 
 _log = logging.getLogger(__name__)
 
 
 class Replica:
-    """The stored messages, one for each topic. All processes of a host can share the file.
+    """An SQLite database with one message per topic, which all processes on a host can share.
 
-    Each call opens the file and closes it again. So threads and forked processes can use the same object.
-    Without *sync*, a crash or a power loss can corrupt the file.
+    Each call opens and closes its own connection, so instances are thread-safe and fork-safe. Without *sync*, a crash
+    or a power loss can corrupt the file.
     """
 
     def __init__(self, path: Path, *, sync: bool = True) -> None:
@@ -71,32 +72,32 @@ class Replica:
         self._pragmas = _PRAGMAS + (_SYNCED if sync else _UNSYNCED)
 
     def load(self) -> dict[str, bytes]:
-        """Return the payload of each topic. If the file cannot be read, log a warning and return nothing."""
+        """Return the payloads by topic. Logs a warning and returns an empty dict if the file is unreadable."""
         return dict(self._read("SELECT topic, payload FROM messages"))
 
     def topics(self) -> list[str]:
-        """Return the topics of all payloads."""
+        """Return all stored topics."""
         return [topic for topic, _ in self._read("SELECT topic, x'' FROM messages")]
 
     def past(self, topic: str) -> list[tuple[str, bytes]]:
-        """Return replaced payloads of a topic with the day of their replacement (`2026-01-31`, local), newest first.
+        """Return a topic's archived payloads as `(day replaced, payload)`, latest first. Days are local ISO dates.
 
-        For each of the last 30 days with a change this is the payload with which the day began (PROTOCOL rule J6). On
-        the day when the topic was new, it was empty.
+        The archive holds the start-of-day payload for each of the last 30 days with a change (PROTOCOL rule J6). That
+        payload is empty for the day on which the topic was created.
         """
         return self._read("SELECT day, payload FROM past WHERE topic = ? ORDER BY day DESC", topic)
 
     def save(self, messages: Mapping[str, bytes]) -> None:
-        """Store messages in one transaction. Nothing is written for messages that are stored already.
+        """Store messages in one transaction, skipping unchanged ones.
 
-        Raises StorageError. Then no message was stored.
+        Raises StorageError on failure, in which case nothing was stored.
         """
         try:
             private_directory(self._path.parent)
             try:
                 self._write(messages)
             except sqlite3.Error as error:
-                if not _is_damage(error):
+                if not _is_corruption(error):
                     raise
                 move_aside(self._path)
                 self._write(messages)
@@ -118,7 +119,7 @@ class Replica:
             if not _has_tables(connection):
                 for statement in _SCHEMA:
                     connection.execute(statement)
-            is_first_of_day = connection.executemany(_KEEP_REPLACED, rows).rowcount
+            is_first_of_day = connection.executemany(_ARCHIVE_REPLACED, rows).rowcount
             connection.executemany(_STORE, rows)
             if is_first_of_day:
                 connection.executemany(_DELETE_OLD, rows)
@@ -131,11 +132,11 @@ class Replica:
             try:
                 return self._select("mode=rw", query, parameters)
             except sqlite3.Error as error:
-                if _is_damage(error):
+                if _is_corruption(error):
                     move_aside(self._path)
                     return []
-            # Another process has locked the file, or the disk is read-only and a transaction has to be rolled back.
-            # Reading without locks can return a mixture of old and new bytes. Decryption detects that.
+            # The file is locked by another process, or needs a rollback on a read-only disk. Reading without locks can
+            # return a torn payload, which decryption detects.
             return self._select("mode=ro&immutable=1", query, parameters)
         except (FileNotFoundError, NotADirectoryError):
             return []
@@ -146,7 +147,7 @@ class Replica:
     def _select(self, options: str, query: str, parameters: tuple[str, ...]) -> list[tuple[str, bytes]]:
         rows: list[tuple[str, bytes]] = []
         with self._connect(options) as connection:
-            connection.execute("BEGIN")  # From the first query on, other processes cannot change the file.
+            connection.execute("BEGIN")  # The first query takes a shared lock, which keeps writers out.
             if not _has_tables(connection):
                 return rows
             size, file_size = 0, self._path.stat().st_size
@@ -154,14 +155,14 @@ class Replica:
                 if not (isinstance(name, str) and isinstance(payload, bytes)):
                     raise sqlite3.DatabaseError("a row has the wrong type")
                 size += len(name) + len(payload)
-                if size > file_size:  # A damaged file can repeat its pages without end.
+                if size > file_size:  # A corrupt file can contain a cycle of pages.
                     raise sqlite3.DatabaseError("more content than the file has")
                 rows.append((name, payload))
         return rows
 
     @contextmanager
     def _connect(self, options: str) -> Iterator[sqlite3.Connection]:
-        # The path of a share begins with two slashes, and SQLite needs both. `Path.as_uri()` leaves them out.
+        # SQLite needs both leading slashes of a UNC path, which `Path.as_uri()` drops.
         path = quote(os.fsencode(self._path.absolute().as_posix()).removeprefix(b"/"))
         address = f"file:///{path}?{options}"
         connection = sqlite3.connect(address, uri=True, timeout=BUSY_TIMEOUT_S, isolation_level=None)
@@ -171,20 +172,20 @@ class Replica:
                 connection.execute(f"PRAGMA {setting}")
             yield connection
         except UnicodeDecodeError as error:
-            # sqlite3 cannot decode SQLite's message if that quotes a damaged name.
+            # sqlite3 cannot decode an error message that quotes a corrupt identifier.
             raise sqlite3.DatabaseError("a name is damaged") from error
         finally:
             connection.close()
 
 
 def _has_tables(connection: sqlite3.Connection) -> bool:
-    """Return False for a new file. Raises DatabaseError if it contains other tables, views or triggers than ours."""
+    """Return False for an empty database. Raises DatabaseError if the schema differs from the expected one."""
     tables = [sql for (sql,) in connection.execute("SELECT sql FROM sqlite_master ORDER BY rowid")]
     if tables not in ([], _SCHEMA):
         raise sqlite3.DatabaseError("unknown tables")
     return bool(tables)
 
 
-def _is_damage(error: sqlite3.Error) -> bool:
-    """Return whether the content of the file caused the error, and not the disk, a lock or a permission."""
-    return getattr(error, "sqlite_errorcode", sqlite3.SQLITE_CORRUPT) & 0xFF in _DAMAGE
+def _is_corruption(error: sqlite3.Error) -> bool:
+    """Return whether an error indicates corruption, as opposed to an I/O, locking or permission problem."""
+    return getattr(error, "sqlite_errorcode", sqlite3.SQLITE_CORRUPT) & 0xFF in _CORRUPTION_CODES

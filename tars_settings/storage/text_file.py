@@ -1,4 +1,4 @@
-"""Text files as people save them."""
+"""Reading user-supplied text files, with encoding detection."""
 
 import json
 import os
@@ -10,9 +10,9 @@ from tars_settings.errors import StorageError
 
 
 def read_text_file(name: str | Path, encoding: str = "utf-8", max_bytes: int = 0, errors: str = "strict") -> str:
-    """Return the text of a file, or of standard input if the name is `-`. Raises StorageError."""
+    """Read and decode a file, or standard input if *name* is `-`. Raises StorageError on failure."""
     try:
-        # Shells leave the ~ in KEY@~/FILE.
+        # Shells do not expand the ~ in KEY@~/FILE.
         with nullcontext(sys.stdin.buffer) if str(name) == "-" else open(os.path.expanduser(name), "rb") as file:
             content = file.read(max_bytes + 1 if max_bytes else -1)
         if 0 < max_bytes < len(content):
@@ -23,8 +23,8 @@ def read_text_file(name: str | Path, encoding: str = "utf-8", max_bytes: int = 0
 
 
 def decode_text(content: bytes, encoding: str = "utf-8", errors: str = "strict") -> str:
-    """Return text that an editor of any system has saved. Raises ValueError if it is not in this encoding."""
-    detected = json.detect_encoding(content.rstrip(b"\0"))  # A power cut can leave a file that has only zeros.
+    """Decode text, detecting UTF-16, UTF-32 and byte order marks. Raises ValueError if decoding fails."""
+    detected = json.detect_encoding(content.rstrip(b"\0"))  # A power loss can leave a file full of NUL bytes.
     try:
         return content.decode(encoding if detected == "utf-8" else detected, errors)
     except (UnicodeDecodeError, LookupError):

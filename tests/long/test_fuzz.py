@@ -64,4 +64,4 @@ def test_a_hostile_broker_cannot_fill_the_memory_with_garbage_on_invented_topics
     for number in range(10):
         topic = fuzz.TOPICS.journal("stt-worker", f"{number:032x}")
         catch_up.on_received(Received(topic, b"garbage", retained=True), now_s=0)
-    assert catch_up.shown == {}
+    assert catch_up.retained_ids == {}

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from tars_settings.errors import PushError
 from tars_settings.limits import MAX_JOURNAL_BYTES
-from tars_settings.protocol.compaction import Entry, find_refused, prune
+from tars_settings.protocol.compaction import Entry, prune, rejected_assignments
 from tars_settings.protocol.epochs import next_epoch
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.journal_writer import sign_journal
@@ -227,7 +227,7 @@ def test_invented_refusals_only_make_a_journal_keep_more(pushes: list[Delta], re
     entries = [Entry(msgspec.json.encode(delta), delta) for delta in pushes]
     fewer, more = (
         {(delta.epoch, key, str(delta.values.get(key))) for _, delta in kept for key in delta.keys}
-        for kept, _ in (prune(entries, 0, 0, find_refused(pushes, named)) for named in ([], refusals))
+        for kept, _ in (prune(entries, 0, 0, rejected_assignments(pushes, named)) for named in ([], refusals))
     )
     assert fewer <= more
 
