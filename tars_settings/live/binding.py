@@ -5,7 +5,6 @@ import threading
 import traceback
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
@@ -14,22 +13,28 @@ from pydantic import ValidationError
 
 from tars_settings.config import FleetConfig
 from tars_settings.connection.runtime import resolve_runtime
-from tars_settings.live.in_place import follow, rebuild
-from tars_settings.live.watch import differ
+from tars_settings.live.in_place import update_instance, with_assigned
+from tars_settings.live.watch import values_differ
 from tars_settings.mask import mask_passwords
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.status import hash_schema
 from tars_settings.schema.model import describe, parse_schema
 from tars_settings.settings.fields import fields_of, variables
-from tars_settings.settings.model import Settings, config_of, log_refused, read_local_values, service_name, skipped_init
+from tars_settings.settings.model import (
+    Settings,
+    config_of,
+    log_rejections,
+    read_local_values,
+    service_name,
+    skipped_init,
+)
 from tars_settings.settings.provenance import LocalValues
-from tars_settings.settings.redact import Redactor, find_secrets_of
+from tars_settings.settings.redact import Redactor, iter_field_secrets
 from tars_settings.settings.schema_builder import encode_schema
-from tars_settings.settings.state.assigned import overwritten_keys, record_assigned
-from tars_settings.settings.state.object_tree import are_equal, detached
+from tars_settings.settings.state.assigned import overwritten_keys
+from tars_settings.settings.state.object_tree import are_equal
 from tars_settings.settings.stored_values import encode_assignments, load_assignments, load_last_known_good
 from tars_settings.settings.validation.aliases import field_key
-from tars_settings.settings.validation.attempt import Attempt
 from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot, reject_changes
 
 if TYPE_CHECKING:
@@ -39,8 +44,9 @@ S = TypeVar("S", bound=Settings)
 Source = Callable[[Sequence[Assignment]], Sequence[Assignment]]
 """See `Binding.find_assignments`."""
 
-MAX_FORMER_SECRETS = 100
-CONFLICT = "pushes are validated without them, because they conflict with the fleet's values"
+MAX_PREVIOUS_SECRETS = 100
+_INIT_SUBJECT = "__init__"
+"""The subject of the problem that an `__init__` is skipped. It concerns the class, so it survives a fork."""
 
 _log = logging.getLogger("tars_settings")
 
@@ -55,7 +61,7 @@ class Binding(Generic[S]):
         self,
         model: type[S],
         on_update: Callable[[S], object],
-        follower: S | None = None,
+        instance: S | None = None,
         config: FleetConfig | None = None,
     ) -> None:
         self.service = service_name(model)
@@ -65,50 +71,50 @@ class Binding(Generic[S]):
         """Empty until `load_schema` was called."""
         self.is_closed = False
         """Whether the settings stay as they are from now on."""
-        self.answers_questions = model.model_config.get("answers") is not False
+        self.answers_queries = model.model_config.get("answers") is not False
         """Whether operators may ask what the program uses."""
-        self.follower = follower
+        self.instance = instance
         """The object of the program that gets all changes, if there is one."""
         self.problems: Mapping[str, str] = {}
         """What the program itself reports, by subject."""
         self._model = model
-        self._local = read_local_values(model, follower)
+        self._local = read_local_values(model, instance)
         if problem := skipped_init(model, self._local):
             _log.warning("%s", problem)
-            self.problems = {"__init__": problem}
+            self.problems = {_INIT_SUBJECT: problem}
         self.config = config or config_of(model, self._local)
         self.runtime = resolve_runtime(self.config.broker)
         self._on_update = on_update
         self._lock = threading.Lock()
         self._source: Source = lambda _: load_assignments(self.config, self.service)
-        self._threads: list[Callable[[], object]] = []
+        self._thread_starters: list[Callable[[], object]] = []
         self._schema = b""
-        self._common = frozenset[str]()
+        self._shared_fields = frozenset[str]()
         """Fields that another class of the service also has, but with another environment variable."""
         self._saved: Sequence[Assignment] | None = None
-        self._former_secrets: deque[str] = deque(maxlen=MAX_FORMER_SECRETS)
+        self._previous_secrets: deque[str] = deque(maxlen=MAX_PREVIOUS_SECRETS)
         """Secrets that were replaced. The program can still use them, and name them in an error."""
         self._restart_keys: tuple[str, ...] = ()
         """Settings that the program reads only at its start."""
         self._in_use: S | None = None
         """The settings from which the program has read these keys."""
 
-    def follow(self, source: Source) -> None:
+    def set_source(self, source: Source) -> None:
         """Get the fleet's values from a function, in place of the disk of this host."""
         self._source = source
 
-    def find_assignments(self, present: Sequence[Assignment]) -> Sequence[Assignment]:
+    def get_assignments(self, current: Sequence[Assignment]) -> Sequence[Assignment]:
         """Return the fleet's values that count now, given those in use."""
-        return self._source(present)
+        return self._source(current)
 
-    def separate(self, other: "Binding[Any]") -> None:
+    def disambiguate(self, other: "Binding[Any]") -> None:
         """Let operators change each of two classes alone, if they have a field with one name and two variables."""
         names = fields_of(self._model).keys() & fields_of(other._model).keys()
-        both = {name: [variables(joined._model, name)[:1] for joined in (self, other)] for name in names}
+        both = {name: [variables(binding._model, name)[:1] for binding in (self, other)] for name in names}
         common = {name for name, (own, others) in both.items() if own and others and own != others}
-        for joined in (self, other) if common else ():
-            joined._common |= common
-            joined._schema = b""
+        for binding in (self, other) if common else ():
+            binding._shared_fields |= common
+            binding._schema = b""
 
     def update(self, *, is_first: bool = False) -> None:
         """Build the settings again from the newest values of the fleet.
@@ -134,7 +140,7 @@ class Binding(Generic[S]):
             if self.is_closed or not self.snapshot:
                 return
             try:
-                local = replace(read_local_values(self._model, self.follower), assigned=self._local.assigned)
+                local = replace(read_local_values(self._model, self.instance), assigned=self._local.assigned)
                 self._build(local, self._latest_assignments())
             except Exception as error:  # Validators can raise anything.
                 lines = error.errors(include_url=False) if isinstance(error, ValidationError) else []
@@ -146,54 +152,34 @@ class Binding(Generic[S]):
 
     def _latest_assignments(self) -> Sequence[Assignment]:
         """Return the fleet's values. The caller holds the lock, so that the last update uses the latest ones."""
-        return self.find_assignments(self.snapshot.assignments if self.snapshot else ())
+        return self.get_assignments(self.snapshot.assignments if self.snapshot else ())
 
     def _build(self, local: LocalValues, assignments: Sequence[Assignment]) -> None:
         """Replace the settings, or raise an error and change nothing. Invalid new local values are such an error."""
         last_known_good = partial(load_last_known_good, self.config, self.service)
         build = partial(build_snapshot, self._model, assignments=assignments, last_known_good=last_known_good)
-        if self.follower is None:
+        if self.instance is None:
             snapshot = build(local, previous=self.snapshot)
         else:
-            seen, before = detached(self.follower), self.snapshot or rebuild(self.follower, local)
-            local, problem = self._with_assigned(local, before, seen)
-            build = partial(build, previous=self.snapshot, former=before.settings)
-            if not (candidate := _build_with_assigned(build, local, before)):
-                problem = CONFLICT if local.assigned else problem
-                local = replace(local, assigned={})
-            snapshot = candidate or build(local)
-            replaced = local.assigned.keys() - snapshot.settings.__provenance__.pinned
-            follow(self.follower, seen, before.settings, snapshot.settings, replaced)
+            snapshot, local, problem = update_instance(self.instance, local, self.snapshot, build)
             self._set_problem("assigned values", problem)
         if self.snapshot:
             self._remember_secrets(self.snapshot.settings, snapshot.settings)
         self._on_update(snapshot.settings)
         self.snapshot, self._local = snapshot, local  # Last, because the worker acknowledges what the snapshot says.
-        log_refused(snapshot.refused)
-
-    def _with_assigned(self, local: LocalValues, built: Snapshot[S], settings: S) -> tuple[LocalValues, str | None]:
-        """Add what the application has assigned to its object. If its own validators reject that, return why."""
-        assigned = record_assigned(local.assigned, built.settings, settings, built.assignments)
-        if are_equal(assigned, local.assigned):
-            return local, None
-        attempt = Attempt(self._model, None, replace(local, assigned=assigned), built.assignments, {})
-        # At startup, stored values that conflict with the application's own ones are rejected like any push.
-        alone = None if self.snapshot else Attempt(self._model, None, replace(local, assigned=assigned), (), {})
-        if attempt.error is None or (alone and alone.error is None):
-            return replace(local, assigned=assigned), None
-        if Attempt(self._model, None, local, built.assignments, {}).error is not None:
-            return local, None  # The assignments are not the cause.
-        return local, f"pushes are validated without them, because they are invalid: {attempt.message}"
+        log_rejections(snapshot.refused)
 
     def _remember_secrets(self, before: S, after: S) -> None:
         for name, field in fields_of(self._model).items():
             if name in vars(before) and not are_equal(vars(before)[name], vars(after).get(name)):
-                self._former_secrets.extend(find_secrets_of(field, vars(before)[name], name))
+                self._previous_secrets.extend(iter_field_secrets(field, vars(before)[name], name))
 
-    def try_out(self, assignments: Sequence[Assignment], present: Snapshot[S]) -> Snapshot[S]:
+    def dry_run(self, assignments: Sequence[Assignment], current: Snapshot[S]) -> Snapshot[S]:
         """Return what the settings would be with these values of the fleet. This changes nothing."""
-        local = self._local if self.follower is None else self._with_assigned(self._local, present, self.follower)[0]
-        return build_snapshot(self._model, local, assignments, present)
+        local = self._local
+        if self.instance is not None:
+            local, _ = with_assigned(local, current, self.instance, is_startup=False)
+        return build_snapshot(self._model, local, assignments, current)
 
     def close(self) -> None:
         """Keep the settings as they are from now on."""
@@ -203,7 +189,7 @@ class Binding(Generic[S]):
         """Return the JSON Schema of the class. The first call takes milliseconds."""
         if not self._schema:
             try:
-                self._schema = encode_schema(self._model, self._common)
+                self._schema = encode_schema(self._model, self._shared_fields)
             except Exception as error:
                 log_error(f"operators see no types and descriptions of {self._model.__name__}", [self])
                 self.set_problem("schema", f"{type(error).__name__}, so operators see no settings: look at the log")
@@ -213,20 +199,20 @@ class Binding(Generic[S]):
                 self._restart_keys = tuple(info.key for info in describe(parse_schema(self._schema)) if info.restart)
         return self._schema
 
-    def note_in_use(self) -> None:
+    def mark_in_use(self) -> None:
         """Remember the present settings, because the program now reads those that need a restart."""
         if self.snapshot:
             self._in_use = self.snapshot.settings
 
     def overwritten_keys(self) -> list[str]:
         """Return the pushed keys whose values the application has overwritten in its own object."""
-        return overwritten_keys(self.follower) if self.follower else []
+        return overwritten_keys(self.instance) if self.instance else []
 
     def restart_keys(self) -> list[str]:
         """Return the settings whose new value needs a restart of the program."""
         new, old = self.snapshot, self._in_use
         keys = {key: field_key(self._model, key) for key in self._restart_keys}
-        return [key for key, own_key in keys.items() if new and old and differ(old, new.settings, (own_key,))]
+        return [key for key, own_key in keys.items() if new and old and values_differ(old, new.settings, (own_key,))]
 
     def set_problem(self, subject: str, text: str | None) -> None:
         """Replace the problem with a subject, or remove it if there is no text. Operators see no secrets in it."""
@@ -243,7 +229,7 @@ class Binding(Generic[S]):
         if not self.snapshot:
             return mask_passwords(text)
         values, assignments = vars(self.snapshot.settings), self.snapshot.assignments
-        return str(Redactor(self._model, values, assignments, self._former_secrets).mask(text))
+        return str(Redactor(self._model, values, assignments, self._previous_secrets).mask(text))
 
     def save(self, last_known_good: "LastKnownGood") -> None:
         """Store the fleet's values in use as the last known good ones. Raises StorageError."""
@@ -252,34 +238,24 @@ class Binding(Generic[S]):
                 last_known_good.save(name, content)
             self._saved = self.snapshot.assignments
 
-    def keep_running(self, start: Callable[[], object]) -> None:
+    def start_thread(self, start: Callable[[], object]) -> None:
         """Call a function that starts a thread, also in each forked child."""
-        self._threads.append(start)
+        self._thread_starters.append(start)
         start()
 
     def restart_after_fork(self) -> None:
         """Continue in a forked child, which has none of the parent's threads."""
         self._lock = threading.Lock()
-        self.problems = {subject: text for subject, text in self.problems.items() if subject == "__init__"}
-        for start in self._threads:
+        self.problems = {subject: text for subject, text in self.problems.items() if subject == _INIT_SUBJECT}
+        for start in self._thread_starters:
             start()
 
 
-def _build_with_assigned(
-    build: Callable[[LocalValues], Snapshot[S]], local: LocalValues, before: Snapshot[S]
-) -> Snapshot[S] | None:
-    """Return new settings with the application's assigned values. None if there are none, or no valid such settings."""
-    with suppress(Exception):  # Validators can raise anything.
-        if local.assigned and (snapshot := build(local)).settings is not before.settings:
-            return snapshot
-    return None
-
-
-def log_error(text: str, classes: Iterable[Binding[Any]]) -> None:
+def log_error(text: str, bindings: Iterable[Binding[Any]]) -> None:
     """Log the present exception, without the secrets of these classes."""
     details = masked = traceback.format_exc()
-    for joined in classes:
-        masked = joined.mask_secrets(masked)
+    for binding in bindings:
+        masked = binding.mask_secrets(masked)
     if masked == details:
         _log.exception("%s", text)
     else:  # A handler would format the exception itself again.

@@ -7,11 +7,11 @@ from typing import TypeVar
 from tars_settings.connection.handler import ClientHandler
 from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.errors import BrokerError
-from tars_settings.live.worker import log_absence, new_client
+from tars_settings.live.worker import log_no_live_updates, new_client
 from tars_settings.settings.model import (
     Settings,
     config_of,
-    log_refused,
+    log_rejections,
     read_sources,
     require_fleet_source,
     service_name,
@@ -34,7 +34,7 @@ def fetch(model: type[S], timeout_s: float = 5.0) -> S:
     service, local = service_name(model), read_sources(model)
     config = config_of(model, local)
     if not config.follows_fleet:
-        log_absence(model, config)
+        log_no_live_updates(model, config)
         return model()
     require_fleet_source(model, local)
     client = new_client(config, service, resolve_runtime(config.broker))
@@ -50,6 +50,6 @@ def fetch(model: type[S], timeout_s: float = 5.0) -> S:
     assignments = client.peer.store.assignments(config.scopes_of(service))
     settings = model.__new__(model)
     last_known_good = partial(load_last_known_good, config, service)
-    log_refused(build_snapshot(model, local, assignments, None, last_known_good, settings).refused)
+    log_rejections(build_snapshot(model, local, assignments, None, last_known_good, settings).refused)
     objects[id(settings)] = settings
     return settings

@@ -4,19 +4,22 @@ Only what a push changes is assigned, so references to nested models stay valid 
 as it is. The object shares no model, dict, list or set with `live.current`.
 """
 
-from collections.abc import Set
+from collections.abc import Callable, Set
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import Any, TypeVar
 
 from pydantic import BaseModel, RootModel
 
 from tars_settings.settings.model import Settings
 from tars_settings.settings.provenance import LocalValues, Provenance
+from tars_settings.settings.state.assigned import record_assigned
 from tars_settings.settings.state.carry_over import is_cache_stale
 from tars_settings.settings.state.object_tree import (
     MISSING,
     Path,
+    are_equal,
     are_same,
     cached_names,
     children,
@@ -24,21 +27,82 @@ from tars_settings.settings.state.object_tree import (
     differences,
     leaves,
 )
+from tars_settings.settings.validation.attempt import Attempt
 from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot
 
 S = TypeVar("S", bound=Settings)
 
+_CONFLICT = "pushes are validated without them, because they conflict with the fleet's values"
 
-def check_object(settings: object) -> None:
+
+def require_mutable_settings(settings: object) -> None:
     """Raise TypeError if the fields of an object cannot be assigned."""
     name = type(settings).__name__
     if not isinstance(settings, Settings):
         raise TypeError(f"join() needs a tars_settings.Settings class or an object of one, not {name}")
-    if not _can_change(settings):
+    if not _is_mutable_model(settings):
         raise TypeError(f"{name} is frozen, so no push can change this object: join({name}), and read live.current")
 
 
-def rebuild(settings: S, local: LocalValues) -> Snapshot[S]:
+def update_instance(
+    instance: S, local: LocalValues, previous: Snapshot[S] | None, build: Callable[..., Snapshot[S]]
+) -> tuple[Snapshot[S], LocalValues, str | None]:
+    """Build the next snapshot and apply it to the application's instance. If this raises, nothing has changed.
+
+    Args:
+        instance: The object that was passed to `join`.
+        local: The local values, including the application's assignments that are already recorded.
+        previous: The snapshot to replace. None at startup.
+        build: `build_snapshot`, with the class and the fleet's values already bound.
+
+    Returns:
+        The snapshot, the local values that it was built from, and the problem to report if values that the application
+        assigned had to be ignored.
+    """
+    seen, before = detached(instance), previous or _rebuild(instance, local)
+    local, problem = with_assigned(local, before, seen, is_startup=previous is None)
+    build = partial(build, previous=previous, carry_over_from=before.settings)
+    if not (snapshot := _build_with_assigned(build, local, before)):
+        problem = _CONFLICT if local.assigned else problem
+        local = replace(local, assigned={})
+        snapshot = build(local)
+    replaced = local.assigned.keys() - snapshot.settings.__provenance__.pinned
+    _apply_changes(instance, seen, before.settings, snapshot.settings, replaced)
+    return snapshot, local, problem
+
+
+def with_assigned(
+    local: LocalValues, built: Snapshot[S], instance: S, *, is_startup: bool
+) -> tuple[LocalValues, str | None]:
+    """Return *local* plus what the application has assigned to its instance since *built*, and a problem or None.
+
+    If validation fails, *local* is returned unchanged. The problem is set only if the assigned values are the cause.
+    """
+    assigned = record_assigned(local.assigned, built.settings, instance, built.assignments)
+    if are_equal(assigned, local.assigned):
+        return local, None
+    model, extended = type(instance), replace(local, assigned=assigned)
+    attempt = Attempt(model, None, extended, built.assignments, {})
+    # At startup, cached values that conflict with the application's own are rejected like any push.
+    without_fleet = Attempt(model, None, extended, (), {}) if is_startup else None
+    if attempt.error is None or (without_fleet and without_fleet.error is None):
+        return extended, None
+    if Attempt(model, None, local, built.assignments, {}).error is not None:
+        return local, None  # The assigned values are not the cause.
+    return local, f"pushes are validated without them, because they are invalid: {attempt.message}"
+
+
+def _build_with_assigned(
+    build: Callable[[LocalValues], Snapshot[S]], local: LocalValues, before: Snapshot[S]
+) -> Snapshot[S] | None:
+    """Return a new snapshot that includes the application's assigned values. None if there are none, or it fails."""
+    with suppress(Exception):  # Validators can raise anything.
+        if local.assigned and (snapshot := build(local)).settings is not before.settings:
+            return snapshot
+    return None
+
+
+def _rebuild(settings: S, local: LocalValues) -> Snapshot[S]:
     """Return an object as this one was built, with its generated values but without the application's assignments.
 
     *local* stands in for the sources of a copy. If the values are no longer valid, or if the object's origin is
@@ -51,11 +115,11 @@ def rebuild(settings: S, local: LocalValues) -> Snapshot[S]:
     local = replace(provenance.local, values=detached(provenance.local.values), assigned={})
     object.__setattr__(copy, "__provenance__", provenance)
     with suppress(Exception):  # Validators can raise anything, for example because a file has gone.
-        return build_snapshot(type(settings), local, provenance.assignments, former=copy)
+        return build_snapshot(type(settings), local, provenance.assignments, carry_over_from=copy)
     return Snapshot(copy, provenance.assignments)
 
 
-def follow(settings: S, seen: S, before: S, new: S, replaced: Set[Path]) -> None:
+def _apply_changes(settings: S, seen: S, before: S, new: S, replaced: Set[Path]) -> None:
     """Apply the difference between two snapshots to the application's object. If this raises, nothing was changed.
 
     Args:
@@ -84,16 +148,18 @@ class _Update:
         """The application's counterpart of each part of the snapshot, so that references between parts stay intact."""
 
     def plan(self, model: BaseModel, seen: Any, before: Any, new: Any, path: Path) -> None:
-        own, present, old, values = children(model), children(seen), children(before), children(new)
+        own, seen_values, old, values = children(model), children(seen), children(before), children(new)
         changes, self._copies[id(new)] = {}, model
         for name in old.keys() | values.keys():
-            place, value, previous = (*path, name), values.get(name, MISSING), old.get(name, MISSING)
-            is_nested = _can_change(value) and not name.startswith("_")
-            if is_nested and type(own.get(name)) is type(present.get(name)) is type(value):
-                self.plan(own[name], present[name], previous, value, place)  # A module may hold this nested model.
-            elif place in self._different and (place in self._replaced or not are_same(previous, value)):
+            child_path, value, previous = (*path, name), values.get(name, MISSING), old.get(name, MISSING)
+            is_nested = _is_mutable_model(value) and not name.startswith("_")
+            if is_nested and type(own.get(name)) is type(seen_values.get(name)) is type(value):
+                self.plan(
+                    own[name], seen_values[name], previous, value, child_path
+                )  # A module may hold this nested model.
+            elif child_path in self._different and (child_path in self._replaced or not are_same(previous, value)):
                 changes[name] = detached(value, self._copies)
-                self._changed.add(place)
+                self._changed.add(child_path)
         assigned = seen.model_fields_set - getattr(before, "model_fields_set", set()) - changes.keys()
         self._models.append((path, model, changes, new.model_fields_set | assigned))
 
@@ -122,7 +188,7 @@ def _assign(model: BaseModel, changes: dict[str, Any]) -> None:
         object.__setattr__(model, part, {name: value for name, value in merged.items() if value is not MISSING})
 
 
-def _can_change(value: object) -> bool:
+def _is_mutable_model(value: object) -> bool:
     """Return whether a value is a model that can be updated in place."""
     if not isinstance(value, BaseModel) or isinstance(value, RootModel):
         return False

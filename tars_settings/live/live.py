@@ -13,11 +13,11 @@ from tars_settings.connection.fork import notice_fork
 from tars_settings.connection.notifier import Notifier
 from tars_settings.errors import NotReady
 from tars_settings.live.binding import Binding, log_error
-from tars_settings.live.in_place import check_object
+from tars_settings.live.in_place import require_mutable_settings
 from tars_settings.live.watch import Change, Watch
-from tars_settings.live.worker import FrozenWorker, LocalWorker, join_worker, leave_worker, log_absence
+from tars_settings.live.worker import FrozenWorker, LocalWorker, join_worker, leave_worker, log_no_live_updates
 from tars_settings.protocol.status import Status
-from tars_settings.settings.fields import find_key
+from tars_settings.settings.fields import require_field
 from tars_settings.settings.model import Settings
 from tars_settings.settings.testing_state import bindings, lives
 
@@ -25,9 +25,9 @@ S = TypeVar("S", bound=Settings)
 
 _log = logging.getLogger("tars_settings")
 
-MAX_DELAY_S = 5.0
+MAX_STARTUP_WAIT_S = 5.0
 """The longest time for which a start waits for the broker, if the last process seems to have failed."""
-PROBLEM_DELAY_S = 1.0
+PROBLEM_REPORT_DELAY_S = 1.0
 """How long changes of problems become one report. A program can report a number that changes all the time."""
 _NOT_STARTED = "the settings are not loaded yet: write `with join(...) as live:` or call start()"
 
@@ -44,11 +44,11 @@ class Live(Generic[S]):
     def __init__(self, model: type[S] | S, *, config: FleetConfig | None = None) -> None:
         self._config = config
         self.current = cast("S", NotReady(_NOT_STARTED))
-        self._follower = None if isinstance(model, type) else model
-        if self._follower is not None:
-            check_object(self._follower)
+        self._instance = None if isinstance(model, type) else model
+        if self._instance is not None:
+            require_mutable_settings(self._instance)
         self._model = model if isinstance(model, type) else type(model)
-        self._signal = Notifier()
+        self._notifier = Notifier()
         self._joined: Binding[S] | None = None
         self._worker: LocalWorker | None = None
         self._has_waited = False
@@ -65,26 +65,26 @@ class Live(Generic[S]):
         """
         if self._joined:
             raise RuntimeError("these settings were started before: call join() again")
-        joined = Binding(self._model, self._replace_current, self._follower, self._config)
-        if joined.config.follows_fleet:
-            self._worker = worker = join_worker(joined)
-            self._signal = worker.client.signal
-            if worker.must_read_first:
-                self._signal.wait(lambda: worker.client.peer.completed_catch_ups, MAX_DELAY_S)
+        binding = Binding(self._model, self._replace_current, self._instance, self._config)
+        if binding.config.follows_fleet:
+            self._worker = worker = join_worker(binding)
+            self._notifier = worker.client.signal
+            if worker.must_catch_up_first:
+                self._notifier.wait(lambda: worker.client.peer.completed_catch_ups, MAX_STARTUP_WAIT_S)
         else:
-            log_absence(self._model, joined.config)
-            if joined.config.has_fleet:
-                absent = FrozenWorker(joined.config, joined.service, joined.runtime)
-                absent.client.start(absent)
-        self._joined = joined
+            log_no_live_updates(self._model, binding.config)
+            if binding.config.has_fleet:
+                frozen = FrozenWorker(binding.config, binding.service, binding.runtime)
+                frozen.client.start(frozen)
+        self._joined = binding
         try:
-            joined.update(is_first=True)
-            joined.note_in_use()
+            binding.update(is_first=True)
+            binding.mark_in_use()
         except BaseException:
             self.close()
             raise
         lives.add(self)
-        bindings.add(joined)
+        bindings.add(binding)
         if self._worker:
             self._worker.client.wake()  # The status contains what this class refuses.
         return self
@@ -103,7 +103,7 @@ class Live(Generic[S]):
             self._worker.process.note_end()
         if self._joined:
             self._joined.close()
-            self._signal.notify()
+            self._notifier.notify()
             if self._worker:
                 # A crash elsewhere also cancels tasks, and runs `atexit` handlers after the main thread has stopped.
                 leave_worker(self._worker, self._joined, is_clean=is_graceful and threading.main_thread().is_alive())
@@ -147,14 +147,14 @@ class Live(Generic[S]):
 
         Raises KeyError if the class has no such setting, and RuntimeError before `start`.
         """
-        joined = self._find_joined()
+        binding = self._require_binding()
         for key in keys:
-            find_key(self._model, key)
-        return Watch(self._signal, lambda: None if joined.is_closed else self.current, keys)
+            require_field(self._model, key)
+        return Watch(self._notifier, lambda: None if binding.is_closed else self.current, keys)
 
     def on_change(self, callback: Callable[[Change[S]], object], *keys: str) -> None:
         """Call a function for every change, on a thread of its own. With keys, only changes of these settings count."""
-        self._find_joined().keep_running(partial(self._start_callback, callback, self.watch(*keys)))
+        self._require_binding().start_thread(partial(self._start_callback, callback, self.watch(*keys)))
 
     def set_problem(self, subject: str, text: str | None) -> None:
         """Show operators a problem of this program, such as `("microphone", "not connected")`. None takes it back.
@@ -162,9 +162,9 @@ class Live(Generic[S]):
         A push that begins with some workers (`--first`) stops if one of them has a new problem. Without a fleet, this
         does nothing.
         """
-        self._find_joined().set_problem(subject, text)
+        self._require_binding().set_problem(subject, text)
         if self._worker:
-            self._worker.client.wake(PROBLEM_DELAY_S)
+            self._worker.client.wake(PROBLEM_REPORT_DELAY_S)
 
     @property
     def status(self) -> Status:
@@ -177,21 +177,21 @@ class Live(Generic[S]):
 
         Without a fleet there is nothing to wait for, and the result is True.
         """
-        joined = self._find_joined()
-        self._signal.wait(lambda: joined.is_closed or self._is_ready(), timeout_s)
-        return self._end_waiting(joined)
+        binding = self._require_binding()
+        self._notifier.wait(lambda: binding.is_closed or self._is_ready(), timeout_s)
+        return self._finish_wait(binding)
 
     async def wait_until_ready_async(self, timeout_s: float | None = None) -> bool:
         """Do the same as `wait_until_ready` without blocking the event loop."""
-        joined = self._find_joined()
-        await self._signal.wait_async(lambda: joined.is_closed or self._is_ready(), timeout_s)
-        return self._end_waiting(joined)
+        binding = self._require_binding()
+        await self._notifier.wait_async(lambda: binding.is_closed or self._is_ready(), timeout_s)
+        return self._finish_wait(binding)
 
-    def _end_waiting(self, joined: Binding[S]) -> bool:
+    def _finish_wait(self, binding: Binding[S]) -> bool:
         """Return whether the settings are those of the fleet. After the first time, the program reads its port."""
         if is_ready := self._is_ready():
             if not self._has_waited:
-                joined.note_in_use()
+                binding.mark_in_use()
             self._has_waited = True
         return is_ready
 
@@ -213,7 +213,7 @@ class Live(Generic[S]):
 
         threading.Thread(target=run, name="tars-settings-callback", daemon=True).start()
 
-    def _find_joined(self) -> Binding[S]:
+    def _require_binding(self) -> Binding[S]:
         """Return the class that follows the fleet. Raises RuntimeError before `start`."""
         if self._joined is None:
             raise RuntimeError(_NOT_STARTED)
@@ -225,7 +225,7 @@ class Live(Generic[S]):
 
     def _replace_current(self, settings: S) -> None:
         self.current = settings
-        self._signal.notify()
+        self._notifier.notify()
 
 
 def join(model: type[S] | S) -> Live[S]:

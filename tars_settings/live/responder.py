@@ -18,7 +18,7 @@ from tars_settings.protocol.query import Answer, InUse, Query, parse_query, seal
 from tars_settings.protocol.status import Refusal
 from tars_settings.protocol.trust import Writer
 from tars_settings.schema.model import describe, parse_schema
-from tars_settings.settings.explain import Explanation, explain
+from tars_settings.settings.explain import FLEET, Explanation, explain
 from tars_settings.settings.fields import path_to
 from tars_settings.settings.model import Settings
 from tars_settings.settings.redact import Redactor, secret_name, to_json_data
@@ -33,24 +33,24 @@ class Responder:
     """The questions to one worker process."""
 
     def __init__(self) -> None:
-        self.waiting: list[Received] = []
+        self.pending: list[Received] = []
         self.thread: threading.Thread | None = None
         """The last one that answered questions. Pushes do not wait for it, because validators can take long."""
         self._is_busy = False
         self._answered: deque[str] = deque(maxlen=MAX_ANSWERED)
 
-    def answer(self, client: Client, worker: str, classes: Sequence[Binding[Any]], config: FleetConfig) -> None:
+    def answer(self, client: Client, worker: str, bindings: Sequence[Binding[Any]], config: FleetConfig) -> None:
         """Begin to answer all questions that wait, unless a thread still answers earlier ones."""
-        if self._is_busy or not self.waiting:
+        if self._is_busy or not self.pending:
             return
-        messages, self.waiting = self.waiting, []
+        messages, self.pending = self.pending, []
 
         def answer_all() -> None:
             for message in messages:
                 try:
-                    self._answer(message, client, worker, classes, config)
+                    self._answer(message, client, worker, bindings, config)
                 except Exception:  # The types of the user can raise anything.
-                    log_error(f"an operator gets no answer from {worker}: please report this error", classes)
+                    log_error(f"an operator gets no answer from {worker}: please report this error", bindings)
             self._is_busy = False
             client.wake()  # More questions can have arrived.
 
@@ -65,7 +65,7 @@ class Responder:
         message: Received,
         client: Client,
         worker: str,
-        classes: Sequence[Binding[Any]],
+        bindings: Sequence[Binding[Any]],
         config: FleetConfig,
     ) -> None:
         """Answer one question. A thief who repeats an old question gets no answer."""
@@ -73,56 +73,56 @@ class Responder:
         found = parse_query(store.cipher.decrypt(message.topic, message.payload) or b"", store.trust)
         if not found or found[0].to != worker or found[0].id in self._answered:
             return
-        question, writer = found
-        self._answered.append(question.id)
+        query, writer = found
+        self._answered.append(query.id)
         service = store.topics.service(message.topic)
-        if answer := _find_answer(question, writer, classes, config.scopes_of(service)):
-            topic = store.topics.answer(service, question.address)
-            client.publish(topic, store.cipher.encrypt(topic, seal_answer(answer, question.address)), retain=False)
+        if answer := _build_answer(query, writer, bindings, config.scopes_of(service)):
+            topic = store.topics.answer(service, query.address)
+            client.publish(topic, store.cipher.encrypt(topic, seal_answer(answer, query.address)), retain=False)
 
 
-def _find_answer(
-    question: Query, writer: Writer, classes: Iterable[Binding[Any]], scopes: Sequence[str]
+def _build_answer(
+    query: Query, writer: Writer, bindings: Iterable[Binding[Any]], scopes: Sequence[str]
 ) -> Answer | None:
     """Return what these classes use, or would refuse of the push in the question. Nothing is changed.
 
     Writers learn only about settings that they may change for this worker. None if they may not push that.
     """
-    changes = (*question.values, *question.removed)
-    if changes and not (question.scope in scopes and writer.may_set(question.scope, *changes)):
+    changes = (*query.values, *query.removed)
+    if changes and not (query.scope in scopes and writer.may_set(query.scope, *changes)):
         return None
     settings: list[InUse] = []
     refused: list[Refusal] = []
     hidden: list[str] = []
-    for joined in classes:
-        if not (present := joined.snapshot):
+    for binding in bindings:
+        if not (current := binding.snapshot):
             continue
         if changes:
-            snapshot, epoch = _try_out(joined, present, question, writer, scopes)
-            refused += [it for it in snapshot.refused if (it.scope, it.epoch) == (question.scope, epoch)]
+            snapshot, epoch = _dry_run(binding, current, query, writer, scopes)
+            refused += [it for it in snapshot.refused if (it.scope, it.epoch) == (query.scope, epoch)]
             hidden += [key for key in snapshot.hidden if key in changes]
         else:
-            keys = question.keys or [info.key for info in describe(parse_schema(joined.load_schema()))]
+            keys = query.keys or [info.key for info in describe(parse_schema(binding.load_schema()))]
             allowed = [key for key in keys if any(writer.may_set(scope, key) for scope in scopes)]
-            settings += _explain_all(joined.follower or present.settings, allowed, with_hidden=bool(question.keys))
-    return Answer(question.id, tuple(settings), tuple(refused[:MAX_STATUS_ITEMS]), tuple(hidden))
+            settings += _explain_all(binding.instance or current.settings, allowed, with_hidden=bool(query.keys))
+    return Answer(query.id, tuple(settings), tuple(refused[:MAX_STATUS_ITEMS]), tuple(hidden))
 
 
-def _try_out(
-    joined: Binding[Any], present: Snapshot[Any], question: Query, writer: Writer, scopes: Sequence[str]
+def _dry_run(
+    binding: Binding[Any], current: Snapshot[Any], query: Query, writer: Writer, scopes: Sequence[str]
 ) -> tuple[Snapshot[Any], int]:
     """Return what the settings would be after a push, and the number that it would have."""
-    assignments = list(joined.find_assignments(present.assignments))
-    epoch = 1 + max((other.epoch for other in assignments if other.scope == question.scope), default=0)
+    assignments = list(binding.get_assignments(current.assignments))
+    epoch = 1 + max((other.epoch for other in assignments if other.scope == query.scope), default=0)
     # The trial push is the newest, whatever the clocks of the other pushes said.
-    now = int(joined.runtime.clock.time())
-    at, values = max([now, *(order_of(a.at, a.order) // 1000 + 1 for a in assignments)]), question.values
+    now = int(binding.runtime.clock.time())
+    at, values = max([now, *(order_of(a.at, a.order) // 1000 + 1 for a in assignments)]), query.values
     pushed = [
-        Assignment(question.scope, key, values.get(key), epoch, writer.id, writer.name, at, is_unset=key not in values)
-        for key in sorted((*values, *question.removed))
+        Assignment(query.scope, key, values.get(key), epoch, writer.id, writer.name, at, is_unset=key not in values)
+        for key in sorted((*values, *query.removed))
     ]
     assignments = sorted([*assignments, *pushed], key=lambda assignment: scopes.index(assignment.scope))
-    return joined.try_out(assignments, present), epoch
+    return binding.dry_run(assignments, current), epoch
 
 
 def _explain_all(settings: Settings, keys: Iterable[str], *, with_hidden: bool) -> Iterable[InUse]:
@@ -150,4 +150,4 @@ def _list_values(explanation: Explanation) -> Iterator[tuple[Any, bool]]:
     sources = [origin.source for origin in explanation.origins] or ["unknown"]
     values = [explanation.value, *(origin.value for origin in explanation.hidden)]
     for value, source in zip(map(to_json_data, values), sources, strict=True):
-        yield value, source == "fleet" or (isinstance(value, dict) and "fleet" in sources)
+        yield value, source == FLEET or (isinstance(value, dict) and FLEET in sources)

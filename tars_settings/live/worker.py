@@ -34,8 +34,8 @@ from tars_settings.settings.stored_values import (
 from tars_settings.storage.locks import claim_process_number
 from tars_settings.version import VERSION
 
-KEEPS_VALUES = "keeps its stored values and follows no pushes, because of TARS_SETTINGS_FOLLOW"
-MAX_CLOCK_CHANGE_S = 60.0
+FROZEN_MESSAGE = "keeps its stored values and follows no pushes, because of TARS_SETTINGS_FOLLOW"
+MAX_CLOCK_JUMP_S = 60.0
 """Operators take a worker for offline if its last report is older than 25 minutes."""
 
 _log = logging.getLogger("tars_settings")
@@ -48,14 +48,14 @@ class LocalWorker(ClientHandler):
         self.client = new_client(config, service, runtime)
         self.config = config
         self.service = service
-        self.classes: tuple[Binding[Any], ...] = ()
+        self.bindings: tuple[Binding[Any], ...] = ()
         self._published: Status | None = None
-        self._clock_start_s = 0.0
+        self._clock_offset_s = 0.0
         """The time on the clock of the last report when the monotonic clock began."""
         self._published_schemas: set[str] = set()
         self._catch_ups = 0
-        self._run = token_hex(4)
-        self._has_namesake = False
+        self._run_id = token_hex(4)
+        self._has_name_clash = False
         self._update_problem = ""
         self._updated: tuple[Binding[Any], ...] = ()
         """The classes at the time of the last update. Their rejections count even if they have left since."""
@@ -64,15 +64,15 @@ class LocalWorker(ClientHandler):
         self.is_exit_clean = True
         """Whether every class that has left did so in a clean shutdown."""
         self._logged_forged = 0
-        self._questions = Responder()
+        self._responder = Responder()
         self._read_keys = config.fleet_key.read_key_ids if config.fleet_key else ()
         self._claim_process_name()
         has_values = any(map(self.client.peer.store.journals, self.client.peer.store.scopes))
-        self.must_read_first = self.process.note_start() and has_values
+        self.must_catch_up_first = self.process.note_start() and has_values
         """Whether the last process seems to have failed. A pushed value can be the cause, so this process reads the
         broker before it uses the stored values: it may have the correction."""
 
-    def assignments(self, present: Sequence[Assignment]) -> Sequence[Assignment]:
+    def assignments(self, current: Sequence[Assignment]) -> Sequence[Assignment]:
         """Return the assignments that count, and *present* ones from journals that are missing.
 
         That is so after the disk and the broker have lost them, until another worker repairs the broker.
@@ -80,22 +80,22 @@ class LocalWorker(ClientHandler):
         scopes = self.config.scopes_of(self.service)
         with self.client.signal.lock:
             store, assignments = self.client.peer.store, self.client.peer.assignments(scopes)
-        if store.has_gaps and not present:
-            present = load_last_known_good(self.config, self.service)
-        return fill_gaps(assignments, store, scopes, present) if store.trust.document else present
+        if store.has_gaps and not current:
+            current = load_last_known_good(self.config, self.service)
+        return fill_gaps(assignments, store, scopes, current) if store.trust.document else current
 
     def status(self) -> Status:
         """Return what this worker reports to operators, without the time."""
-        return self._status_of(self.classes)
+        return self._status_of(self.bindings)
 
-    def _status_of(self, classes: Collection[Binding[Any]]) -> Status:
+    def _status_of(self, bindings: Collection[Binding[Any]]) -> Status:
         with self.client.signal.lock:
             state, problems, store = self.client.state, self.client.problems, self.client.peer.store
-        snapshots = [joined.snapshot for joined in classes if joined.snapshot]
+        snapshots = [binding.snapshot for binding in bindings if binding.snapshot]
         # The newest rejections of each class come first, because an operator may be waiting for them.
         refused = dict.fromkeys(filter(None, chain(*zip_longest(*(reversed(s.refused) for s in snapshots)))))
         shadowed = tuple(dict.fromkeys(shadow for snapshot in snapshots for shadow in snapshot.shadowed))
-        assigned = dict.fromkeys(key for joined in classes for key in joined.overwritten_keys())
+        assigned = dict.fromkeys(key for binding in bindings for key in binding.overwritten_keys())
         hidden = dict.fromkeys(key for snapshot in snapshots for key in snapshot.hidden) | assigned
         unknown = [key for key in snapshots[0].unknown if all(key in s.unknown for s in snapshots)] if snapshots else []
         return Status(
@@ -107,21 +107,21 @@ class LocalWorker(ClientHandler):
             hidden=shorten_texts(hidden, MAX_STATUS_KEYS),
             assigned=shorten_texts(assigned, MAX_STATUS_KEYS),
             unknown=shorten_texts(unknown, MAX_STATUS_KEYS),
-            restart=shorten_texts([key for joined in classes for key in joined.restart_keys()], MAX_STATUS_KEYS),
+            restart=shorten_texts([key for binding in bindings for key in binding.restart_keys()], MAX_STATUS_KEYS),
             problems=shorten_texts((*self._own_problems(), *problems, *store.skipped_pushes())),
-            schemas=tuple(dict.fromkeys(joined.schema_hash for joined in self.classes if joined.schema_hash)),
+            schemas=tuple(dict.fromkeys(binding.schema_hash for binding in self.bindings if binding.schema_hash)),
             release=VERSION,
             read_keys=self._read_keys,
             groups=self.config.groups,
-            answers=self.client.may_read(self._question_topic)
-            and all(joined.answers_questions for joined in self.classes),
-            run=self._run,
+            answers=self.client.may_read(self._query_topic)
+            and all(binding.answers_queries for binding in self.bindings),
+            run=self._run_id,
             entries=True,
             forged=1 << self.client.peer.forged_messages.bit_length() >> 1,
         )
 
     def _own_problems(self) -> Iterator[str]:
-        yield from (f"{subject}: {text}" for joined in self.classes for subject, text in joined.problems.items())
+        yield from (f"{subject}: {text}" for binding in self.bindings for subject, text in binding.problems.items())
         if self._update_problem:
             yield self._update_problem
         with self.client.signal.lock:
@@ -129,20 +129,20 @@ class LocalWorker(ClientHandler):
         for scope, values in groupby(early, attrgetter("scope")):
             keys = ", ".join(value.key for value in values)
             yield f"its clock was wrong, so it has ended temporary values early: push {keys} to {scope} again"
-        if self._has_namesake:
+        if self._has_name_clash:
             advice = "give each a name of its own with TARS_SETTINGS_INSTANCE"
             yield f"another machine has the name {self.config.instance} too: {advice}"
 
     @property
     def helper(self) -> Thread | None:
         """The thread that answers operators."""
-        return self._questions.thread
+        return self._responder.thread
 
     # The client calls the following methods on its thread.
 
     def optional_topics(self) -> Collection[str]:
         """Return the topic on which operators ask this process."""
-        return (self._question_topic,) if self.client.state in ("ready", "degraded") else ()
+        return (self._query_topic,) if self.client.state in ("ready", "degraded") else ()
 
     def own_topics(self) -> Collection[str]:
         """Return the topic of the own status, to notice what others write there."""
@@ -150,19 +150,19 @@ class LocalWorker(ClientHandler):
 
     def receive(self, message: Received) -> None:
         """Look at a question, or at a status that another process published in the name of this one."""
-        if message.topic == self._question_topic:
-            self._questions.waiting.append(message)
+        if message.topic == self._query_topic:
+            self._responder.pending.append(message)
         if message.topic != self._status_topic or message.retained:
             return
         status = parse_status(self.client.peer.store.cipher.decrypt(message.topic, message.payload) or b"")
-        if status and status.run == self._run:  # A bridge returns it when it connects. It can be out of date.
+        if status and status.run == self._run_id:  # A bridge returns it when it connects. It can be out of date.
             self._published = self._published if replace(status, at=0) == self._published else None
             return
-        self._has_namesake = status is not None and status.state != "offline"
-        if not self._has_namesake:
+        self._has_name_clash = status is not None and status.state != "offline"
+        if not self._has_name_clash:
             self._published = None  # The broker shows this worker as offline, so it reports again.
         elif self.process.is_deleted():
-            self._has_namesake = False
+            self._has_name_clash = False
             self.process.release()
             self._claim_process_name()
             self.client.send(Disconnected("this process has a new name"))  # The last will has the old one.
@@ -170,37 +170,37 @@ class LocalWorker(ClientHandler):
     def last_will(self) -> Publish:
         """Return what the broker publishes if this process is killed or hangs."""
         # Without a time, because nobody knows when that will be.
-        return self._last_message(problems=("the connection was lost",))
+        return self._offline_message(problems=("the connection was lost",))
 
     def farewell(self) -> Iterable[Publish]:
         """Return the last messages of this process. After a clean exit, they acknowledge the latest pushes (H6)."""
         now = int(self.client.runtime.clock.time())
-        last = self._last_message(at=now)
+        last = self._offline_message(at=now)
         if not self.is_exit_clean or self._outdated or self._update_problem or not self._catch_ups:
             return [last]
-        classes = dict.fromkeys((*self._updated, *self.classes))
-        status = self._offline_status(at=now, final=replace(self._status_of(classes), at=now))
+        bindings = dict.fromkeys((*self._updated, *self.bindings))
+        status = self._offline_status(at=now, final=replace(self._status_of(bindings), at=now))
         final = replace(self._encrypt(self._status_topic, encode_status(status)), retain=False)
         return [final, last] if len(final.payload) <= self.client.max_payload_bytes(final.topic) else [last]
 
     def update_settings(self) -> None:
         """Compute the settings of all classes again."""
         self._update_problem = ""
-        self._updated, self._outdated = self.classes, set()
-        for joined in self._updated:
+        self._updated, self._outdated = self.bindings, set()
+        for binding in self._updated:
             try:
-                before = joined.snapshot
-                joined.update()
-                if joined.is_closed and joined.snapshot is before:
-                    self._outdated.add(joined)
+                before = binding.snapshot
+                binding.update()
+                if binding.is_closed and binding.snapshot is before:
+                    self._outdated.add(binding)
             except Exception as error:  # The other classes must get the values all the same.
-                log_error(f"a class of {self.service} keeps its old settings: please report this error", [joined])
+                log_error(f"a class of {self.service} keeps its old settings: please report this error", [binding])
                 self._update_problem = f"keeps old settings after an unexpected {type(error).__name__}: look at its log"
 
     def save(self) -> None:
         """Store the values in use as the last known good ones."""
-        for joined in self.classes:
-            joined.save(self._last_known_good)
+        for binding in self.bindings:
+            binding.save(self._last_known_good)
 
     def announcements(self) -> Iterator[Publish]:
         """Yield the status and the schemas if they changed, and after each catch-up: the broker may have lost them."""
@@ -209,20 +209,20 @@ class LocalWorker(ClientHandler):
         if self._catch_ups != self.client.peer.completed_catch_ups:
             self._catch_ups = self.client.peer.completed_catch_ups
             self._published, self._published_schemas = None, set()
-        for joined in self.classes:
-            schema = joined.load_schema()
-            if joined.schema_hash not in self._published_schemas:
-                self._published_schemas.add(joined.schema_hash)
-                yield self._encrypt(self.client.peer.store.topics.schema(self.service, joined.schema_hash), schema)
+        for binding in self.bindings:
+            schema = binding.load_schema()
+            if binding.schema_hash not in self._published_schemas:
+                self._published_schemas.add(binding.schema_hash)
+                yield self._encrypt(self.client.peer.store.topics.schema(self.service, binding.schema_hash), schema)
         # All pushes that arrived before the questions are in use now.
-        self._questions.answer(self.client, self._process_name, self.classes, self.config)
+        self._responder.answer(self.client, self._process_name, self.bindings, self.config)
         now = self.client.runtime.now()
-        clock_start_s = now.unix_s - now.s
-        if abs(clock_start_s - self._clock_start_s) > MAX_CLOCK_CHANGE_S:  # The last report has a wrong time.
-            self._published, self._clock_start_s = None, clock_start_s
+        clock_offset_s = now.unix_s - now.s
+        if abs(clock_offset_s - self._clock_offset_s) > MAX_CLOCK_JUMP_S:  # The last report has a wrong time.
+            self._published, self._clock_offset_s = None, clock_offset_s
         if self._published and self.client.has_new_settings:
             return  # First, all other workers of the host take the new values too.
-        if any(joined.snapshot is None or joined in self._outdated for joined in self.classes):
+        if any(binding.snapshot is None or binding in self._outdated for binding in self.bindings):
             return  # The status would acknowledge a push for a class that is still starting, or already leaving.
         status = self.status()
         if status != self._published:
@@ -243,12 +243,12 @@ class LocalWorker(ClientHandler):
 
     def restart_after_fork(self) -> None:
         """Continue in a forked child as a worker of its own."""
-        self._run, self._questions = token_hex(4), Responder()
+        self._run_id, self._responder = token_hex(4), Responder()
         self.process.release()
         self._claim_process_name()
         self._published = None
-        for joined in self.classes:
-            joined.restart_after_fork()
+        for binding in self.bindings:
+            binding.restart_after_fork()
 
     def _claim_process_name(self) -> None:
         name, sync = self.config.instance, self.client.runtime.sync_to_disk
@@ -257,12 +257,12 @@ class LocalWorker(ClientHandler):
         self.turn = self.process.number - 1
         process = name if self.process.number == 1 else f"{name}~{self.process.number}"
         topics = self.client.peer.store.topics
-        self._status_topic, self._question_topic = (t(self.service, process) for t in (topics.status, topics.question))
+        self._status_topic, self._query_topic = (t(self.service, process) for t in (topics.status, topics.question))
         self._process_name = f"{self.service}@{process}"
         # This imports diskcache. If the client's thread did that, a process that forks would have to wait for it.
         self._last_known_good = open_last_known_good(self.config, self.service, self._status_topic, sync=sync)
 
-    def _last_message(self, **fields: Any) -> Publish:
+    def _offline_message(self, **fields: Any) -> Publish:
         """Return a status for the time after the end. Only the first process of a service on a host leaves one."""
         if self.process.number > 1:
             return Publish(self._status_topic, b"")
@@ -287,13 +287,13 @@ class FrozenWorker(LocalWorker):
 
     def farewell(self) -> Iterable[Publish]:
         """Return a last message with the reason."""
-        return [self._last_message(at=int(self.client.runtime.clock.time()), problems=(KEEPS_VALUES,))]
+        return [self._offline_message(at=int(self.client.runtime.clock.time()), problems=(FROZEN_MESSAGE,))]
 
 
-def log_absence(model: type[Settings], config: FleetConfig) -> None:
+def log_no_live_updates(model: type[Settings], config: FleetConfig) -> None:
     """Log why a class does not follow a fleet."""
     if config.has_fleet:
-        _log.warning("%s %s", model.__name__, KEEPS_VALUES)
+        _log.warning("%s %s", model.__name__, FROZEN_MESSAGE)
     else:
         _log.warning(
             "%s uses local settings only. To follow a fleet, set TARS_SETTINGS_BROKER and TARS_SETTINGS_FLEET_KEY",
@@ -319,29 +319,29 @@ def new_client(config: FleetConfig, service: str, runtime: Runtime) -> Client:
 _workers: dict[tuple[FleetConfig, str], LocalWorker] = {}
 
 
-def join_worker(joined: Binding[Any]) -> LocalWorker:
+def join_worker(binding: Binding[Any]) -> LocalWorker:
     """Add a class to the worker of its service, which is started if necessary. Raises ConfigurationError."""
     # Equal writer keys are different objects, and a worker needs none.
-    key = replace_fields(joined.config, writer_key=None), joined.service
+    key = replace_fields(binding.config, writer_key=None), binding.service
     with process_lock:
-        worker = _workers.get(key) or LocalWorker(*key, joined.runtime)
-        joined.follow(worker.assignments)
-        for other in worker.classes:
-            joined.separate(other)
-        worker.classes = (*worker.classes, joined)
+        worker = _workers.get(key) or LocalWorker(*key, binding.runtime)
+        binding.set_source(worker.assignments)
+        for other in worker.bindings:
+            binding.disambiguate(other)
+        worker.bindings = (*worker.bindings, binding)
         if key not in _workers:
             _workers[key] = worker
             worker.client.start(worker)  # The first status already names the schema of the class.
         return worker
 
 
-def leave_worker(worker: LocalWorker, joined: Binding[Any], *, is_clean: bool) -> None:
+def leave_worker(worker: LocalWorker, binding: Binding[Any], *, is_clean: bool) -> None:
     """Remove a class from its worker. The last one ends the connection."""
     with process_lock:
         worker.is_exit_clean &= is_clean
-        others = tuple(other for other in worker.classes if other is not joined)
+        others = tuple(other for other in worker.bindings if other is not binding)
         if others:
-            worker.classes = others
+            worker.bindings = others
             worker.client.wake()  # The status may have been held back for this class.
             return
         if _workers.get(key := (worker.config, worker.service)) is worker:

@@ -20,7 +20,7 @@ class Call(NamedTuple):
     kwargs: Mapping[str, Any]
 
 
-class _Reached(BaseException):
+class _SuperInitReached(BaseException):
     """Ends an `__init__` at its call of `super().__init__()`. An `except Exception` there does not catch it."""
 
 
@@ -33,15 +33,15 @@ def run_init(settings: BaseModel, call: Call, step: Callable[[dict[str, Any]], N
         object.__delattr__(settings, STEP)
 
 
-def find_arguments(model: type[BaseModel]) -> dict[str, Any] | None:
+def capture_arguments(model: type[BaseModel]) -> dict[str, Any] | None:
     """Return what a class's `__init__` passes to `super().__init__()`. None if it needs arguments."""
 
     def stop(values: dict[str, Any]) -> None:
-        raise _Reached(values)
+        raise _SuperInitReached(values)
 
     try:
         run_init(model.__new__(model), Call((), {}), stop)
-    except _Reached as reached:
+    except _SuperInitReached as reached:
         return dict(reached.args[0])
     except Exception:  # It is the application's code, which earlier versions did not run here.
         pass

@@ -15,7 +15,7 @@ from pydantic_core import PydanticUndefined
 from tars_settings.limits import LATEST_UNIX_S
 from tars_settings.protocol.merge import Assignment, find_origins, look_up, merge, origins_at
 from tars_settings.protocol.names import join_names, keys_above, overlap
-from tars_settings.settings.fields import Field, find_key, input_at, path_to, variables
+from tars_settings.settings.fields import Field, input_at, path_to, require_field, variables
 from tars_settings.settings.local_files import LocalFiles
 from tars_settings.settings.model import FleetSettingsSource, Settings
 from tars_settings.settings.provenance import Provenance
@@ -23,12 +23,18 @@ from tars_settings.settings.redact import mask_setting
 from tars_settings.settings.state.assigned import assigned_paths
 from tars_settings.text import author
 
+# The values of `Origin.source` that code tests for. They are public, so they cannot be reworded.
+FLEET = "fleet"
+_DEFAULT = "default"
+_ENVIRONMENT = "environment"
+_DOTENV = "dotenv file"
+_SECRETS_DIR = "secrets directory"
 _SOURCES = {
     "InitSettingsSource": "argument",
     "CliSettingsSource": "command line",
-    "EnvSettingsSource": "environment",
-    "DotEnvSettingsSource": "dotenv file",
-    "SecretsSettingsSource": "secrets directory",
+    "EnvSettingsSource": _ENVIRONMENT,
+    "DotEnvSettingsSource": _DOTENV,
+    "SecretsSettingsSource": _SECRETS_DIR,
 }
 
 
@@ -53,7 +59,7 @@ class Origin:
     reason: str = ""
 
     def __str__(self) -> str:
-        if self.source != "fleet":
+        if self.source != FLEET:
             return f"{self.source}: {self.place}" if self.place else self.source
         time = datetime.fromtimestamp(min(self.at, LATEST_UNIX_S), UTC).strftime("%Y-%m-%d %H:%M UTC")
         reason = " ".join(self.reason.split())
@@ -95,28 +101,28 @@ def explain(settings: Settings, key: str) -> Explanation:
     Raises:
         KeyError: the class has no such setting.
     """
-    find_key(type(settings), key)
+    require_field(type(settings), key)
     path = path_to(type(settings), key)
     value = input_at(settings, [[field.name] for field in path])
     if value is PydanticUndefined:
         value = None  # The key is below an optional model or in a dict.
-    found = list(_find_origins(settings, key, path))
+    found = list(_iter_origins(settings, key, path))
     if any(overlap(join_names(other), join_names(field.name for field in path)) for other in assigned_paths(settings)):
         found.insert(0, Origin("assignment", value, "by the application"))
-    if found and found[0].source == "default":
+    if found and found[0].source == _DEFAULT:
         # If another source sets a part of a nested model, the rest has the defaults of the nested class.
         found[0] = replace(found[0], value=value)
-    hide = partial(mask_setting, path, key)
-    return Explanation(key, hide(value), tuple(replace(origin, value=hide(origin.value)) for origin in found))
+    mask = partial(mask_setting, path, key)
+    return Explanation(key, mask(value), tuple(replace(origin, value=mask(origin.value)) for origin in found))
 
 
-def _find_origins(settings: Settings, key: str, path: list[Field]) -> Iterator[Origin]:
+def _iter_origins(settings: Settings, key: str, path: list[Field]) -> Iterator[Origin]:
     provenance: Provenance | None = getattr(settings, "__provenance__", None)
     if provenance is None:
         return
     for class_name, values in provenance.local.by_source.items():
         if class_name == FleetSettingsSource.__name__:
-            yield from _find_pushes(provenance.assignments, key)
+            yield from _iter_fleet_origins(provenance.assignments, key)
         elif class_name != "DefaultSettingsSource":
             value = input_at(values, [field.inputs for field in path])
             if value is not PydanticUndefined:
@@ -126,27 +132,27 @@ def _find_origins(settings: Settings, key: str, path: list[Field]) -> Iterator[O
     for field in path:
         default = getattr(default, field.name, field.default)
     if default is not PydanticUndefined:
-        yield Origin("default", default)
+        yield Origin(_DEFAULT, default)
 
 
-def _find_pushes(assignments: Iterable[Assignment], key: str) -> Iterator[Origin]:
+def _iter_fleet_origins(assignments: Iterable[Assignment], key: str) -> Iterator[Origin]:
     """Yield the values that the scopes set, the strongest scope first."""
     by_scope = [list(group) for _, group in groupby(assignments, key=lambda assignment: assignment.scope)]
     for of_scope in reversed(by_scope):
         if causes := origins_at(find_origins(of_scope), key):
             cause = max(causes.values(), key=attrgetter("push"))
             value = look_up(merge(of_scope), key)
-            yield Origin("fleet", value, cause.scope, cause.epoch, cause.writer, cause.by, cause.at, cause.reason)
+            yield Origin(FLEET, value, cause.scope, cause.epoch, cause.writer, cause.by, cause.at, cause.reason)
 
 
 def _find_place(model: type[Settings], files: LocalFiles, key: str, source: str) -> str:
     """Return the variable or file that sets a key. A variable can also contain a whole nested model as JSON."""
     names = [name for upper_key in keys_above(key) for name in variables(model, upper_key)]
-    if source == "environment":
+    if source == _ENVIRONMENT:
         return _match(model, names, os.environ)
-    if source == "dotenv file":
+    if source == _DOTENV:
         return _find_dotenv_place(model, files, names)
-    if source == "secrets directory":
+    if source == _SECRETS_DIR:
         paths = {path.name: path for directory in files.secrets_dirs for path in directory.glob("*")}
         return str(paths.get(_match(model, names, paths), ""))
     return ""
@@ -159,7 +165,7 @@ def _find_dotenv_place(model: type[Settings], files: LocalFiles, names: Sequence
     """
     loaded = _match(model, names, files.dotenv_variables)
     pipes: list[str] = []
-    for path in reversed(list(files.find_env_files())):
+    for path in reversed(list(files.existing_env_files())):
         if not path.is_file():
             pipes.insert(0, str(path))
         elif name := _match(model, names, values := dotenv_values(path, encoding=files.env_file_encoding)):

@@ -31,7 +31,7 @@ class LocalFiles:
     env_file_encoding: str = "utf-8"
     secrets_dirs: tuple[Path, ...] = ()
 
-    def find_env_files(self) -> Iterator[Path]:
+    def existing_env_files(self) -> Iterator[Path]:
         """Yield the dotenv files and named pipes that exist. Later ones take precedence."""
         for path in self.env_files:
             parents = Path.cwd().parents[: self.env_file_depth] if self.env_file_depth > 0 else ()

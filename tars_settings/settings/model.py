@@ -15,7 +15,7 @@ from typing_extensions import Unpack
 from tars_settings.config import PREFIX, FleetConfig, resolve_config
 from tars_settings.errors import ConfigurationError, FrozenSettingsError
 from tars_settings.protocol.names import is_name
-from tars_settings.settings.constructor import STEP, Call, find_arguments
+from tars_settings.settings.constructor import STEP, Call, capture_arguments
 from tars_settings.settings.fields import fields_of, settings_classes_in
 from tars_settings.settings.local_files import LOCAL_FILES, LocalFiles, LocalFilesSource, record_local_files
 from tars_settings.settings.provenance import LocalValues, Provenance
@@ -79,7 +79,7 @@ class _SourceValues(BaseModel):
         if by_source:
             # The source returned a reference to this dict itself, which would keep it in memory.
             by_source[FleetSettingsSource.__name__] = {}
-            above = _with_inner_classes(type(self), above)
+            above = _with_nested_settings(type(self), above)
         local = LocalValues(_without_our_variables(type(self), values), above, by_source, files)
         object.__setattr__(self, "__provenance__", Provenance(local))
 
@@ -163,11 +163,11 @@ class Settings(BaseSettings, _SourceValues):
             return settings
 
         def __setattr__(self, name: str, value: Any) -> None:
-            _refuse_if_live(self, name, "assigned")
+            _raise_if_live(self, name, "assigned")
             super().__setattr__(name, value)
 
         def __delattr__(self, name: str) -> None:
-            _refuse_if_live(self, name, "deleted")
+            _raise_if_live(self, name, "deleted")
             super().__delattr__(name)
 
 
@@ -208,7 +208,7 @@ def read_sources(model: type[Settings], settings: Settings | None = None) -> Loc
     arguments, call = getattr(settings, "__arguments__", {}), None
     if settings is not None and hasattr(settings, "__arguments__") and not hasattr(settings, "__copied__"):
         call = settings.__provenance__.local.call
-    elif has_own_init(model) and (own := find_arguments(model)) is not None:
+    elif has_own_init(model) and (own := capture_arguments(model)) is not None:
         arguments, call = {**own, **arguments}, Call((), {})
     reader = model.__new__(model)
     BaseSettings.__init__(reader, **detached(dict(arguments)))
@@ -245,7 +245,7 @@ def _remember_original(original: S, copy: S) -> S:
     return copy
 
 
-def _refuse_if_live(settings: Settings, name: str, change: str) -> None:
+def _raise_if_live(settings: Settings, name: str, change: str) -> None:
     provenance = getattr(settings, "__provenance__", None)
     if provenance is not None and provenance.is_live and not name.startswith("_"):
         raise FrozenSettingsError(f"{name} cannot be {change}: only a push changes live settings")
@@ -254,12 +254,12 @@ def _refuse_if_live(settings: Settings, name: str, change: str) -> None:
 def _initialise(settings: Settings) -> Exception | None:
     """Validate the values of all sources. Return the error, if any, without secrets."""
     model, local = type(settings), settings.__provenance__.local
-    config = _stored_fleet_of(model, local) if local.above is not None else None
+    config = _fleet_config_or_none(model, local) if local.above is not None else None
     try:
         if config:
             from tars_settings.settings.stored_values import load_snapshot  # not needed without a fleet
 
-            log_refused(load_snapshot(settings, local, config, service_name(model)).refused)
+            log_rejections(load_snapshot(settings, local, config, service_name(model)).refused)
         elif overrides:
             from tars_settings.settings.validation.inputs import build_input  # only tests need it
 
@@ -285,7 +285,7 @@ def config_of(model: type[Settings], local: LocalValues) -> FleetConfig:
     return config
 
 
-def _stored_fleet_of(model: type[Settings], local: LocalValues) -> FleetConfig | None:
+def _fleet_config_or_none(model: type[Settings], local: LocalValues) -> FleetConfig | None:
     """Return the fleet of a class, or None if it has no fleet or if the configuration is wrong."""
     if model.model_config.get("service") is None:
         return None
@@ -297,7 +297,7 @@ def _stored_fleet_of(model: type[Settings], local: LocalValues) -> FleetConfig |
     return config if config.fleet_key else None
 
 
-def log_refused(refused: "Sequence[Refusal]") -> None:
+def log_rejections(refused: "Sequence[Refusal]") -> None:
     """Log pushed values that are not used, each once, and not more than ten."""
     for refusal in refused[:10]:
         key = refusal.key or "the whole push"
@@ -309,7 +309,7 @@ def _warn_once(message: str) -> None:
     _log.warning("%s", message)
 
 
-def _with_inner_classes(model: type[BaseModel], values: Mapping[str, Any]) -> dict[str, Any]:
+def _with_nested_settings(model: type[BaseModel], values: Mapping[str, Any]) -> dict[str, Any]:
     """Return the values of the environment, and those that settings classes inside of this one read themselves."""
     result = dict(values)
     for field in fields_of(model).values():

@@ -33,16 +33,16 @@ class Redactor:
         model: type[BaseModel],
         values: Mapping[str, Any],
         assignments: "Iterable[Assignment]" = (),
-        former: Iterable[str] = (),
+        previous_secrets: Iterable[str] = (),
     ) -> None:
         self._model = model
         self._assignments = tuple(assignments)
         # An older class can call a secret a `str`.
         signed = (a.value for a in self._assignments if a.is_secret and isinstance(a.value, str))
-        secrets = {*find_secrets(model, values), *signed, *former}
-        texts = {form for text in secrets for form in (text, text.strip(), repr(text)[1:-1]) if form}
+        secrets = {*iter_secrets(model, values), *signed, *previous_secrets}
+        forms = {form for text in secrets for form in (text, text.strip(), repr(text)[1:-1]) if form}
         # A short secret is masked only where it is a whole word. Otherwise `a` would be masked in every word.
-        patterns = [re.escape(text) if len(text) > 3 else rf"(?<!\w){re.escape(text)}(?!\w)" for text in texts]
+        patterns = [re.escape(text) if len(text) > 3 else rf"(?<!\w){re.escape(text)}(?!\w)" for text in forms]
         patterns.sort(key=len, reverse=True)
         self._pattern = re.compile("|".join(patterns), re.IGNORECASE) if patterns else None
         self._hide_input = model.model_config.get("hide_input_in_errors", False)
@@ -65,7 +65,7 @@ class Redactor:
     def _mask_secrets(self, text: str) -> str:
         if self._pattern is None or not self._pattern.search(text):
             return text
-        parts = [part for part in self._pushed_texts if part in text]
+        parts = [part for part in self._pushed_strings if part in text]
         pushed = [match.span() for part in parts for match in re.finditer(re.escape(part), text)]
 
         def replace(secret: re.Match[str]) -> str:
@@ -75,13 +75,13 @@ class Redactor:
         return self._pattern.sub(replace, text)
 
     @cached_property
-    def _pushed_texts(self) -> set[str]:
+    def _pushed_strings(self) -> set[str]:
         """The pushed values of settings that are not secret."""
         public = (a for a in self._assignments if not a.is_secret)
-        return {text for a in public for text in _find_public_texts(self._model, a.key, a.value)}
+        return {text for a in public for text in _public_strings(self._model, a.key, a.value)}
 
     def mask_error(
-        self, error: Exception, only: Container[ErrorId] | None = None, advice: Mapping[ErrorId, str] = {}
+        self, error: Exception, only: Container[ErrorId] | None = None, hints: Mapping[ErrorId, str] = {}
     ) -> Exception:
         """Return the error, or *only* these lines of a ValidationError, with each secret masked in texts and inputs.
 
@@ -91,7 +91,7 @@ class Redactor:
         """
         if isinstance(error, ValidationError):
             lines = [line for line in error.errors(include_url=False) if only is None or error_id(line) in only]
-            masked = [self._mask_line(line, advice.get(error_id(line), "")) for line in lines]
+            masked = [self._mask_line(line, hints.get(error_id(line), "")) for line in lines]
             return ValidationError.from_exception_data(error.title, masked, hide_input=self._hide_input)
         cause: BaseException | None = error
         while cause is not None:
@@ -99,9 +99,9 @@ class Redactor:
             cause = cause.__cause__ or cause.__context__
         return error
 
-    def _mask_line(self, line: Any, advice: str) -> InitErrorDetails:
+    def _mask_line(self, line: Any, hints: str) -> InitErrorDetails:
         details = InitErrorDetails(type=line["type"], loc=line["loc"], input=self._mask_input(line))
-        message, context = self.mask(line["msg"]) + advice, line.get("ctx")
+        message, context = self.mask(line["msg"]) + hints, line.get("ctx")
         if message != line["msg"] or self.mask(context) != context:
             details["type"] = PydanticCustomError(line["type"], message)
         elif line["type"] not in _ERROR_TYPES:
@@ -132,7 +132,7 @@ def error_id(line: Any) -> ErrorId:
     return line["type"], line["loc"]
 
 
-def find_secrets(annotation: Any, value: Any, key: str = "") -> Iterator[str]:
+def iter_secrets(annotation: Any, value: Any, key: str = "") -> Iterator[str]:
     """Yield the texts of the secrets in a value that belongs to a field of this type, and has this key.
 
     If a list or dict has secrets among other values, all of its values count as secrets.
@@ -142,15 +142,15 @@ def find_secrets(annotation: Any, value: Any, key: str = "") -> Iterator[str]:
     if fields and isinstance(values, Mapping):
         for field in fields:
             for name in {field.name, *field.inputs} & values.keys():
-                yield from find_secrets_of(field, values[name], f"{key}.{field.name}" if key else field.name)
+                yield from iter_field_secrets(field, values[name], f"{key}.{field.name}" if key else field.name)
     elif is_secret(annotation) or sounds_secret(key):
-        yield from _texts(value)
+        yield from _strings(value)
     elif isinstance(values, Mapping):
         for name, inner in values.items():
-            yield from find_secrets(_item_type(annotation), inner, f"{key}.{name}" if key else str(name))
+            yield from iter_secrets(_item_type(annotation), inner, f"{key}.{name}" if key else str(name))
     elif isinstance(values, list | tuple):
         for inner in values:
-            yield from find_secrets(_item_type(annotation), inner, key)
+            yield from iter_secrets(_item_type(annotation), inner, key)
 
 
 def _item_type(annotation: Any) -> Any:
@@ -160,9 +160,9 @@ def _item_type(annotation: Any) -> Any:
     return models[0] if len(models) == 1 else Any
 
 
-def find_secrets_of(field: Field, value: Any, key: str) -> Iterator[str]:
+def iter_field_secrets(field: Field, value: Any, key: str) -> Iterator[str]:
     """Yield the texts of the secrets in the value of a field."""
-    return find_secrets(field.annotation, value, key if field.can_sound_secret else "")
+    return iter_secrets(field.annotation, value, key if field.can_sound_secret else "")
 
 
 def secret_name(path: Sequence[Field], key: str) -> str:
@@ -175,10 +175,10 @@ def secret_name(path: Sequence[Field], key: str) -> str:
 
 def mask_setting(path: Sequence[Field], key: str, value: Any) -> Any:
     """Return the value of a setting with its secrets masked. An object that contains a secret becomes JSON data."""
-    hide = partial(mask_value, is_secret=is_secret(path[-1].annotation), key=secret_name(path, key))
-    masked = hide(value)
+    mask = partial(mask_value, is_secret=is_secret(path[-1].annotation), key=secret_name(path, key))
+    masked = mask(value)
     data = to_json_data(masked)
-    return masked if hide(data) == data else hide(data)
+    return masked if mask(data) == data else mask(data)
 
 
 def to_json_data(value: Any) -> Any:
@@ -189,15 +189,15 @@ def to_json_data(value: Any) -> Any:
         return str(value)
 
 
-def _find_public_texts(model: type[BaseModel], key: str, value: Any) -> set[str]:
+def _public_strings(model: type[BaseModel], key: str, value: Any) -> set[str]:
     """Return the strings in a pushed value that are not secret. An unknown key has none."""
     path = path_to(model, key)
     if not path or is_secret(path[-1].annotation):
         return set()
-    return set(_texts(value)) - set(find_secrets(path[-1].annotation, value, secret_name(path, key)))
+    return set(_strings(value)) - set(iter_secrets(path[-1].annotation, value, secret_name(path, key)))
 
 
-def _texts(value: Any) -> Iterator[str]:
+def _strings(value: Any) -> Iterator[str]:
     if hasattr(value, "get_secret_value"):
         value = value.get_secret_value()
     if isinstance(value, BaseModel):
@@ -206,6 +206,6 @@ def _texts(value: Any) -> Iterator[str]:
         value = list(value.values())
     if isinstance(value, list | tuple | set | frozenset):
         for inner in value:
-            yield from _texts(inner)
+            yield from _strings(inner)
     elif value is not None and not isinstance(value, bool):
         yield value.decode(errors="replace") if isinstance(value, bytes) else str(value)

@@ -79,7 +79,7 @@ class _Generator(GenerateJsonSchema):
     def generate_inner(self, schema: Any) -> JsonSchemaValue:
         """Add what operators need to read a text as the class does, and JSON Schema cannot say."""
         try:
-            return super().generate_inner(schema) | _find_extras(schema)
+            return super().generate_inner(schema) | _extra_keywords(schema)
         except Exception as error:  # Types of the user can describe themselves, and fail. What is in them must not.
             name = getattr(schema.get("cls"), "__name__", schema["type"])
             _log.warning("operators do not see the whole description of %s: %s", name, type(error).__name__)
@@ -88,7 +88,7 @@ class _Generator(GenerateJsonSchema):
             return (self.generate_inner(inner) if isinstance(inner, dict) else {}) | {"description": problem}
 
 
-def _find_extras(schema: Any) -> JsonSchemaValue:
+def _extra_keywords(schema: Any) -> JsonSchemaValue:
     match schema["type"]:
         case "model-field" if alias := schema.get("validation_alias"):
             paths = alias if isinstance(alias[0], list) else [[alias] if isinstance(alias, str) else alias]
@@ -171,12 +171,12 @@ class _Builder:
             schema,
             secret=True if secret else False if path and path[-1].is_public else None,
             variables=all_variables if len(all_variables) > 1 else (),
-            parser=_find_parser(self._model, path[-1], schema) if path else "",
+            parser=_parser_for(self._model, path[-1], schema) if path else "",
             **{"default": default, "variable": next(iter(all_variables), "")} | self._omitted,
         )
 
 
-def _find_parser(model: type[BaseModel], field: Field, schema: Schema) -> str:
+def _parser_for(model: type[BaseModel], field: Field, schema: Schema) -> str:
     """Return `Schema.parser` with regard to the options of pydantic-settings."""
     config: Mapping[str, Any] = model.model_config
     metadata = field.info.metadata if field.info else ()

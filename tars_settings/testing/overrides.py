@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 from pydantic import BaseModel, ValidationError
 
 from tars_settings.protocol.merge import Assignment, merge
-from tars_settings.settings.fields import find_key
+from tars_settings.settings.fields import require_field
 from tars_settings.settings.model import Settings
 from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.redact import Redactor, error_id
@@ -38,35 +38,35 @@ def override(model: type[Settings], values: Mapping[str, Any] | None = None, /, 
     """
     keys = {**(values or {}), **{name.replace("__", "."): value for name, value in fields.items()}}
     for key in keys:
-        find_key(model, key)
+        require_field(model, key)
     tree = merge(Assignment("", key, value, 0, "", "", 0) for key, value in keys.items())
 
-    existing = _remake_all(model)
+    existing = _rebuild_all(model)
     states = [(settings, settings.__getstate__()) for settings, _ in existing]
     entry = (model, tree)
     overrides.append(entry)
     try:
-        _check_values(model)
+        _validate_overrides(model)
         for settings, before in existing:
             _apply_difference(settings, before)
-        for joined in _following():
-            if isinstance(joined.snapshot.settings, model):
-                _remake(joined.snapshot.settings)  # Raises the error that it would only report to its fleet.
-            joined.update()
+        for binding in _open_bindings():
+            if isinstance(binding.snapshot.settings, model):
+                _rebuild(binding.snapshot.settings)  # Raises the error that it would only report to its fleet.
+            binding.update()
         yield
     finally:
-        present = _remake_all(model)  # Objects that were made inside the block do not keep the values.
+        current = _rebuild_all(model)  # Objects that were made inside the block do not keep the values.
         overrides[:] = [other for other in overrides if other is not entry]
-        for settings, before in present:
+        for settings, before in current:
             with suppress(Exception):  # It may need a value that only the override had.
                 _apply_difference(settings, before)
         for settings, state in states:
             settings.__setstate__(state)
-        for joined in _following():
-            joined.update()
+        for binding in _open_bindings():
+            binding.update()
 
 
-def _check_values(model: type[Settings]) -> None:
+def _validate_overrides(model: type[Settings]) -> None:
     """Raise ValidationError if a value is not valid by itself."""
     values = build_input(model, {}, LocalValues({}, {}, {})).values
     invalid = None
@@ -82,29 +82,31 @@ def _check_values(model: type[Settings]) -> None:
         raise invalid
 
 
-def _remake(settings: S) -> S:
+def _rebuild(settings: S) -> S:
     """Return a new object from the same sources, with the present overrides."""
     model, provenance = type(settings), settings.__provenance__
     new = model.__new__(model)
-    return build_snapshot(model, provenance.local, provenance.assignments, settings=new, former=settings).settings
+    return build_snapshot(
+        model, provenance.local, provenance.assignments, settings=new, carry_over_from=settings
+    ).settings
 
 
-def _following() -> list[Any]:
+def _open_bindings() -> list[Any]:
     """Return all classes that joined their fleet and did not leave it."""
-    return [joined for joined in list(bindings) if not joined.is_closed]
+    return [binding for binding in list(bindings) if not binding.is_closed]
 
 
-def _remake_all(model: type[S]) -> list[tuple[S, S]]:
+def _rebuild_all(model: type[S]) -> list[tuple[S, S]]:
     """Return all objects of a class, each with a new one from the same sources.
 
     Those that follow a fleet are missing: they change as `live.current` does.
     """
     result = []
-    followers = {id(joined.follower) for joined in _following()}
+    joined_ids = {id(binding.instance) for binding in _open_bindings()}
     for settings in list(objects.values()):
-        if isinstance(settings, model) and id(settings) not in followers:
+        if isinstance(settings, model) and id(settings) not in joined_ids:
             with suppress(Exception):  # For example, a file that the settings name does not exist any more.
-                result.append((settings, _remake(settings)))
+                result.append((settings, _rebuild(settings)))
     return result
 
 
@@ -113,10 +115,10 @@ def _apply_difference(settings: S, before: S) -> None:
 
     Other fields stay as they are, because a test may have assigned them.
     """
-    after = _remake(settings)
-    present, old = vars(settings), vars(before)
+    after = _rebuild(settings)
+    current, old = vars(settings), vars(before)
     fields = {
-        name: present[name] if name in present and are_equal(value, old.get(name)) else value
+        name: current[name] if name in current and are_equal(value, old.get(name)) else value
         for name, value in vars(after).items()
     }
     state = {"__dict__": fields, "__pydantic_private__": settings.__pydantic_private__}

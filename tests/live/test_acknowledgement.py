@@ -7,7 +7,7 @@ import pytest
 from pydantic import BaseModel, Field, PrivateAttr, model_validator
 
 from tars_settings import Settings, join
-from tars_settings.live import binding as joined_class
+from tars_settings.live import binding, in_place
 from tars_settings.testing import override
 
 
@@ -29,14 +29,14 @@ def test_every_push_applies_although_the_application_reads_a_cached_property(tar
 
 
 @pytest.mark.provokes_defects
-@pytest.mark.parametrize("step", ["build_snapshot", "follow"])
+@pytest.mark.parametrize("step", [(binding, "build_snapshot"), (in_place, "_apply_changes")], ids=["build", "apply"])
 @pytest.mark.parametrize("change", [{"values": {"rate": 3}}, {"unset": ["rate"]}])
 def test_a_failure_before_the_swap_is_reported_as_a_rejection(tars_fleet, monkeypatch, step, change):
     settings = CachedSettings()
     with join(settings) as live:
         tars_fleet.push("app", {"rate": 2})
         with monkeypatch.context() as patch:
-            patch.setattr(joined_class, step, lambda *args, **kwargs: 1 / 0)
+            patch.setattr(*step, lambda *args, **kwargs: 1 / 0)
             result = tars_fleet.push("app", **change, force=True)
         assert (settings.rate, live.current.rate) == (2, 2)
         assert (result.applied, result.is_ok) == ((), False)

@@ -15,7 +15,7 @@ from pydantic import AliasPath, BaseModel, Field, SecretStr, model_validator
 
 from tars_settings import Change, Fleet, Settings, join
 from tars_settings.errors import FrozenSettingsError
-from tars_settings.live import binding as joined_class
+from tars_settings.live import binding
 from tars_settings.live.live import Live
 from tests.support.fleets import BrokerFleet
 from tests.support.waiting import wait_for_worker, wait_until
@@ -77,7 +77,7 @@ def test_a_problem_is_reported_without_passwords(operator: Fleet) -> None:
 
 def test_a_problem_can_come_before_the_first_settings() -> None:
     """A schema that cannot be made is reported while the class starts."""
-    joined = joined_class.JoinedClass(SttSettings, print)
+    joined = binding.Binding(SttSettings, print)
     joined.set_problem("schema", "no answer from redis://ann:open@db")
     assert joined.problems == {"schema": "no answer from redis://ann:**********@db"}
 
@@ -86,7 +86,7 @@ def test_a_problem_is_reported_without_passwords_that_were_replaced(
     operator: Fleet, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The program uses the old one until it logs in again."""
-    monkeypatch.setattr(joined_class, "MAX_FORMER_SECRETS", 1)
+    monkeypatch.setattr(binding, "MAX_PREVIOUS_SECRETS", 1)
 
     class DatabaseSettings(Settings, service="stt-worker"):
         password: SecretStr = SecretStr("")
@@ -292,7 +292,7 @@ def test_a_setting_whose_type_cannot_be_described_hides_no_other_one(operator: F
 def test_an_unexpected_error_of_one_class_does_not_hold_back_the_others(
     operator: Fleet, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    build_snapshot = joined_class.build_snapshot
+    build_snapshot = binding.build_snapshot
 
     def fail_for_one_class(model: type[Settings], *arguments: Any, **options: Any) -> Any:
         if model is SttSettings:
@@ -300,7 +300,7 @@ def test_an_unexpected_error_of_one_class_does_not_hold_back_the_others(
         return build_snapshot(model, *arguments, **options)
 
     with join(SttSettings) as broken, join(OtherSttSettings) as other:
-        monkeypatch.setattr(joined_class, "build_snapshot", fail_for_one_class)
+        monkeypatch.setattr(binding, "build_snapshot", fail_for_one_class)
         push(operator, silence_s=3)
         wait_until(lambda: other.current.silence_s == 3)
         assert broken.current.silence_s == 2

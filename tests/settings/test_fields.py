@@ -8,7 +8,7 @@ from pydantic import AliasChoices, AliasPath, BaseModel, Field, RootModel, Secre
 from typing_extensions import TypeAliasType, TypedDict
 
 from tars_settings import Settings, SettingsConfigDict
-from tars_settings.settings.fields import find_key, is_secret, key_at, variables
+from tars_settings.settings.fields import is_secret, key_at, require_field, variables
 
 Token = TypeAliasType("Token", SecretStr)
 Key = NewType("Key", SecretStr)
@@ -104,7 +104,7 @@ def test_a_key_has_the_variables_that_pydantic_settings_reads(key: str, names: l
 @pytest.mark.parametrize("key", ["missing", "host.x", "audio.missing", "trees.oak.missing", "from_path", ""])
 def test_a_key_that_cannot_be_set_is_an_error(key: str) -> None:
     with pytest.raises(KeyError, match="Everything has no setting"):
-        find_key(Everything, key)
+        require_field(Everything, key)
 
 
 @pytest.mark.parametrize(

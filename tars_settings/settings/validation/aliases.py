@@ -52,11 +52,11 @@ def field_key(model: type[BaseModel], key: str) -> str:
     return join_names(field.name for field in path_to(model, key)) or key
 
 
-def separate_classes(model: type[BaseModel], assignments: Sequence[Assignment]) -> Sequence[Assignment]:
+def resolve_shared_names(model: type[BaseModel], assignments: Sequence[Assignment]) -> Sequence[Assignment]:
     """Return the assignments without what `put_own_last` leaves out, and in its order."""
     names = _fields_by_variable(model)
-    is_rare = any(assignment.key.partition(".")[0] in names for assignment in assignments)
-    return put_own_last(assignments, names) if is_rare else assignments
+    has_variable_keys = any(assignment.key.partition(".")[0] in names for assignment in assignments)
+    return put_own_last(assignments, names) if has_variable_keys else assignments
 
 
 @lru_cache(maxsize=512)

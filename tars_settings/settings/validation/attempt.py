@@ -1,13 +1,11 @@
 """One validation of settings with some of the fleet's values, and which of these values caused its errors."""
 
-from collections.abc import Container, Iterable, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Container, Iterable, Mapping
 from functools import cached_property
 from itertools import chain
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from pydantic import BaseModel, ValidationError
-from pydantic_core import PydanticUndefined
 from pydantic_settings import BaseSettings
 
 from tars_settings.limits import MAX_STATUS_TEXT_LENGTH
@@ -21,15 +19,14 @@ from tars_settings.protocol.merge import (
     merge_effective,
     origins_at,
 )
-from tars_settings.protocol.names import is_at_or_above, join_names, keys_above, names_in, quote_name
+from tars_settings.protocol.names import is_at_or_above, keys_above, names_in, quote_name
 from tars_settings.protocol.status import Refusal
 from tars_settings.settings.constructor import Call, run_init
-from tars_settings.settings.fields import fields_of, input_at, key_at, path_to, variables
+from tars_settings.settings.fields import fields_of, key_at, variables
 from tars_settings.settings.provenance import LocalValues, Provenance
 from tars_settings.settings.redact import ErrorId, Redactor, error_id
 from tars_settings.settings.state.assigned import active, overridden_leaves
-from tars_settings.settings.state.carry_over import CarryOver
-from tars_settings.settings.state.object_tree import MISSING, Path, are_equal, children, detached, value_at
+from tars_settings.settings.state.object_tree import Path, children, detached, value_at
 from tars_settings.settings.validation.inputs import build_input
 from tars_settings.settings.validation.partial_update import partial_validator
 
@@ -86,7 +83,7 @@ class Attempt(Generic[S]):
         """Raise the errors that the fleet did not cause: they have a place, and remain without the fleet's values."""
         remaining = {problem.id for problem in without_fleet._problems if problem.id}
         local_errors = {
-            problem.id for problem in self._problems if problem.id in remaining and not self._find_causes(problem)
+            problem.id for problem in self._problems if problem.id in remaining and not self._causes_of(problem)
         }
         if local_errors:
             raise self.masked_error(local_errors)
@@ -94,12 +91,12 @@ class Attempt(Generic[S]):
     def masked_error(self, only: Container[ErrorId] | None = None) -> Exception:
         """Return the error, or only some of its lines, without secrets, and with what a person can do."""
         assert self.error is not None
-        advice = {problem.id: text for problem in self._problems if problem.id and (text := self._advise(problem))}
-        return self._redactor.mask_error(self.error, only, advice)
+        hints = {problem.id: text for problem in self._problems if problem.id and (text := self._hint_for(problem))}
+        return self._redactor.mask_error(self.error, only, hints)
 
-    def _advise(self, problem: _Problem) -> str:
+    def _hint_for(self, problem: _Problem) -> str:
         """Return which push has caused a problem, or how to set a missing value."""
-        if causes := self._find_causes(problem):
+        if causes := self._causes_of(problem):
             return f" (push {causes[-1].epoch} to {causes[-1].scope})"
         model = type(self.settings)
         service, names = model.model_config.get("service"), variables(model, problem.key)
@@ -110,26 +107,26 @@ class Attempt(Generic[S]):
     @property
     def missing(self) -> list[str]:
         """Required settings without a value, if no push is the cause."""
-        return [problem.key for problem in self._problems if problem.is_missing and not self._find_causes(problem)]
+        return [problem.key for problem in self._problems if problem.is_missing and not self._causes_of(problem)]
 
     @property
     def is_valid_so_far(self) -> bool:
         """Whether nothing is wrong, except that later pushes may have to set required values."""
         return len(self.missing) == len(self._problems)
 
-    def refuse(self, push: Iterable[Assignment]) -> dict[AssignmentId, Refusal]:
+    def reject(self, push: Iterable[Assignment]) -> dict[AssignmentId, Refusal]:
         """Return the assignments of an invalid push that the error names, or all of them if it names none."""
         causes = {
-            assignment_id(cause): _refuse(cause, cause.key, problem)
+            assignment_id(cause): _to_refusal(cause, cause.key, problem)
             for problem in self._problems
-            for cause in self._find_causes(problem)
+            for cause in self._causes_of(problem)
         }
         named = {id_: causes[id_] for id_ in map(assignment_id, push) if id_ in causes}
-        return named or self.refuse_all(push)
+        return named or self.reject_all(push)
 
-    def refuse_all(self, assignments: Iterable[Assignment]) -> dict[AssignmentId, Refusal]:
+    def reject_all(self, assignments: Iterable[Assignment]) -> dict[AssignmentId, Refusal]:
         """Return the assignments with the first error as the reason."""
-        return {assignment_id(assignment): _refuse(assignment, "", self._problems[0]) for assignment in assignments}
+        return {assignment_id(assignment): _to_refusal(assignment, "", self._problems[0]) for assignment in assignments}
 
     def dropped_keys(self) -> list[str]:
         """Return the pushed keys that valid settings lack, such as a field of another member of a union."""
@@ -175,7 +172,7 @@ class Attempt(Generic[S]):
             for line in lines
         ]
 
-    def _find_causes(self, problem: _Problem) -> list[Assignment]:
+    def _causes_of(self, problem: _Problem) -> list[Assignment]:
         """Return the assignments that can have caused a problem. There are none if the fleet did not cause it."""
         if not problem.is_missing:
             return self._assignments_at(problem.key)
@@ -194,101 +191,6 @@ class Attempt(Generic[S]):
         return [assignment for leaf, assignment in leaves.items() if unused.isdisjoint(keys_above(leaf))]
 
 
-class Resolver(Generic[S]):
-    """Tries to make valid settings with different assignments.
-
-    Values that were accepted before stay without a new validation until a push changes them, even if they would not be
-    valid now: a file can be gone, or a date has passed.
-    """
-
-    def __init__(
-        self, model: type[S], local: LocalValues, previous: S | None, former: S | None, settings: S | None
-    ) -> None:
-        self._model = model
-        self._local = local
-        self._previous = previous
-        self._former = former if previous is None else previous
-        self._settings = settings
-        self._kept: dict[str, Any] = {}
-        """Accepted values that are not valid any more, by top-level field."""
-        self._accepted: Provenance | None = getattr(previous, "__provenance__", None)
-        self.has_new_local_values = self._accepted is None or not are_equal(self._accepted.local, local)
-
-    def keep_accepted(self) -> Sequence[Assignment] | None:
-        """Keep the previous values that are not valid any more, and return the assignments that belong to them.
-
-        Return None if they cannot be kept: a validator of the whole class refuses them, or their local part is new.
-        """
-        if self._previous is None or self._accepted is None:
-            return ()
-        before, now = self._accepted.local.values, self._local.values
-        fields = [field_ for field_ in fields_of(self._model).values() if field_.inputs]
-        same = {f.name for f in fields if are_equal(before.get(f.input_in(before)), now.get(f.input_in(now)))}
-        while (current := self.attempt(self._accepted.assignments)).error is not None:
-            # An error such as KeyError names no field. It can also come from the validation of a default.
-            suspects = (current.invalid_fields(), self._previous.model_fields_set, same)
-            names = next((new for some in suspects if (new := same & some - self._kept.keys())), None)
-            if names is None:
-                return None
-            self._kept |= {name: getattr(self._previous, name) for name in names}
-        return self._accepted.assignments if self._kept else ()
-
-    def attempt(self, assignments: Iterable[Assignment]) -> Attempt[S]:
-        """Validate the settings."""
-        assignments = list(assignments)
-        now = effective(assignments) if self._kept else ()
-        kept = {name: value for name in self._kept if (value := self._keep(name, now)) is not PydanticUndefined}
-        return Attempt(self._model, self._settings, self._local, assignments, kept)
-
-    def finish(self, chosen: Attempt[S]) -> Attempt[S]:
-        """Return a valid attempt with the generated values and cached properties of the previous settings."""
-        if self._former is None:
-            return chosen
-        before: Provenance = getattr(self._former, "__provenance__", None) or Provenance(self._local)
-        after: Provenance = chosen.settings.__provenance__  # type: ignore[attr-defined]
-
-        def again(settings: S | None = None, pins: Mapping[Path, Any] | None = None) -> Attempt[S]:
-            return Attempt(self._model, settings, self._local, chosen.assignments, chosen.kept, pins)
-
-        carry_over = CarryOver(
-            self._former,
-            chosen.settings,
-            lambda path: (_input_at(self._model, before, path), _input_at(self._model, after, path)),
-            lambda: twin.settings if (twin := again()).error is None else None,
-            before.displaced,
-        )
-        if pins := carry_over.pins():
-            pinned = again(self._settings, pins)
-            chosen = pinned if pinned.error is None else again(self._settings)
-        carry_over.finish(chosen.settings)
-        object.__setattr__(chosen.settings, "__provenance__", replace(after, displaced=carry_over.displaced))
-        return chosen
-
-    def _keep(self, name: str, assignments: Iterable[Assignment]) -> Any:
-        """Return the value to keep for a field, or PydanticUndefined if it was set again, and so needs a validation.
-
-        If only some parts of an object were set, only these are validated.
-        """
-        accepted = self._accepted.assignments if self._accepted else ()
-        before, now = ([a for a in some if top_level_field(a.key) == name] for some in (accepted, assignments))
-        changes = [assignment for assignment in now if assignment not in before]
-        if before == now or not changes:
-            return self._kept[name] if before == now else PydanticUndefined
-        if any("." not in change.key or change.is_unset for change in changes) or effective([*before, *changes]) != now:
-            return PydanticUndefined
-        input_name = fields_of(self._model)[name].input_in(self._local.values)
-        local = replace(self._local, values={**self._local.values, input_name: self._kept[name]})
-        value = build_input(self._model, merge(changes), local).values[input_name]
-        return value if type(value) is type(self._kept[name]) and not isinstance(value, dict) else PydanticUndefined
-
-
-def _input_at(model: type[BaseModel], provenance: Provenance, path: Path) -> tuple[Any, Any] | None:
-    """Return what the fleet and the local sources set at a path, or None if neither does."""
-    local = input_at(provenance.local.values, [field_.inputs for field_ in path_to(model, join_names(path))] or [("",)])
-    pushed = value_at(provenance.requested, path)
-    return None if local is MISSING and pushed is MISSING else (pushed, local)
-
-
 def top_level_field(key: str) -> str:
     """Return the name of the top-level field that a key belongs to."""
     return key.partition(".")[0]
@@ -299,7 +201,7 @@ def assignment_id(assignment: Assignment) -> AssignmentId:
     return assignment.key, assignment.push
 
 
-def _refuse(assignment: Assignment, key: str, problem: _Problem) -> Refusal:
+def _to_refusal(assignment: Assignment, key: str, problem: _Problem) -> Refusal:
     return Refusal(assignment.scope, assignment.epoch, key, _describe(problem, key))
 
 

@@ -16,7 +16,7 @@ from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.state.object_tree import MISSING, Path, value_at
 from tars_settings.settings.testing_state import overrides
 from tars_settings.settings.validation.partial_update import update_object
-from tars_settings.settings.validation.value_parsing import read_value
+from tars_settings.settings.validation.value_parsing import to_field_input
 
 
 @dataclass
@@ -101,7 +101,7 @@ def build_input(
 def _place(
     types: Sequence[Any],
     fleet: Mapping[str, Any],
-    present: Any,
+    base: Any,
     above: Mapping[str, Any],
     prefix: str,
     result: ValidationInput,
@@ -111,7 +111,7 @@ def _place(
     *present* is the object that they change: the local values by input name, or a default.
     """
     placed: dict[str, Any] = {}
-    present_values = present if isinstance(present, Mapping) else {}
+    base_values = base if isinstance(base, Mapping) else {}
     fields = fields_of(types[0]) if len(types) == 1 else {}  # An ordinary class needs no search in a union.
     for name, value in fleet.items():
         key = prefix + quote_name(name)
@@ -122,9 +122,9 @@ def _place(
         above_name = field_.input_in(above)
         is_overridden, override = above_name in above, above.get(above_name, {})
         # If the local values use another alias of the field, pydantic would see two values and take either.
-        input_name = field_.input_in(present_values)
+        input_name = field_.input_in(base_values)
         if isinstance(value, _Pinned):
-            placed[input_name] = value if isinstance(present, Mapping) else value.value
+            placed[input_name] = value if isinstance(base, Mapping) else value.value
         elif field_.is_local and not _has_pins(value):
             result.hidden.append(key)
         elif isinstance(value, dict) and isinstance(override, dict) and has_keys(types_in(field_.annotation)):
@@ -134,30 +134,30 @@ def _place(
             inner_types = [type_ for type_ in inner_types if all(find_field([type_], n) for n in value)] or inner_types
             is_whole = key in result.whole_keys
             is_replaced = is_whole and not any(map(fields_of, inner_types))
-            inner_present = None if is_replaced else _find_present(field_, types[0], fleet, present, result)
-            inner = _place(inner_types, value, inner_present, override, f"{key}.", result)
+            inner_base = None if is_replaced else _base_value(field_, types[0], fleet, base, result)
+            inner = _place(inner_types, value, inner_base, override, f"{key}.", result)
             if inner or not value or is_whole:
-                placed[input_name] = update_object(inner_present, inner)
+                placed[input_name] = update_object(inner_base, inner)
         elif is_overridden:
             result.hidden.append(key)
         else:
-            placed[input_name] = read_value(result.model, field_, value)
+            placed[input_name] = to_field_input(result.model, field_, value)
     return placed
 
 
-def _find_present(field_: Field, owner: Any, fleet: Mapping[str, Any], present: Any, result: ValidationInput) -> Any:
+def _base_value(field_: Field, owner: Any, fleet: Mapping[str, Any], base: Any, result: ValidationInput) -> Any:
     """Return the value that a push of a part changes: the one in the object around the field, or else the default."""
-    if isinstance(present, Mapping):
-        value = present.get(field_.input_in(present), PydanticUndefined)
+    if isinstance(base, Mapping):
+        value = base.get(field_.input_in(base), PydanticUndefined)
     else:
-        value = getattr(present, field_.name, PydanticUndefined)
+        value = getattr(base, field_.name, PydanticUndefined)
     if value is PydanticUndefined:
         value = field_.default
     if value is PydanticUndefined and field_.info and field_.info.default_factory_takes_validated_data:
         with suppress(Exception):  # Validators can raise anything.
             others = {name: other for name, other in fleet.items() if not isinstance(other, dict)}
-            pushed = _place([owner], others, present, present, "", ValidationInput(result.model))
+            pushed = _place([owner], others, base, base, "", ValidationInput(result.model))
             settings = owner.__new__(owner)
-            BaseModel.__init__(settings, **present, **pushed)
+            BaseModel.__init__(settings, **base, **pushed)
             value = field_.info.get_default(call_default_factory=True, validated_data=vars(settings))
     return value.root if isinstance(value, RootModel) else value

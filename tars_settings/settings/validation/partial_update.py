@@ -14,32 +14,32 @@ from tars_settings.settings.fields import fields_of
 from tars_settings.settings.state.object_tree import are_equal, detached
 
 
-def update_object(present: Any, changes: dict[str, Any]) -> Any:
+def update_object(base: Any, changes: dict[str, Any]) -> Any:
     """Return the input for a field of which a push changes some parts, by input name.
 
     The result is an object of the same class as the present one. Only the changes are validated, because validators
     could convert other values again. If the changes are not valid, or belong to another member of a union, return a
     dict: its validation finds the error and its place.
     """
-    if isinstance(present, Mapping):
-        return {**present, **changes}
-    fields = [field for field in fields_of(type(present)).values() if field.inputs and hasattr(present, field.name)]
-    if dataclasses.is_dataclass(present):
-        derived = {field.name for field in dataclasses.fields(present) if not field.init}
+    if isinstance(base, Mapping):
+        return {**base, **changes}
+    fields = [field for field in fields_of(type(base)).values() if field.inputs and hasattr(base, field.name)]
+    if dataclasses.is_dataclass(base):
+        derived = {field.name for field in dataclasses.fields(base) if not field.init}
         fields = [field for field in fields if field.name not in derived]
     if not fields:
         return changes
-    values = {field.inputs[0]: getattr(present, field.name) for field in fields}
+    values = {field.inputs[0]: getattr(base, field.name) for field in fields}
     tags = [field.inputs[0] for field in fields if get_origin(field.annotation) is Literal]
-    has_extras = getattr(present, "model_extra", None) is not None
+    has_extras = getattr(base, "model_extra", None) is not None
     if any(changes.get(tag, values[tag]) != values[tag] for tag in tags) or not (
         tags or has_extras or values.keys() >= changes.keys()
     ):
         return changes
-    if not isinstance(present, BaseModel):
+    if not isinstance(base, BaseModel):
         return values | changes
     try:
-        return _replace(present, values, changes)
+        return _replace(base, values, changes)
     except KeyboardInterrupt:
         raise
     except BaseException:  # The validators are the user's code.

@@ -20,7 +20,8 @@ from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.precedence import LastWriteIndex
 from tars_settings.protocol.status import Refusal
 from tars_settings.protocol.temporary import CANCEL_TTL_S
-from tars_settings.settings.validation.attempt import AssignmentId, Attempt, Resolver, S, assignment_id, top_level_field
+from tars_settings.settings.validation.attempt import AssignmentId, Attempt, S, assignment_id, top_level_field
+from tars_settings.settings.validation.resolver import Resolver
 from tars_settings.settings.validation.timeline import Timeline
 
 MAX_WORK = 100_000
@@ -36,9 +37,9 @@ class Selection(Generic[S]):
     """One replay of a timeline. *first* is the failed validation of all assignments together."""
 
     def __init__(
-        self, search: Resolver[S], assignments: Sequence[Assignment], pinned: Iterable[Assignment], first: Attempt[S]
+        self, resolver: Resolver[S], assignments: Sequence[Assignment], pinned: Iterable[Assignment], first: Attempt[S]
     ) -> None:
-        self._search = search
+        self._resolver = resolver
         self._first = first
         self._timeline = Timeline(assignments)
         self._events = self._timeline.events
@@ -75,7 +76,7 @@ class Selection(Generic[S]):
     def _attempt(self, excluded: Excluded, end: int) -> Attempt[S]:
         self._attempts_left -= 1
         assignments = self._timeline.assignments(end, self._pinned)
-        return self._search.attempt(a for a in assignments if assignment_id(a) not in excluded)
+        return self._resolver.attempt(a for a in assignments if assignment_id(a) not in excluded)
 
     def _excluded_before(self, end: int) -> Excluded:
         if end not in self._outcomes:
@@ -127,12 +128,12 @@ class Selection(Generic[S]):
             current = self._attempt(excluded, end)
             if current.is_valid_so_far:
                 return excluded, True
-            causes = current.refuse(rest)
+            causes = current.reject(rest)
             excluded = {**excluded, **causes}
             if self._attempts_left <= 0:  # These fields accept nothing new, so that the others can still change.
                 closed = {top_level_field(key) for key, _ in causes}
                 later = (a for event in self._events[end:] if not event.is_expiry for a in event.assignments)
-                excluded |= self._first.refuse_all(a for a in later if top_level_field(a.key) in closed)
+                excluded |= self._first.reject_all(a for a in later if top_level_field(a.key) in closed)
         return excluded, False
 
     def _retry(self, excluded: Excluded, end: int) -> Excluded:

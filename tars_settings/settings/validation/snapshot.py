@@ -25,8 +25,9 @@ from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.shadowing import find_shadowed
 from tars_settings.protocol.status import Refusal, Shadow
 from tars_settings.settings.provenance import LocalValues
-from tars_settings.settings.validation.aliases import PushedNames, separate_classes, use_field_names
-from tars_settings.settings.validation.attempt import Attempt, Resolver, S, assignment_id
+from tars_settings.settings.validation.aliases import PushedNames, resolve_shared_names, use_field_names
+from tars_settings.settings.validation.attempt import Attempt, S, assignment_id
+from tars_settings.settings.validation.resolver import Resolver
 from tars_settings.settings.validation.selection import NOTHING, Excluded, Selection
 
 
@@ -58,7 +59,7 @@ def build_snapshot(
     previous: Snapshot[S] | None = None,
     last_known_good: Callable[[], Sequence[Assignment]] = tuple,
     settings: S | None = None,
-    former: S | None = None,
+    carry_over_from: S | None = None,
 ) -> Snapshot[S]:
     """Return valid settings with as many of the fleet's values as possible.
 
@@ -69,22 +70,22 @@ def build_snapshot(
         previous: The snapshot to replace, perhaps with other local values. None at a start.
         last_known_good: Returns the assignments that were saved on this host. It is called only if they are needed.
         settings: An object to initialise. Without it, the result has a new object with read-only fields.
-        former: The object whose generated values stay. By default it is that of *previous*.
+        carry_over_from: The object whose generated values stay. By default it is that of *previous*.
 
     Raises:
         ValidationError: the values of this process are invalid or incomplete. This happens only if they are new.
     """
-    search = Resolver(model, local, previous.settings if previous else None, former, settings)
+    resolver = Resolver(model, local, previous.settings if previous else None, carry_over_from, settings)
     if previous is None:
         assignments = assignments or last_known_good()
-    assignments = separate_classes(model, assignments)
+    assignments = resolve_shared_names(model, assignments)
     named = use_field_names(model, assignments)
-    first = search.attempt(named)
+    first = resolver.attempt(named)
     if first.error is None:
-        snapshot = _to_snapshot(search.finish(first), received=named)
+        snapshot = _to_snapshot(resolver.finish(first), received=named)
     else:
-        snapshot = _use_part(first, named, previous, lambda: use_field_names(model, last_known_good()), search)
-    return _for_operators(snapshot, PushedNames(assignments, named))
+        snapshot = _build_partial(first, named, previous, lambda: use_field_names(model, last_known_good()), resolver)
+    return _for_status(snapshot, PushedNames(assignments, named))
 
 
 def reject_changes(previous: Snapshot[S], assignments: Sequence[Assignment], message: str) -> Snapshot[S]:
@@ -101,16 +102,16 @@ def select(model: type[S], local: LocalValues, assignments: Sequence[Assignment]
 
     If there are such settings, the snapshot has no valid settings object.
     """
-    search = Resolver(model, local, None, None, None)
-    assignments = separate_classes(model, assignments)
+    resolver = Resolver(model, local, None, None, None)
+    assignments = resolve_shared_names(model, assignments)
     named = use_field_names(model, assignments)
-    selection = Selection(search, named, (), search.attempt(named))
+    selection = Selection(resolver, named, (), resolver.attempt(named))
     chosen, excluded = selection.choose()
     snapshot = _to_snapshot(chosen, selection.rejections(excluded))
-    return _for_operators(snapshot, PushedNames(assignments, named)), chosen.missing
+    return _for_status(snapshot, PushedNames(assignments, named)), chosen.missing
 
 
-def _for_operators(snapshot: Snapshot[S], names: PushedNames) -> Snapshot[S]:
+def _for_status(snapshot: Snapshot[S], names: PushedNames) -> Snapshot[S]:
     """Return a snapshot that reports the shadowed values, and all keys under the names that were pushed."""
     refused = tuple(Refusal(r.scope, r.epoch, names.key(r.scope, r.epoch, r.key), r.message) for r in snapshot.refused)
     shadowed = tuple(
@@ -120,33 +121,33 @@ def _for_operators(snapshot: Snapshot[S], names: PushedNames) -> Snapshot[S]:
     return replace(snapshot, refused=refused, hidden=names.with_aliases(snapshot.hidden), shadowed=shadowed)
 
 
-def _use_part(
+def _build_partial(
     first: Attempt[S],
     assignments: Sequence[Assignment],
     previous: Snapshot[S] | None,
     last_known_good: Callable[[], Sequence[Assignment]],
-    search: Resolver[S],
+    resolver: Resolver[S],
 ) -> Snapshot[S]:
     """Return settings with a part of the assignments, after the *first* attempt with all of them failed."""
-    has_new_values = search.has_new_local_values
+    has_new_values = resolver.has_new_local_values
     if has_new_values:
-        first.raise_local_errors(search.attempt(()))
-    accepted = search.keep_accepted()
+        first.raise_local_errors(resolver.attempt(()))
+    accepted = resolver.keep_accepted()
     if accepted is not None:
-        selection = Selection(search, assignments, accepted, first)
+        selection = Selection(resolver, assignments, accepted, first)
         progress = (previous.received, previous.excluded) if previous and not has_new_values else ()
         chosen, excluded = selection.choose(*progress)
         if chosen.error is None:
-            return _to_snapshot(search.finish(chosen), selection.rejections(excluded), assignments, excluded)
+            return _to_snapshot(resolver.finish(chosen), selection.rejections(excluded), assignments, excluded)
     if previous is not None:
         if has_new_values:
             raise first.masked_error()
         return reject_changes(previous, assignments, first.message)
     for fallback in (last_known_good(), ()):
-        current = search.attempt(fallback)
+        current = resolver.attempt(fallback)
         if current.error is None:
-            rejected = first.refuse_all(_without(first.assignments, fallback))
-            return _to_snapshot(search.finish(current), rejected.values())
+            rejected = first.reject_all(_without(first.assignments, fallback))
+            return _to_snapshot(resolver.finish(current), rejected.values())
     raise first.masked_error()
 
 

@@ -12,11 +12,11 @@ from pydantic_settings import BaseSettings, EnvSettingsSource
 
 from tars_settings.settings.fields import Field, find_field, types_in
 
-_TEXTS = (str, SecretStr)
+_STRING_TYPES = (str, SecretStr)
 _COLLECTIONS = (tuple, set, frozenset)
 
 
-def read_value(model: type[BaseSettings], field: Field, value: Any) -> Any:
+def to_field_input(model: type[BaseSettings], field: Field, value: Any) -> Any:
     """Return the input for a field that stands for a pushed value.
 
     It is a copy, because several settings objects are made from one push, and users may change theirs.
@@ -26,21 +26,21 @@ def read_value(model: type[BaseSettings], field: Field, value: Any) -> Any:
         return value  # This is the usual case, and fast.
     types = types_in(annotation)
     if isinstance(value, str):
-        return _read_text(model, field, types, value)
-    if value is not None and types and types[0] in _TEXTS and len(types) == 1:
+        return _parse_string(model, field, types, value)
+    if value is not None and types and types[0] in _STRING_TYPES and len(types) == 1:
         # An operator who did not know the type has pushed the text `5` as a number. Blanks would be a guess.
         text = json.dumps(value, ensure_ascii=False)
         return value if " " in text else text
     return to_input([annotation], value)
 
 
-def _read_text(model: type[BaseSettings], field: Field, types: Sequence[Any], text: str) -> Any:
+def _parse_string(model: type[BaseSettings], field: Field, types: Sequence[Any], text: str) -> Any:
     """Return what pydantic-settings makes of a text in the environment."""
     # For a union, the operator has decoded everything that is not a text.
     if field.info is None or len(types) != 1 or not isinstance(types[0], type | GenericAlias):
         return text
     try:
-        return _text_reader(model).prepare_field_value(field.name, field.info, text, value_is_complex=False)
+        return _string_parser(model).prepare_field_value(field.name, field.info, text, value_is_complex=False)
     except KeyboardInterrupt:
         raise
     except BaseException:  # The validation explains what is wrong.
@@ -48,7 +48,7 @@ def _read_text(model: type[BaseSettings], field: Field, types: Sequence[Any], te
 
 
 @lru_cache(maxsize=64)
-def _text_reader(model: type[BaseSettings]) -> EnvSettingsSource:
+def _string_parser(model: type[BaseSettings]) -> EnvSettingsSource:
     source = EnvSettingsSource(model)
     source.env_vars = {}  # It only converts texts, and reads none.
     return source
