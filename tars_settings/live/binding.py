@@ -1,4 +1,4 @@
-"""One Settings class that follows the fleet."""
+"""The link between one settings class and the fleet: its current snapshot, and rebuilding it on each update."""
 
 import logging
 import threading
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
 S = TypeVar("S", bound=Settings)
 Source = Callable[[Sequence[Assignment]], Sequence[Assignment]]
-"""See `Binding.find_assignments`."""
+"""See `Binding.get_assignments`."""
 
 MAX_PREVIOUS_SECRETS = 100
 _INIT_SUBJECT = "__init__"
@@ -52,9 +52,9 @@ _log = logging.getLogger("tars_settings")
 
 
 class Binding(Generic[S]):
-    """A Settings class with its newest valid settings. The worker of its service keeps it up to date.
+    """A joined settings class and its latest valid snapshot. The service's worker calls `update` after each push.
 
-    Creating it reads the environment and the files of the class. Raises ConfigurationError.
+    The constructor reads the class's environment variables and files. Raises ConfigurationError.
     """
 
     def __init__(
@@ -66,17 +66,17 @@ class Binding(Generic[S]):
     ) -> None:
         self.service = service_name(model)
         self.snapshot: Snapshot[S] | None = None
-        """The newest settings, and what became of the fleet's values. None before the first update."""
+        """The latest settings, and the outcome of each pushed value. None before the first update."""
         self.schema_hash = ""
-        """Empty until `load_schema` was called."""
+        """Empty until `load_schema` has been called."""
         self.is_closed = False
-        """Whether the settings stay as they are from now on."""
+        """Whether updates have stopped for good."""
         self.answers_queries = model.model_config.get("answers") is not False
-        """Whether operators may ask what the program uses."""
+        """Whether operators may query the effective values."""
         self.instance = instance
-        """The object of the program that gets all changes, if there is one."""
+        """The application's own object, which is updated in place. None if a class was joined."""
         self.problems: Mapping[str, str] = {}
-        """What the program itself reports, by subject."""
+        """The health problems to report for this class, by subject."""
         self._model = model
         self._local = read_local_values(model, instance)
         if problem := skipped_init(model, self._local):
@@ -90,25 +90,25 @@ class Binding(Generic[S]):
         self._thread_starters: list[Callable[[], object]] = []
         self._schema = b""
         self._shared_fields = frozenset[str]()
-        """Fields that another class of the service also has, but with another environment variable."""
+        """Fields that another class of the service also defines, but with a different environment variable."""
         self._saved: Sequence[Assignment] | None = None
         self._previous_secrets: deque[str] = deque(maxlen=MAX_PREVIOUS_SECRETS)
-        """Secrets that were replaced. The program can still use them, and name them in an error."""
+        """Secrets that have been replaced. The application may still use them and quote them in an error."""
         self._restart_keys: tuple[str, ...] = ()
-        """Settings that the program reads only at its start."""
+        """The keys that the application reads only at startup."""
         self._in_use: S | None = None
-        """The settings from which the program has read these keys."""
+        """The settings from which the application read the restart-only keys."""
 
     def set_source(self, source: Source) -> None:
-        """Get the fleet's values from a function, in place of the disk of this host."""
+        """Read the fleet's values from *source* instead of the local cache."""
         self._source = source
 
     def get_assignments(self, current: Sequence[Assignment]) -> Sequence[Assignment]:
-        """Return the fleet's values that count now, given those in use."""
+        """Return the fleet's current assignments. *current*, those in use, fill in for journals that are missing."""
         return self._source(current)
 
     def disambiguate(self, other: "Binding[Any]") -> None:
-        """Let operators change each of two classes alone, if they have a field with one name and two variables."""
+        """Let operators address a field per class if two classes define it with different environment variables."""
         names = fields_of(self._model).keys() & fields_of(other._model).keys()
         both = {name: [variables(binding._model, name)[:1] for binding in (self, other)] for name in names}
         common = {name for name, (own, others) in both.items() if own and others and own != others}
@@ -117,12 +117,12 @@ class Binding(Generic[S]):
             binding._schema = b""
 
     def update(self, *, is_first: bool = False) -> None:
-        """Build the settings again from the newest values of the fleet.
+        """Rebuild the settings from the fleet's latest values.
 
-        The first time, this raises ValidationError if the local values are invalid or incomplete.
+        The first update raises ValidationError if the local values are invalid or incomplete.
         """
         with self._lock:
-            if self.is_closed or not (is_first or self.snapshot):  # The first settings are about to be made.
+            if self.is_closed or not (is_first or self.snapshot):  # The first update is still to come.
                 return
             assignments = self._latest_assignments()
             try:
@@ -134,7 +134,7 @@ class Binding(Generic[S]):
                 raise
 
     def reload(self) -> None:
-        """Read the environment and the files of the class again. If they are not valid, keep the former values."""
+        """Re-read the class's environment variables and files. If they are invalid, keep the previous values."""
         problem = None
         with self._lock:
             if self.is_closed or not self.snapshot:
@@ -151,11 +151,11 @@ class Binding(Generic[S]):
         self.set_problem("local settings", problem)
 
     def _latest_assignments(self) -> Sequence[Assignment]:
-        """Return the fleet's values. The caller holds the lock, so that the last update uses the latest ones."""
+        """Return the fleet's values. The caller must hold the lock, so that the last update sees the latest values."""
         return self.get_assignments(self.snapshot.assignments if self.snapshot else ())
 
     def _build(self, local: LocalValues, assignments: Sequence[Assignment]) -> None:
-        """Replace the settings, or raise an error and change nothing. Invalid new local values are such an error."""
+        """Replace the settings, or raise and change nothing. Raises if new local values are invalid."""
         last_known_good = partial(load_last_known_good, self.config, self.service)
         build = partial(build_snapshot, self._model, assignments=assignments, last_known_good=last_known_good)
         if self.instance is None:
@@ -166,7 +166,7 @@ class Binding(Generic[S]):
         if self.snapshot:
             self._remember_secrets(self.snapshot.settings, snapshot.settings)
         self._on_update(snapshot.settings)
-        self.snapshot, self._local = snapshot, local  # Last, because the worker acknowledges what the snapshot says.
+        self.snapshot, self._local = snapshot, local  # Last: the worker acknowledges whatever the snapshot contains.
         log_rejections(snapshot.refused)
 
     def _remember_secrets(self, before: S, after: S) -> None:
@@ -175,18 +175,18 @@ class Binding(Generic[S]):
                 self._previous_secrets.extend(iter_field_secrets(field, vars(before)[name], name))
 
     def dry_run(self, assignments: Sequence[Assignment], current: Snapshot[S]) -> Snapshot[S]:
-        """Return what the settings would be with these values of the fleet. This changes nothing."""
+        """Return the snapshot that these assignments would produce, without applying it."""
         local = self._local
         if self.instance is not None:
             local, _ = with_assigned(local, current, self.instance, is_startup=False)
         return build_snapshot(self._model, local, assignments, current)
 
     def close(self) -> None:
-        """Keep the settings as they are from now on."""
+        """Stop updating the settings."""
         self.is_closed = True
 
     def load_schema(self) -> bytes:
-        """Return the JSON Schema of the class. The first call takes milliseconds."""
+        """Return the class's JSON Schema. It is built on first use, which takes milliseconds, and then cached."""
         if not self._schema:
             try:
                 self._schema = encode_schema(self._model, self._shared_fields)
@@ -200,7 +200,7 @@ class Binding(Generic[S]):
         return self._schema
 
     def mark_in_use(self) -> None:
-        """Remember the present settings, because the program now reads those that need a restart."""
+        """Record the current settings as the ones from which the application reads its restart-only keys."""
         if self.snapshot:
             self._in_use = self.snapshot.settings
 
@@ -209,13 +209,13 @@ class Binding(Generic[S]):
         return overwritten_keys(self.instance) if self.instance else []
 
     def restart_keys(self) -> list[str]:
-        """Return the settings whose new value needs a restart of the program."""
+        """Return the keys whose new value takes effect only after a restart."""
         new, old = self.snapshot, self._in_use
         keys = {key: field_key(self._model, key) for key in self._restart_keys}
         return [key for key, own_key in keys.items() if new and old and values_differ(old, new.settings, (own_key,))]
 
     def set_problem(self, subject: str, text: str | None) -> None:
-        """Replace the problem with a subject, or remove it if there is no text. Operators see no secrets in it."""
+        """Set the problem for a subject, with secrets masked, or clear it if *text* is empty or None."""
         with self._lock:
             self._set_problem(subject, text)
 
@@ -225,26 +225,26 @@ class Binding(Generic[S]):
         self.problems = others | ({subject: text} if text else {})
 
     def mask_secrets(self, text: str) -> str:
-        """Return a text of the program without secrets. The text of an exception often contains a password."""
+        """Return a message from the application with secrets masked. Exception messages often contain passwords."""
         if not self.snapshot:
             return mask_passwords(text)
         values, assignments = vars(self.snapshot.settings), self.snapshot.assignments
         return str(Redactor(self._model, values, assignments, self._previous_secrets).mask(text))
 
     def save(self, last_known_good: "LastKnownGood") -> None:
-        """Store the fleet's values in use as the last known good ones. Raises StorageError."""
+        """Save the applied assignments as the last-known-good values. Raises StorageError."""
         if self.snapshot and self.snapshot.assignments != self._saved:
             for name, content in encode_assignments(self.config, self.service, self.snapshot.assignments).items():
                 last_known_good.save(name, content)
             self._saved = self.snapshot.assignments
 
     def start_thread(self, start: Callable[[], object]) -> None:
-        """Call a function that starts a thread, also in each forked child."""
+        """Call *start*, which starts a thread, now and again in every forked child."""
         self._thread_starters.append(start)
         start()
 
     def restart_after_fork(self) -> None:
-        """Continue in a forked child, which has none of the parent's threads."""
+        """Reset the lock and the problems in a forked child, and restart the threads, which it does not inherit."""
         self._lock = threading.Lock()
         self.problems = {subject: text for subject, text in self.problems.items() if subject == _INIT_SUBJECT}
         for start in self._thread_starters:
@@ -252,11 +252,11 @@ class Binding(Generic[S]):
 
 
 def log_error(text: str, bindings: Iterable[Binding[Any]]) -> None:
-    """Log the present exception, without the secrets of these classes."""
+    """Log the exception being handled, with the secrets of these bindings masked."""
     details = masked = traceback.format_exc()
     for binding in bindings:
         masked = binding.mask_secrets(masked)
     if masked == details:
         _log.exception("%s", text)
-    else:  # A handler would format the exception itself again.
+    else:  # With `exc_info`, a log handler would format the unmasked exception again.
         _log.error("%s\n%s", text, masked.rstrip())

@@ -1,4 +1,4 @@
-"""`fetch()`: the newest settings of the fleet, once."""
+"""`fetch()`: a one-off read of the fleet's latest settings."""
 
 import logging
 from functools import partial
@@ -26,10 +26,10 @@ _log = logging.getLogger("tars_settings")
 
 
 def fetch(model: type[S], timeout_s: float = 5.0) -> S:
-    """Return the newest settings, and leave the fleet again: for cron jobs and scripts.
+    """Connect, return the latest settings and disconnect. Intended for cron jobs and scripts.
 
-    If the broker cannot be reached in time, log a warning and return the values that are stored on this host. Temporary
-    values are ignored, because this process would not notice their end.
+    If the broker is unreachable within *timeout_s*, logs a warning and returns the values from the local cache.
+    Temporary overrides are ignored, because the process would not notice when they expire.
     """
     service, local = service_name(model), read_sources(model)
     config = config_of(model, local)
@@ -39,7 +39,7 @@ def fetch(model: type[S], timeout_s: float = 5.0) -> S:
     require_fleet_source(model, local)
     client = new_client(config, service, resolve_runtime(config.broker))
     reader = ClientHandler()
-    reader.continues_after_fork = False  # This thread waits for the result, and a forked child does not have it.
+    reader.continues_after_fork = False  # Only this thread needs the result, and a forked child does not inherit it.
     client.start(reader)
     try:
         client.catch_up(timeout_s, max_duration_s=timeout_s)

@@ -36,7 +36,7 @@ _CONFLICT = "pushes are validated without them, because they conflict with the f
 
 
 def require_mutable_settings(settings: object) -> None:
-    """Raise TypeError if the fields of an object cannot be assigned."""
+    """Raise TypeError unless *settings* is a `Settings` instance whose fields can be assigned."""
     name = type(settings).__name__
     if not isinstance(settings, Settings):
         raise TypeError(f"join() needs a tars_settings.Settings class or an object of one, not {name}")
@@ -103,10 +103,10 @@ def _build_with_assigned(
 
 
 def _rebuild(settings: S, local: LocalValues) -> Snapshot[S]:
-    """Return an object as this one was built, with its generated values but without the application's assignments.
+    """Return a snapshot of an instance as first built: with its generated values, but without later assignments.
 
-    *local* stands in for the sources of a copy. If the values are no longer valid, or if the object's origin is
-    unknown, as after unpickling, return a copy of it.
+    If the instance is a copy, *local* stands in for its sources. If its values are no longer valid, or its origin is
+    unknown, as after unpickling, the snapshot holds a copy of the instance.
     """
     copy = detached(settings)
     if not hasattr(settings, "__provenance__") and not hasattr(settings, "__copied__"):
@@ -137,7 +137,7 @@ def _apply_changes(settings: S, seen: S, before: S, new: S, replaced: Set[Path])
 
 
 class _Update:
-    """The assignments to an object and its nested models. Only planning runs the application's code."""
+    """A planned change to an object and its nested models. Only `plan` runs the application's code."""
 
     def __init__(self, different: Set[Path], replaced: Set[Path]) -> None:
         self._different = {path[:depth] for path in different for depth in range(len(path) + 1)}

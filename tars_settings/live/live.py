@@ -1,4 +1,4 @@
-"""`join()`: settings that follow the fleet."""
+"""`join()` and `Live`: settings that receive live updates from the fleet."""
 
 import asyncio
 import logging
@@ -26,20 +26,21 @@ S = TypeVar("S", bound=Settings)
 _log = logging.getLogger("tars_settings")
 
 MAX_STARTUP_WAIT_S = 5.0
-"""The longest time for which a start waits for the broker, if the last process seems to have failed."""
+"""How long startup waits for the broker at most, if the previous process appears to have crashed."""
 PROBLEM_REPORT_DELAY_S = 1.0
-"""How long changes of problems become one report. A program can report a number that changes all the time."""
+"""The window in which problem updates are batched into one report. A problem may contain a fast-changing number."""
 _NOT_STARTED = "the settings are not loaded yet: write `with join(...) as live:` or call start()"
 
 
 class Live(Generic[S]):
-    """The settings of one class while this process is a member of its fleet. `join` makes it.
+    """A handle to the live settings of one class, returned by `join`.
 
-    Use it once, as `with join(...) as live:` or `async with join(...) as live:`, or call `start()` and `close()`.
+    Use it as `with join(...) as live:` or `async with join(...) as live:`, or call `start()` and `close()`. It cannot
+    be restarted.
     """
 
     current: S
-    """The newest valid settings. They never change; a push replaces them by new ones."""
+    """The latest valid settings. The object is immutable: a push replaces it with a new one."""
 
     def __init__(self, model: type[S] | S, *, config: FleetConfig | None = None) -> None:
         self._config = config
@@ -54,13 +55,13 @@ class Live(Generic[S]):
         self._has_waited = False
 
     def start(self) -> Self:
-        """Load the settings from this host and begin to follow the fleet.
+        """Load the settings from local sources and the local cache, and start receiving live updates.
 
-        This does not wait for the network, with one exception: if the last process failed in the last minutes, a
-        pushed value may be the cause, and the broker may have the correction. Then this waits for up to 5 seconds.
+        Does not wait for the network, unless the previous process crashed in the last few minutes. In that case a
+        pushed value may be the cause and the broker may hold the fix, so this blocks for up to 5 seconds.
 
         Raises:
-            ConfigurationError: a `TARS_SETTINGS_*` variable or a key file cannot be used.
+            ConfigurationError: a `TARS_SETTINGS_*` environment variable or a key file is unusable.
             ValidationError: the local settings are invalid or incomplete.
         """
         if self._joined:
@@ -86,13 +87,13 @@ class Live(Generic[S]):
         lives.add(self)
         bindings.add(binding)
         if self._worker:
-            self._worker.client.wake()  # The status contains what this class refuses.
+            self._worker.client.wake()  # The status must include this class's rejections.
         return self
 
     def close(self) -> None:
-        """Leave the fleet. `current` keeps its last value, and loops over changes end.
+        """Leave the fleet. `current` keeps its last value, and `watch` iterators stop.
 
-        While an exception is handled, this counts as a failure of the program: see `start`.
+        A call made while an exception is being handled counts as a crash: see `start`.
         """
         self._close(sys.exception())
 
@@ -127,10 +128,11 @@ class Live(Generic[S]):
         await asyncio.shield(asyncio.to_thread(self._close, error))
 
     def reload(self) -> None:
-        """Read the environment files and mounted secrets of the class again, on a thread of its own.
+        """Re-read the class's dotenv files and mounted secrets in a background thread.
 
-        A signal handler may call this. If the new values are not valid, nothing changes, and the log and the status say
-        why. Environment variables stay stronger than files. For the `TARS_SETTINGS_*` variables, restart the program.
+        Safe to call from a signal handler. If the new values are invalid, nothing changes, and the log and the status
+        report why. Environment variables still take precedence over files. Changes to `TARS_SETTINGS_*` variables
+        require a restart.
         """
         threading.Thread(target=self._reload, name="tars-settings-reload", daemon=True).start()
 
@@ -138,12 +140,12 @@ class Live(Generic[S]):
         if self._joined:
             self._joined.reload()
         if self._worker:
-            self._worker.client.wake()  # The status can contain a problem.
+            self._worker.client.wake()  # The reload may have set or cleared a problem.
 
     def watch(self, *keys: str) -> Watch[S]:
-        """Return the changes from now on, for `for` and `async for`. With keys, only changes of these settings count.
+        """Return an iterator over future changes, for `for` or `async for`. Pass *keys* to watch only those settings.
 
-        Call this before you use `current`. Then you miss no change between the two.
+        Call this before reading `current`, so that no change between the two is missed.
 
         Raises KeyError if the class has no such setting, and RuntimeError before `start`.
         """
@@ -153,14 +155,13 @@ class Live(Generic[S]):
         return Watch(self._notifier, lambda: None if binding.is_closed else self.current, keys)
 
     def on_change(self, callback: Callable[[Change[S]], object], *keys: str) -> None:
-        """Call a function for every change, on a thread of its own. With keys, only changes of these settings count."""
+        """Call *callback* in a dedicated thread after each change. Pass *keys* to watch only those settings."""
         self._require_binding().start_thread(partial(self._start_callback, callback, self.watch(*keys)))
 
     def set_problem(self, subject: str, text: str | None) -> None:
-        """Show operators a problem of this program, such as `("microphone", "not connected")`. None takes it back.
+        """Report a health problem to operators, such as `("microphone", "not connected")`. Pass None to clear it.
 
-        A push that begins with some workers (`--first`) stops if one of them has a new problem. Without a fleet, this
-        does nothing.
+        A canary rollout (`--first`) aborts if one of its workers reports a new problem. Has no effect without a fleet.
         """
         self._require_binding().set_problem(subject, text)
         if self._worker:
@@ -168,27 +169,27 @@ class Live(Generic[S]):
 
     @property
     def status(self) -> Status:
-        """The state, the problems, and the refused and hidden values that this worker reports to operators."""
+        """The status that this worker reports to operators: its state, problems, and rejected and overridden values."""
         notice_fork()
         return self._worker.status() if self._worker else Status("offline")
 
     def wait_until_ready(self, timeout_s: float | None = None) -> bool:
-        """Block until the settings are those of the whole fleet. Return whether that happened in time.
+        """Block until this worker has caught up with the fleet. Return False if that does not happen in time.
 
-        Without a fleet there is nothing to wait for, and the result is True.
+        Returns True immediately if no fleet is configured.
         """
         binding = self._require_binding()
         self._notifier.wait(lambda: binding.is_closed or self._is_ready(), timeout_s)
         return self._finish_wait(binding)
 
     async def wait_until_ready_async(self, timeout_s: float | None = None) -> bool:
-        """Do the same as `wait_until_ready` without blocking the event loop."""
+        """Like `wait_until_ready`, but without blocking the event loop."""
         binding = self._require_binding()
         await self._notifier.wait_async(lambda: binding.is_closed or self._is_ready(), timeout_s)
         return self._finish_wait(binding)
 
     def _finish_wait(self, binding: Binding[S]) -> bool:
-        """Return whether the settings are those of the fleet. After the first time, the program reads its port."""
+        """Return whether the worker is ready. The first time it is, the application reads its restart-only keys."""
         if is_ready := self._is_ready():
             if not self._has_waited:
                 binding.mark_in_use()
@@ -204,7 +205,7 @@ class Live(Generic[S]):
                 problem = None
                 try:
                     callback(change)
-                except Exception as error:  # One failed call must not end the following ones.
+                except Exception as error:  # One failed call must not prevent later ones.
                     log_error("a callback for changed settings failed", [self._joined] if self._joined else [])
                     problem = f"failed with {type(error).__name__}, so new settings may have no effect: look at the log"
                 if problem != reported:
@@ -214,7 +215,7 @@ class Live(Generic[S]):
         threading.Thread(target=run, name="tars-settings-callback", daemon=True).start()
 
     def _require_binding(self) -> Binding[S]:
-        """Return the class that follows the fleet. Raises RuntimeError before `start`."""
+        """Return the binding. Raises RuntimeError before `start`."""
         if self._joined is None:
             raise RuntimeError(_NOT_STARTED)
         notice_fork()
@@ -229,17 +230,16 @@ class Live(Generic[S]):
 
 
 def join(model: type[S] | S) -> Live[S]:
-    """Return the live settings of a class, or of an object that the modules of your program import.
+    """Return a `Live` handle for a settings class, or for an existing instance that your modules import.
 
     Example::
 
         with tars_settings.join(SttSettings) as live:
             print(live.current.vad_threshold)
 
-    With an object, `with tars_settings.join(settings):`, a push assigns the changed fields, as your own code could. Two
-    values that your program reads one after the other can then belong to different pushes. Those of `live.current`
-    always belong together.
+    Given an instance, as in `with tars_settings.join(settings):`, each push updates the changed fields in place. Two
+    consecutive reads can then see values from different pushes; read `live.current` for a consistent snapshot.
 
-    Raises TypeError if the object is frozen.
+    Raises TypeError if the instance is frozen.
     """
     return Live(model)

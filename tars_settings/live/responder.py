@@ -1,4 +1,4 @@
-"""Answers of a worker to operators: the values that it uses, or would use after a push."""
+"""Responding to operators' queries: a worker's effective values, and pre-flight validation of a push."""
 
 import json
 import threading
@@ -26,21 +26,21 @@ from tars_settings.settings.validation.aliases import field_key
 from tars_settings.settings.validation.snapshot import Snapshot
 
 MAX_ANSWERED = 10_000
-"""The questions that a process remembers, so that it answers each of them once."""
+"""How many query IDs a process remembers, so that it responds to each query only once."""
 
 
 class Responder:
-    """The questions to one worker process."""
+    """Responds to the queries for one worker process in a background thread."""
 
     def __init__(self) -> None:
         self.pending: list[Received] = []
         self.thread: threading.Thread | None = None
-        """The last one that answered questions. Pushes do not wait for it, because validators can take long."""
+        """The most recent responder thread. Pushes do not wait for it, because validators can be slow."""
         self._is_busy = False
         self._answered: deque[str] = deque(maxlen=MAX_ANSWERED)
 
     def answer(self, client: Client, worker: str, bindings: Sequence[Binding[Any]], config: FleetConfig) -> None:
-        """Begin to answer all questions that wait, unless a thread still answers earlier ones."""
+        """Start a thread that responds to all pending queries, unless one is still running."""
         if self._is_busy or not self.pending:
             return
         messages, self.pending = self.pending, []
@@ -49,15 +49,15 @@ class Responder:
             for message in messages:
                 try:
                     self._answer(message, client, worker, bindings, config)
-                except Exception:  # The types of the user can raise anything.
+                except Exception:  # User types can raise anything.
                     log_error(f"an operator gets no answer from {worker}: please report this error", bindings)
             self._is_busy = False
-            client.wake()  # More questions can have arrived.
+            client.wake()  # More queries may have arrived.
 
         self.thread, self._is_busy = threading.Thread(target=answer_all, name="tars-settings-answer", daemon=True), True
         try:
             self.thread.start()
-        except RuntimeError:  # The system has no free thread. Operators can ask again.
+        except RuntimeError:  # No thread could be started. Operators can retry.
             self._is_busy = False
 
     def _answer(
@@ -68,7 +68,7 @@ class Responder:
         bindings: Sequence[Binding[Any]],
         config: FleetConfig,
     ) -> None:
-        """Answer one question. A thief who repeats an old question gets no answer."""
+        """Respond to one query. A query that an attacker replays is ignored."""
         store = client.peer.store
         found = parse_query(store.cipher.decrypt(message.topic, message.payload) or b"", store.trust)
         if not found or found[0].to != worker or found[0].id in self._answered:
@@ -84,9 +84,10 @@ class Responder:
 def _build_answer(
     query: Query, writer: Writer, bindings: Iterable[Binding[Any]], scopes: Sequence[str]
 ) -> Answer | None:
-    """Return what these classes use, or would refuse of the push in the question. Nothing is changed.
+    """Return the effective values, or the outcome of validating the push in the query. Has no side effects.
 
-    Writers learn only about settings that they may change for this worker. None if they may not push that.
+    The response covers only settings that the operator may change for this worker. Returns None if the operator is not
+    permitted to make the push.
     """
     changes = (*query.values, *query.removed)
     if changes and not (query.scope in scopes and writer.may_set(query.scope, *changes)):
@@ -111,10 +112,10 @@ def _build_answer(
 def _dry_run(
     binding: Binding[Any], current: Snapshot[Any], query: Query, writer: Writer, scopes: Sequence[str]
 ) -> tuple[Snapshot[Any], int]:
-    """Return what the settings would be after a push, and the number that it would have."""
+    """Return the snapshot that the push in a query would produce, and the epoch assumed for that push."""
     assignments = list(binding.get_assignments(current.assignments))
     epoch = 1 + max((other.epoch for other in assignments if other.scope == query.scope), default=0)
-    # The trial push is the newest, whatever the clocks of the other pushes said.
+    # Order the simulated push last, whatever the timestamps of the other pushes are.
     now = int(binding.runtime.clock.time())
     at, values = max([now, *(order_of(a.at, a.order) // 1000 + 1 for a in assignments)]), query.values
     pushed = [
@@ -131,7 +132,7 @@ def _explain_all(settings: Settings, keys: Iterable[str], *, with_hidden: bool) 
         own_key = field_key(type(settings), key)
         try:
             explanation = explain(settings, own_key)
-        except KeyError:  # Another class has it.
+        except KeyError:  # The key belongs to another class.
             continue
         name = secret_name(path_to(type(settings), own_key), own_key)
         in_use, *hidden = [
@@ -143,9 +144,9 @@ def _explain_all(settings: Settings, keys: Iterable[str], *, with_hidden: bool) 
 
 
 def _list_values(explanation: Explanation) -> Iterator[tuple[Any, bool]]:
-    """Yield the value in use and the hidden ones as JSON, and whether a part of each can come from the fleet.
+    """Yield the effective and the overridden values as JSON data, each with whether it may contain pushed data.
 
-    An operator may have pushed such a text. It is not searched for secrets, because that would show which word is one.
+    Pushed strings must not be scanned for secrets: an operator could push guesses and see which one gets masked.
     """
     sources = [origin.source for origin in explanation.origins] or ["unknown"]
     values = [explanation.value, *(origin.value for origin in explanation.hidden)]

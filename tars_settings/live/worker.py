@@ -1,4 +1,4 @@
-"""One service of this process as a member of its fleet."""
+"""The worker for one service in this process: it updates the joined classes and publishes their status."""
 
 import logging
 from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -36,13 +36,13 @@ from tars_settings.version import VERSION
 
 FROZEN_MESSAGE = "keeps its stored values and follows no pushes, because of TARS_SETTINGS_FOLLOW"
 MAX_CLOCK_JUMP_S = 60.0
-"""Operators take a worker for offline if its last report is older than 25 minutes."""
+"""A larger clock jump triggers a new status: operators treat a worker as offline once its status is 25 minutes old."""
 
 _log = logging.getLogger("tars_settings")
 
 
 class LocalWorker(ClientHandler):
-    """All Settings classes of one service that this process has joined, with one connection and one status."""
+    """All joined classes of one service in this process. They share one connection and one status."""
 
     def __init__(self, config: FleetConfig, service: str, runtime: Runtime) -> None:
         self.client = new_client(config, service, runtime)
@@ -51,16 +51,16 @@ class LocalWorker(ClientHandler):
         self.bindings: tuple[Binding[Any], ...] = ()
         self._published: Status | None = None
         self._clock_offset_s = 0.0
-        """The time on the clock of the last report when the monotonic clock began."""
+        """Wall time minus monotonic time, as of the last clock jump."""
         self._published_schemas: set[str] = set()
         self._catch_ups = 0
         self._run_id = token_hex(4)
         self._has_name_clash = False
         self._update_problem = ""
         self._updated: tuple[Binding[Any], ...] = ()
-        """The classes at the time of the last update. Their rejections count even if they have left since."""
+        """The bindings at the last update. Their rejections count even if they have left since."""
         self._outdated: set[Binding[Any]] = set()
-        """Classes that were closed before the last update could reach them."""
+        """Bindings that were closed before the last update reached them."""
         self.is_exit_clean = True
         """Whether every class that has left did so in a clean shutdown."""
         self._logged_forged = 0
@@ -69,13 +69,13 @@ class LocalWorker(ClientHandler):
         self._claim_process_name()
         has_values = any(map(self.client.peer.store.journals, self.client.peer.store.scopes))
         self.must_catch_up_first = self.process.note_start() and has_values
-        """Whether the last process seems to have failed. A pushed value can be the cause, so this process reads the
-        broker before it uses the stored values: it may have the correction."""
+        """Whether the previous process appears to have crashed. A pushed value may be the cause and the broker may hold
+        the fix, so this process catches up before it uses the cached values."""
 
     def assignments(self, current: Sequence[Assignment]) -> Sequence[Assignment]:
-        """Return the assignments that count, and *present* ones from journals that are missing.
+        """Return this worker's assignments, taking those of missing journals from *current*.
 
-        That is so after the disk and the broker have lost them, until another worker repairs the broker.
+        A journal is missing if both the disk and the broker have lost it, until another worker republishes it.
         """
         scopes = self.config.scopes_of(self.service)
         with self.client.signal.lock:
@@ -85,7 +85,7 @@ class LocalWorker(ClientHandler):
         return fill_gaps(assignments, store, scopes, current) if store.trust.document else current
 
     def status(self) -> Status:
-        """Return what this worker reports to operators, without the time."""
+        """Return the status that this worker reports to operators, without a timestamp."""
         return self._status_of(self.bindings)
 
     def _status_of(self, bindings: Collection[Binding[Any]]) -> Status:
@@ -135,32 +135,32 @@ class LocalWorker(ClientHandler):
 
     @property
     def helper(self) -> Thread | None:
-        """The thread that answers operators."""
+        """The thread that responds to queries."""
         return self._responder.thread
 
     # The client calls the following methods on its thread.
 
     def optional_topics(self) -> Collection[str]:
-        """Return the topic on which operators ask this process."""
+        """Return the topic on which operators query this process."""
         return (self._query_topic,) if self.client.state in ("ready", "degraded") else ()
 
     def own_topics(self) -> Collection[str]:
-        """Return the topic of the own status, to notice what others write there."""
+        """Return this worker's status topic, to detect when another client publishes to it."""
         return (self._status_topic,) if self.client.state in ("ready", "degraded") else ()
 
     def receive(self, message: Received) -> None:
-        """Look at a question, or at a status that another process published in the name of this one."""
+        """Handle a query, or a status that another process has published under this worker's name."""
         if message.topic == self._query_topic:
             self._responder.pending.append(message)
         if message.topic != self._status_topic or message.retained:
             return
         status = parse_status(self.client.peer.store.cipher.decrypt(message.topic, message.payload) or b"")
-        if status and status.run == self._run_id:  # A bridge returns it when it connects. It can be out of date.
+        if status and status.run == self._run_id:  # A bridge echoes our status when it connects, possibly a stale one.
             self._published = self._published if replace(status, at=0) == self._published else None
             return
         self._has_name_clash = status is not None and status.state != "offline"
         if not self._has_name_clash:
-            self._published = None  # The broker shows this worker as offline, so it reports again.
+            self._published = None  # The broker shows this worker as offline, so publish the status again.
         elif self.process.is_deleted():
             self._has_name_clash = False
             self.process.release()
@@ -168,8 +168,8 @@ class LocalWorker(ClientHandler):
             self.client.send(Disconnected("this process has a new name"))  # The last will has the old one.
 
     def last_will(self) -> Publish:
-        """Return what the broker publishes if this process is killed or hangs."""
-        # Without a time, because nobody knows when that will be.
+        """Return the message that the broker publishes if this process is killed or hangs."""
+        # No timestamp, because the time of the disconnect is not known in advance.
         return self._offline_message(problems=("the connection was lost",))
 
     def farewell(self) -> Iterable[Publish]:
@@ -184,7 +184,7 @@ class LocalWorker(ClientHandler):
         return [final, last] if len(final.payload) <= self.client.max_payload_bytes(final.topic) else [last]
 
     def update_settings(self) -> None:
-        """Compute the settings of all classes again."""
+        """Rebuild the settings of all bindings."""
         self._update_problem = ""
         self._updated, self._outdated = self.bindings, set()
         for binding in self._updated:
@@ -193,19 +193,19 @@ class LocalWorker(ClientHandler):
                 binding.update()
                 if binding.is_closed and binding.snapshot is before:
                     self._outdated.add(binding)
-            except Exception as error:  # The other classes must get the values all the same.
+            except Exception as error:  # The other bindings must still be updated.
                 log_error(f"a class of {self.service} keeps its old settings: please report this error", [binding])
                 self._update_problem = f"keeps old settings after an unexpected {type(error).__name__}: look at its log"
 
     def save(self) -> None:
-        """Store the values in use as the last known good ones."""
+        """Save the applied assignments as the last-known-good values."""
         for binding in self.bindings:
             binding.save(self._last_known_good)
 
     def announcements(self) -> Iterator[Publish]:
-        """Yield the status and the schemas if they changed, and after each catch-up: the broker may have lost them."""
+        """Yield the status and schemas when they change, and after each catch-up in case the broker has lost them."""
         if self.client.state not in ("ready", "degraded") or self.client.peer.store.trust.document is None:
-            return  # With the key of another fleet, this worker would replace the schemas of that fleet's workers.
+            return  # With another fleet's key, this worker would overwrite the schemas of the workers on this broker.
         if self._catch_ups != self.client.peer.completed_catch_ups:
             self._catch_ups = self.client.peer.completed_catch_ups
             self._published, self._published_schemas = None, set()
@@ -214,14 +214,14 @@ class LocalWorker(ClientHandler):
             if binding.schema_hash not in self._published_schemas:
                 self._published_schemas.add(binding.schema_hash)
                 yield self._encrypt(self.client.peer.store.topics.schema(self.service, binding.schema_hash), schema)
-        # All pushes that arrived before the questions are in use now.
+        # By now, every push that arrived before the pending queries has been applied.
         self._responder.answer(self.client, self._process_name, self.bindings, self.config)
         now = self.client.runtime.now()
         clock_offset_s = now.unix_s - now.s
-        if abs(clock_offset_s - self._clock_offset_s) > MAX_CLOCK_JUMP_S:  # The last report has a wrong time.
+        if abs(clock_offset_s - self._clock_offset_s) > MAX_CLOCK_JUMP_S:  # The last status has a wrong timestamp.
             self._published, self._clock_offset_s = None, clock_offset_s
         if self._published and self.client.has_new_settings:
-            return  # First, all other workers of the host take the new values too.
+            return  # Let the other workers on this host apply the new values first.
         if any(binding.snapshot is None or binding in self._outdated for binding in self.bindings):
             return  # The status would acknowledge a push for a class that is still starting, or already leaving.
         status = self.status()
@@ -237,12 +237,12 @@ class LocalWorker(ClientHandler):
             )
 
     def release(self) -> None:
-        """Delete temporary files, and let another process have the number of this one."""
+        """Delete temporary files, and release the process number for reuse."""
         self._last_known_good.close()
         self.process.release()
 
     def restart_after_fork(self) -> None:
-        """Continue in a forked child as a worker of its own."""
+        """Become a separate worker in a forked child."""
         self._run_id, self._responder = token_hex(4), Responder()
         self.process.release()
         self._claim_process_name()
@@ -259,11 +259,11 @@ class LocalWorker(ClientHandler):
         topics = self.client.peer.store.topics
         self._status_topic, self._query_topic = (t(self.service, process) for t in (topics.status, topics.question))
         self._process_name = f"{self.service}@{process}"
-        # This imports diskcache. If the client's thread did that, a process that forks would have to wait for it.
+        # This imports diskcache. On the client's thread, the import would delay a process that is about to fork.
         self._last_known_good = open_last_known_good(self.config, self.service, self._status_topic, sync=sync)
 
     def _offline_message(self, **fields: Any) -> Publish:
-        """Return a status for the time after the end. Only the first process of a service on a host leaves one."""
+        """Return the retained offline status. Only a service's first process on a host leaves one; others clear it."""
         if self.process.number > 1:
             return Publish(self._status_topic, b"")
         return self._encrypt(self._status_topic, encode_status(self._offline_status(**fields)))
@@ -277,21 +277,21 @@ class LocalWorker(ClientHandler):
 
 
 class FrozenWorker(LocalWorker):
-    """A worker that keeps the stored values. It connects once to tell operators so."""
+    """A worker that is frozen on its cached values. It connects once to report that to operators."""
 
     def announcements(self) -> Iterator[Publish]:
-        """End the connection before any journal arrives."""
+        """Disconnect before any journal arrives."""
         if self.client.state != "offline":
             self.client.end()
         return iter(())
 
     def farewell(self) -> Iterable[Publish]:
-        """Return a last message with the reason."""
+        """Return an offline status that gives the reason."""
         return [self._offline_message(at=int(self.client.runtime.clock.time()), problems=(FROZEN_MESSAGE,))]
 
 
 def log_no_live_updates(model: type[Settings], config: FleetConfig) -> None:
-    """Log why a class does not follow a fleet."""
+    """Log why a class receives no live updates."""
     if config.has_fleet:
         _log.warning("%s %s", model.__name__, FROZEN_MESSAGE)
     else:
@@ -302,7 +302,7 @@ def log_no_live_updates(model: type[Settings], config: FleetConfig) -> None:
 
 
 def new_client(config: FleetConfig, service: str, runtime: Runtime) -> Client:
-    """Return a client that follows the journals of a service. Raises ConfigurationError."""
+    """Return a client for the journals of a service. Raises ConfigurationError."""
     assert config.broker
     assert config.fleet_key
     return Client(
@@ -320,8 +320,8 @@ _workers: dict[tuple[FleetConfig, str], LocalWorker] = {}
 
 
 def join_worker(binding: Binding[Any]) -> LocalWorker:
-    """Add a class to the worker of its service, which is started if necessary. Raises ConfigurationError."""
-    # Equal writer keys are different objects, and a worker needs none.
+    """Add a binding to its service's worker, starting the worker if necessary. Raises ConfigurationError."""
+    # Writer keys compare by identity, so they would break the lookup. A worker does not need one.
     key = replace_fields(binding.config, writer_key=None), binding.service
     with process_lock:
         worker = _workers.get(key) or LocalWorker(*key, binding.runtime)
@@ -331,12 +331,12 @@ def join_worker(binding: Binding[Any]) -> LocalWorker:
         worker.bindings = (*worker.bindings, binding)
         if key not in _workers:
             _workers[key] = worker
-            worker.client.start(worker)  # The first status already names the schema of the class.
+            worker.client.start(worker)  # Started last, so that the first status lists the class's schema.
         return worker
 
 
 def leave_worker(worker: LocalWorker, binding: Binding[Any], *, is_clean: bool) -> None:
-    """Remove a class from its worker. The last one ends the connection."""
+    """Remove a binding from its worker. Removing the last one closes the connection."""
     with process_lock:
         worker.is_exit_clean &= is_clean
         others = tuple(other for other in worker.bindings if other is not binding)

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from pydantic import BaseModel
 
 STEP = "__step__"
-"""The slot that holds what `Settings.__init__` does in place of its usual work. It gets the keyword arguments."""
+"""The slot for the function that `Settings.__init__` runs instead of its usual work, given the keyword arguments."""
 
 
 class Call(NamedTuple):
@@ -21,7 +21,7 @@ class Call(NamedTuple):
 
 
 class _SuperInitReached(BaseException):
-    """Ends an `__init__` at its call of `super().__init__()`. An `except Exception` there does not catch it."""
+    """Aborts an `__init__` at its call to `super().__init__()`. An `except Exception` there does not catch it."""
 
 
 def run_init(settings: BaseModel, call: Call, step: Callable[[dict[str, Any]], None]) -> None:

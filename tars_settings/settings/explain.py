@@ -1,4 +1,4 @@
-"""Where the values of a settings object come from."""
+"""`explain`: which source supplied a setting's value, and which sources it overrides."""
 
 import os
 from collections.abc import Iterable, Iterator, Sequence
@@ -40,22 +40,22 @@ _SOURCES = {
 
 @dataclass(frozen=True)
 class Origin:
-    """One value of a setting, and who set it."""
+    """A value that one source supplies for a setting, and who set it."""
 
     source: str
     """`assignment`, `argument`, `command line`, `environment`, `dotenv file`, `secrets directory`, `fleet`, `default`,
-    or the name of another source's class."""
+    or the class name of a custom source."""
     value: Any
-    """The value as the source has it. A secret is masked."""
+    """The value as the source supplied it, with secrets masked."""
     place: str = ""
-    """The variable, the file, or the scope of the push."""
+    """The environment variable, the file, or the scope of the push."""
     epoch: int = 0
-    """The number of the push. This and the following fields are set for values of the fleet."""
+    """The revision of the push. This field and the following ones are set only for pushed values."""
     writer: str = ""
     by: str = ""
-    """The person who pushed the value, as the writer's computer named it."""
+    """The user who pushed the value, as reported by the operator's host."""
     at: int = 0
-    """When the value was pushed, in seconds since 1970."""
+    """When the value was pushed, as a Unix timestamp."""
     reason: str = ""
 
     def __str__(self) -> str:
@@ -68,22 +68,22 @@ class Origin:
 
 @dataclass(frozen=True)
 class Explanation:
-    """The sources that have a value for a setting. `str()` returns a readable text."""
+    """The sources that supply a value for a setting. `str()` formats them for display."""
 
     key: str
     value: Any
-    """The value in use. A secret is masked."""
+    """The effective value, with secrets masked."""
     origins: tuple[Origin, ...]
-    """The strongest source first. Its value is used. Empty for copied objects, whose sources are not known."""
+    """All sources, highest precedence first. Empty for a copied object, whose sources are unknown."""
 
     @property
     def winner(self) -> Origin | None:
-        """The source of the value in use."""
+        """The source of the effective value."""
         return self.origins[0] if self.origins else None
 
     @property
     def hidden(self) -> tuple[Origin, ...]:
-        """The sources that a stronger source overrides."""
+        """The sources that `winner` overrides."""
         return self.origins[1:]
 
     def __str__(self) -> str:
@@ -92,11 +92,11 @@ class Explanation:
 
 
 def explain(settings: Settings, key: str) -> Explanation:
-    """Return which source set a setting, and which sources it hides.
+    """Return which source supplied a setting's value, and which sources it overrides.
 
     Args:
-        settings: An object that was created by its class, or `live.current`.
-        key: The name of a field, or a dotted path such as `audio.gain`.
+        settings: An instance created by calling its class, or `live.current`.
+        key: A field name, or a dotted path such as `audio.gain`.
 
     Raises:
         KeyError: the class has no such setting.
@@ -105,12 +105,12 @@ def explain(settings: Settings, key: str) -> Explanation:
     path = path_to(type(settings), key)
     value = input_at(settings, [[field.name] for field in path])
     if value is PydanticUndefined:
-        value = None  # The key is below an optional model or in a dict.
+        value = None  # The key is inside an optional model that is None, or is absent from a dict.
     found = list(_iter_origins(settings, key, path))
     if any(overlap(join_names(other), join_names(field.name for field in path)) for other in assigned_paths(settings)):
         found.insert(0, Origin("assignment", value, "by the application"))
     if found and found[0].source == _DEFAULT:
-        # If another source sets a part of a nested model, the rest has the defaults of the nested class.
+        # If another source sets part of a nested model, the other parts use the nested class's defaults.
         found[0] = replace(found[0], value=value)
     mask = partial(mask_setting, path, key)
     return Explanation(key, mask(value), tuple(replace(origin, value=mask(origin.value)) for origin in found))
@@ -136,7 +136,7 @@ def _iter_origins(settings: Settings, key: str, path: list[Field]) -> Iterator[O
 
 
 def _iter_fleet_origins(assignments: Iterable[Assignment], key: str) -> Iterator[Origin]:
-    """Yield the values that the scopes set, the strongest scope first."""
+    """Yield the value from each scope that sets a key, highest precedence first."""
     by_scope = [list(group) for _, group in groupby(assignments, key=lambda assignment: assignment.scope)]
     for of_scope in reversed(by_scope):
         if causes := origins_at(find_origins(of_scope), key):
@@ -146,7 +146,7 @@ def _iter_fleet_origins(assignments: Iterable[Assignment], key: str) -> Iterator
 
 
 def _find_place(model: type[Settings], files: LocalFiles, key: str, source: str) -> str:
-    """Return the variable or file that sets a key. A variable can also contain a whole nested model as JSON."""
+    """Return the environment variable or file that sets a key, possibly as part of a nested model in JSON."""
     names = [name for upper_key in keys_above(key) for name in variables(model, upper_key)]
     if source == _ENVIRONMENT:
         return _match(model, names, os.environ)
@@ -176,7 +176,7 @@ def _find_dotenv_place(model: type[Settings], files: LocalFiles, names: Sequence
 
 
 def _match(model: type[Settings], names: Iterable[str], available: Iterable[str]) -> str:
-    """Return the first of *names* that is available, as it is spelled there."""
+    """Return the first of *names* that is in *available*, in the spelling used there."""
     is_case_sensitive = model.model_config.get("case_sensitive")
     spelled = {name if is_case_sensitive else name.upper(): name for name in available}
     return next((spelled[name] for name in names if name in spelled), "")

@@ -1,4 +1,4 @@
-"""`Settings`: the class that users derive their settings from."""
+"""`Settings`, the base class for an application's settings, and how it reads its sources."""
 
 import logging
 from collections.abc import Mapping, Sequence
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from tars_settings.protocol.status import Refusal
 
 _OTHER_SOURCES = "<fleet>"
-"""The name under which the fleet's source returns what it sees of other sources. No field can have it."""
+"""The key under which `FleetSettingsSource` returns the other sources' values. No field can have this name."""
 
 S = TypeVar("S", bound="Settings")
 
@@ -36,18 +36,18 @@ _log = logging.getLogger("tars_settings")
 
 
 class SettingsConfigDict(pydantic_settings.SettingsConfigDict, total=False):
-    """The configuration of pydantic-settings, and the service that a class belongs to."""
+    """The pydantic-settings configuration, plus the service that a class belongs to."""
 
     service: str | None
     answers: bool
-    """False keeps operators from asking workers what they use. It is true by default."""
+    """Whether workers respond to operators' queries. Defaults to True."""
 
 
 class FleetSettingsSource(PydanticBaseSettingsSource):
-    """The values that operators push, as one of the sources that `settings_customise_sources` returns.
+    """The settings source for pushed values, for use in `settings_customise_sources`.
 
-    `Settings` places it last, so that everything else overrides the fleet. A class with its own
-    `settings_customise_sources` returns `FleetSettingsSource(settings_cls)` at the place that it wants.
+    `Settings` places it last, so every other source overrides the fleet. A class that overrides
+    `settings_customise_sources` must include `FleetSettingsSource(settings_cls)` at the precedence it wants.
     """
 
     def __init__(self, settings_cls: type[BaseSettings]) -> None:
@@ -58,11 +58,11 @@ class FleetSettingsSource(PydanticBaseSettingsSource):
         super().__init__(settings_cls)
 
     def get_field_value(self, field: FieldInfo, field_name: str) -> tuple[Any, str, bool]:  # noqa: ARG002
-        """Return no value. `Settings` adds the fleet's values when all sources were read."""
+        """Return no value. `Settings` adds the fleet's values after all sources have been read."""
         return None, field_name, False
 
     def __call__(self) -> dict[str, Any]:
-        """Return what the other sources have."""
+        """Return the values of the other sources, from which `Settings` derives the fleet's precedence."""
         return {_OTHER_SOURCES: (self.current_state, self.settings_sources_data)}
 
 
@@ -77,7 +77,7 @@ class _SourceValues(BaseModel):
         files = values.pop(LOCAL_FILES, None) or LocalFiles()
         by_source.pop(LocalFilesSource.__name__, None)
         if by_source:
-            # The source returned a reference to this dict itself, which would keep it in memory.
+            # Drop the source's reference to this same dict: the cycle would keep it in memory.
             by_source[FleetSettingsSource.__name__] = {}
             above = _with_nested_settings(type(self), above)
         local = LocalValues(_without_our_variables(type(self), values), above, by_source, files)
@@ -85,22 +85,23 @@ class _SourceValues(BaseModel):
 
 
 class Settings(BaseSettings, _SourceValues):
-    """Settings of one service. The order is: arguments, environment, `.env`, secrets directory, fleet, defaults.
+    """The settings of one service. Precedence: arguments, environment, `.env`, secrets directory, fleet, defaults.
 
-    Name the service in the class, `class SttSettings(Settings, service="stt-worker")`, or in its `model_config`.
-    Without a service or a fleet key, the class works like `BaseSettings`.
+    Declare the service as a class keyword, `class SttSettings(Settings, service="stt-worker")`, or in `model_config`.
+    Without a service or a fleet key, the class behaves like `BaseSettings`.
 
-    A new object has the fleet's values that are stored on this host; the network is not used. Pushed values that are
-    not valid are logged and left out. So only invalid or missing values of this process itself raise an error.
+    Creating an instance reads the fleet's values from the local cache and never uses the network. Invalid pushed values
+    are logged and ignored, so only invalid or missing local values raise an error.
 
-    A push can change one value of a nested model: `audio.gain`. The other values of `audio` stay as they are.
+    A push can change a single field of a nested model, such as `audio.gain`. The other fields of `audio` keep their
+    values.
 
-    The fields of `live.current` cannot be assigned. Its nested models, lists and dicts can be changed, but other code
-    uses them too: make a copy with `model_copy(deep=True)`.
+    The fields of `live.current` are read-only. Its nested models, lists and dicts are mutable but shared with other
+    code, so call `model_copy(deep=True)` before changing them.
     """
 
     __slots__ = ("__arguments__", "__called_with__", "__copied__", "__provenance__", STEP)
-    # Each object has its own. But type checkers take an annotation without ClassVar for a field.
+    # These are instance attributes, but without ClassVar, type checkers would treat them as fields.
     __arguments__: ClassVar[Mapping[str, Any]]
     __called_with__: ClassVar[Call]
     __provenance__: ClassVar[Provenance]
@@ -128,7 +129,7 @@ class Settings(BaseSettings, _SourceValues):
         return _remember_original(self, super().__deepcopy__(memo))
 
     def __init_subclass__(cls, *, service: str | None = None, **kwargs: Unpack[ConfigDict]) -> None:
-        # pydantic passes a class keyword to this method and to the next one.
+        # pydantic passes class keywords both here and to `__pydantic_init_subclass__`.
         super().__init_subclass__(**kwargs)
 
     @classmethod
@@ -150,7 +151,7 @@ class Settings(BaseSettings, _SourceValues):
         dotenv_settings: PydanticBaseSettingsSource,
         file_secret_settings: PydanticBaseSettingsSource,
     ) -> tuple[PydanticBaseSettingsSource, ...]:
-        """Return the sources, the strongest first. A class that overrides this adds `FleetSettingsSource` itself."""
+        """Return the sources, highest precedence first. An override must include `FleetSettingsSource` itself."""
         fleet_settings = FleetSettingsSource(settings_cls)
         return init_settings, env_settings, dotenv_settings, file_secret_settings, fleet_settings
 
@@ -176,7 +177,7 @@ record_local_files(Settings)
 
 
 def service_name(model: type[Settings]) -> str:
-    """Return the service that a class belongs to. Raises ConfigurationError if it names none."""
+    """Return the service that a class belongs to. Raises ConfigurationError if it declares none."""
     service = model.model_config.get("service")
     if service is None:
         name = model.__name__
@@ -192,11 +193,11 @@ def has_own_init(model: type[Settings]) -> bool:
 
 
 def read_local_values(model: type[Settings], settings: Settings | None = None) -> LocalValues:
-    """Read the environment and files of a class that follows a fleet, without validating anything.
+    """Read the environment variables and files for a class that joins a fleet, without validating them.
 
-    The arguments with which the application has created *settings* count too.
+    If *settings* is given, the arguments that it was created with are included.
 
-    Raises ConfigurationError if the sources of the class do not include the fleet.
+    Raises ConfigurationError if the class's sources do not include the fleet.
     """
     local = read_sources(model, settings)
     require_fleet_source(model, local)
@@ -216,7 +217,7 @@ def read_sources(model: type[Settings], settings: Settings | None = None) -> Loc
 
 
 def skipped_init(model: type[Settings], local: LocalValues) -> str | None:
-    """Return which `__init__` cannot run for live settings, and the remedy. None if there is no such method."""
+    """Return a warning, with the remedy, if an `__init__` cannot run for live settings. Otherwise return None."""
     if has_own_init(model) and local.call is None:
         return f"{model.__name__}.__init__ needs arguments, so pushes do not run it: pass an instance to join()"
     bases = model.__mro__[model.__mro__.index(Settings) + 1 : model.__mro__.index(BaseSettings)]
@@ -234,7 +235,7 @@ def require_fleet_source(model: type[Settings], local: LocalValues) -> None:
 
 
 def _remember_original(original: S, copy: S) -> S:
-    """Tell a copy its original's `_env_file*` arguments, so that both join the same fleet, and its pushed values."""
+    """Give a copy the original's pushed values, and its `_env_file*` arguments so that both join the same fleet."""
     arguments = getattr(original, "__arguments__", {})
     kept = {name: value for name, value in arguments.items() if name.startswith("_env_file")}
     provenance = getattr(original, "__provenance__", None)
@@ -252,7 +253,7 @@ def _raise_if_live(settings: Settings, name: str, change: str) -> None:
 
 
 def _initialise(settings: Settings) -> Exception | None:
-    """Validate the values of all sources. Return the error, if any, without secrets."""
+    """Validate the values of all sources into *settings*. Return the error, if any, with secrets masked."""
     model, local = type(settings), settings.__provenance__.local
     config = _fleet_config_or_none(model, local) if local.above is not None else None
     try:
@@ -272,9 +273,10 @@ def _initialise(settings: Settings) -> Exception | None:
 
 
 def config_of(model: type[Settings], local: LocalValues) -> FleetConfig:
-    """Return the fleet of a class that names a service, from the environment and the dotenv files of *local*.
+    """Return a class's fleet configuration, from the environment and the dotenv files of *local*.
 
-    Raises ConfigurationError if a variable cannot be used, or if the fleet key is one for another service.
+    Raises ConfigurationError if the class declares no service, an environment variable is unusable, or the fleet key is
+    for another service.
     """
     config, service = resolve_config(local.files.dotenv_variables), service_name(model)
     if config.fleet_key and not config.fleet_key.keys_for(service):
@@ -286,7 +288,7 @@ def config_of(model: type[Settings], local: LocalValues) -> FleetConfig:
 
 
 def _fleet_config_or_none(model: type[Settings], local: LocalValues) -> FleetConfig | None:
-    """Return the fleet of a class, or None if it has no fleet or if the configuration is wrong."""
+    """Return a class's fleet configuration, or None if it has no fleet or the configuration is invalid."""
     if model.model_config.get("service") is None:
         return None
     try:
@@ -298,7 +300,7 @@ def _fleet_config_or_none(model: type[Settings], local: LocalValues) -> FleetCon
 
 
 def log_rejections(refused: "Sequence[Refusal]") -> None:
-    """Log pushed values that are not used, each once, and not more than ten."""
+    """Log the first ten rejections, skipping those that have already been logged."""
     for refusal in refused[:10]:
         key = refusal.key or "the whole push"
         _warn_once(printable(f"push {refusal.epoch} to {refusal.scope}: {key} is not used: {refusal.message}"))
@@ -310,7 +312,7 @@ def _warn_once(message: str) -> None:
 
 
 def _with_nested_settings(model: type[BaseModel], values: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the values of the environment, and those that settings classes inside of this one read themselves."""
+    """Return *values* plus the values that nested `BaseSettings` classes read from their own sources."""
     result = dict(values)
     for field in fields_of(model).values():
         for type_ in settings_classes_in(field) if field.inputs else ():
@@ -321,7 +323,7 @@ def _with_nested_settings(model: type[BaseModel], values: Mapping[str, Any]) -> 
 
 
 def _without_our_variables(model: type[BaseModel], values: dict[str, Any]) -> dict[str, Any]:
-    """Leave out the `TARS_SETTINGS_*` lines of a dotenv file, which are not fields of the class."""
+    """Drop the `TARS_SETTINGS_*` entries of a dotenv file, unless they are fields of the class."""
     config: Mapping[str, Any] = model.model_config
     prefixes = ("", config.get("env_prefix", ""))
     ours = {name for name in values if any((prefix + name).upper().startswith(PREFIX) for prefix in prefixes)}

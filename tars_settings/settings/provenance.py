@@ -1,4 +1,4 @@
-"""What a settings object was made from."""
+"""Records of the inputs that a settings object was built from."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -21,14 +21,14 @@ class Assigned(NamedTuple):
 
 @dataclass(frozen=True)
 class LocalValues:
-    """The values of this process itself: arguments, environment and files. They are read once."""
+    """The values from this process's own sources: arguments, environment and files. They are read once."""
 
     values: Mapping[str, Any] = field(repr=False)
     """The merged values of all sources, by input name."""
     above: Mapping[str, Any] | None = field(repr=False)
-    """Those that override the fleet. None if the class does not use `FleetSettingsSource`."""
+    """The values that take precedence over the fleet. None if the class does not use `FleetSettingsSource`."""
     by_source: Mapping[str, Mapping[str, Any]] = field(repr=False)
-    """The values of each source, by the name of its class; the strongest source first."""
+    """The values of each source by its class name, highest precedence first."""
     files: LocalFiles = field(default_factory=LocalFiles)
     call: Call | None = field(default=None, repr=False)
     """The arguments for the class's own `__init__`. None if there is none to run."""
@@ -43,9 +43,9 @@ class Provenance:
     local: LocalValues
     assignments: "tuple[Assignment, ...]" = field(default=(), repr=False)
     is_live: bool = False
-    """Whether the object belongs to a snapshot, so that its fields cannot be assigned."""
+    """Whether the object belongs to a snapshot, which makes its fields read-only."""
     requested: Mapping[str, Any] = field(default_factory=dict, repr=False)
-    """What the fleet and the overrides of a test set, as nested dicts by field name."""
+    """The values set by the fleet and by test overrides, as nested dicts by field name."""
     displaced: Mapping[tuple[str, ...], Any] = field(default_factory=dict, repr=False)
     """See `CarryOver.displaced`."""
     pinned: frozenset[tuple[str, ...]] = frozenset()

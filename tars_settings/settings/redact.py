@@ -1,4 +1,4 @@
-"""Masks secrets in values and errors."""
+"""Masking secrets in values and errors."""
 
 import re
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
@@ -20,12 +20,12 @@ _ERROR_TYPES = frozenset(get_args(ErrorType))
 
 
 class Redactor:
-    """Masks secrets in texts that a program has written, such as errors: those of a settings class with some values.
+    """Masks the secrets among a settings class's *values* wherever they occur in application output, such as errors.
 
-    *assignments* are the fleet's values. Texts that somebody has pushed stay as they are, unless they are secrets
-    themselves. Otherwise people could push a whole dictionary, and see which word is a secret.
+    *assignments* are the fleet's values. Pushed strings are left unmasked unless they are secrets themselves. Otherwise
+    an operator could push a word list and see which word gets masked.
 
-    *former* are further secrets, which the program may still use.
+    *previous_secrets* are replaced secrets that the application may still use.
     """
 
     def __init__(
@@ -37,7 +37,7 @@ class Redactor:
     ) -> None:
         self._model = model
         self._assignments = tuple(assignments)
-        # An older class can call a secret a `str`.
+        # An older version of the class may declare a secret as a plain `str`.
         signed = (a.value for a in self._assignments if a.is_secret and isinstance(a.value, str))
         secrets = {*iter_secrets(model, values), *signed, *previous_secrets}
         forms = {form for text in secrets for form in (text, text.strip(), repr(text)[1:-1]) if form}
@@ -83,11 +83,11 @@ class Redactor:
     def mask_error(
         self, error: Exception, only: Container[ErrorId] | None = None, hints: Mapping[ErrorId, str] = {}
     ) -> Exception:
-        """Return the error, or *only* these lines of a ValidationError, with each secret masked in texts and inputs.
+        """Return the error with secrets masked in messages and inputs.
 
-        *advice* is added to the messages of some lines.
+        For a ValidationError, *only* selects the entries to keep, and *hints* are appended to their messages.
 
-        Raise it outside of the `except` block. Otherwise the original error is its `__context__`.
+        Raise the result outside the `except` block. Otherwise the unmasked error becomes its `__context__`.
         """
         if isinstance(error, ValidationError):
             lines = [line for line in error.errors(include_url=False) if only is None or error_id(line) in only]
@@ -111,7 +111,7 @@ class Redactor:
         return details
 
     def _mask_input(self, line: Any) -> Any:
-        """Also mask the values of unknown names: a dotenv file can contain secrets of other programs."""
+        """Mask an error's input, including unknown names: a dotenv file can hold other applications' secrets."""
         if line["type"] == "extra_forbidden":
             return MASK
         value = self._mask_unknown(self.mask(line["input"]))
@@ -128,14 +128,14 @@ class Redactor:
 
 
 def error_id(line: Any) -> ErrorId:
-    """Return what identifies a line of `ValidationError.errors()` in another error of the same class."""
+    """Return an ID that matches an entry of `ValidationError.errors()` across validations of the same class."""
     return line["type"], line["loc"]
 
 
 def iter_secrets(annotation: Any, value: Any, key: str = "") -> Iterator[str]:
-    """Yield the texts of the secrets in a value that belongs to a field of this type, and has this key.
+    """Yield the secrets in a value as strings, given the annotation and key of its field.
 
-    If a list or dict has secrets among other values, all of its values count as secrets.
+    If a list or dict mixes secrets with other values, all of its values count as secrets.
     """
     values = vars(value) if isinstance(value, BaseModel) else value
     fields = [field for type_ in types_in(annotation) for field in fields_of(type_).values()]
@@ -154,19 +154,19 @@ def iter_secrets(annotation: Any, value: Any, key: str = "") -> Iterator[str]:
 
 
 def _item_type(annotation: Any) -> Any:
-    """Return the model in a type such as `list[Account]` or `dict[str, Account]`, or `Any` unless there is just one."""
+    """Return the model in a type such as `list[Account]` or `dict[str, Account]`. `Any` unless there is exactly one."""
     items = [item for type_ in types_in(annotation) for argument in get_args(type_) for item in types_in(argument)]
     models = [item for item in items if fields_of(item)]
     return models[0] if len(models) == 1 else Any
 
 
 def iter_field_secrets(field: Field, value: Any, key: str) -> Iterator[str]:
-    """Yield the texts of the secrets in the value of a field."""
+    """Yield the secrets in a field's value as strings."""
     return iter_secrets(field.annotation, value, key if field.can_sound_secret else "")
 
 
 def secret_name(path: Sequence[Field], key: str) -> str:
-    """Return what `Schema.secret_name` returns for a key, from the fields that lead to it."""
+    """Return the name that decides whether a key looks secret. Mirrors `Schema.secret_name` for a path of fields."""
     if not path[-1].can_sound_secret:
         return ""
     is_in_public_dict = len(path) > 1 and path[-2].is_public and path[-1].info is None
@@ -185,7 +185,7 @@ def to_json_data(value: Any) -> Any:
     """Return any value as JSON data, or as its string form if it cannot be serialised."""
     try:
         return to_jsonable_python(value, fallback=str, inf_nan_mode="strings")
-    except Exception:  # Types of the user can raise anything.
+    except Exception:  # User types can raise anything.
         return str(value)
 
 

@@ -1,4 +1,4 @@
-"""The schema of a settings class as workers publish it, so that operators see which settings a service has."""
+"""Building the schema that workers publish, which tells operators what settings a service defines."""
 
 import logging
 import zlib
@@ -21,11 +21,11 @@ _log = logging.getLogger("tars_settings")
 
 
 def encode_schema(model: type[BaseModel], common: Collection[str] = ()) -> bytes:
-    """Return the schema of a settings class by field names, with secrets removed from its defaults.
+    """Return the encoded schema of a settings class, keyed by field name, with secrets masked in its defaults.
 
-    *common* are fields that another class of the program also has, but with another variable.
+    *common* lists the fields that another class of the application also defines, with a different environment variable.
 
-    Raises ValueError if it is too large.
+    Raises ValueError if the schema is too large.
     """
     content = b""
     for number in range(len(_EMPTY) + 1):
@@ -37,7 +37,7 @@ def encode_schema(model: type[BaseModel], common: Collection[str] = ()) -> bytes
 
 
 def _add_variables(model: type[BaseModel], schema: Schema, common: Collection[str]) -> Schema:
-    """Return a schema in which some fields have the names of their variables. Their own names stay, for all classes."""
+    """Also list each *common* field under its environment variable. The field name still addresses all classes."""
     properties = {}
     for name, part in schema.properties.items():
         if name in common:
@@ -49,38 +49,38 @@ def _add_variables(model: type[BaseModel], schema: Schema, common: Collection[st
 
 
 _EMPTY: dict[str, Any] = {"help": "", "examples": (), "description": "", "default": UNSET, "variable": ""}
-"""What can be left out of a schema that is too large, in this order."""
+"""The keywords to drop from an oversized schema, in this order, with their empty values."""
 
 
 class _Generator(GenerateJsonSchema):
-    """Leaves out what JSON Schema cannot describe. The original raises or warns."""
+    """Omits what JSON Schema cannot describe, where the base class would raise or warn."""
 
     def handle_invalid_for_json_schema(self, schema: CoreSchema, error_info: str) -> JsonSchemaValue:  # noqa: ARG002
         """Allow any value, for example for a callable."""
         return {}
 
     def encode_default(self, dft: Any) -> Any:
-        """Return a default as JSON data. Before pydantic 2.14, the original raises TypeError for `Secret(1)`."""
+        """Return a default as JSON data. Before pydantic 2.14, the base class raises TypeError for `Secret(1)`."""
         if type(dft) in (str, bool, int):
-            return dft  # The original builds a validator for it, which takes half of the time of the whole schema.
+            return dft  # The base class would build a validator, which doubles the time to generate a schema.
         try:
             return super().encode_default(dft)
         except TypeError as error:
-            raise PydanticSerializationError(str(error)) from None  # pydantic leaves out the default
+            raise PydanticSerializationError(str(error)) from None  # pydantic then omits the default.
 
     def emit_warning(self, kind: Any, detail: str) -> None:
-        """Ignore a default that is not JSON."""
+        """Ignore the warning about a default that is not JSON-serialisable."""
 
     def decimal_schema(self, schema: Any) -> JsonSchemaValue:
-        """Describe a decimal number as a number with its limits, or `DECIMAL_TEXT`."""
+        """Describe a decimal as either a number with its constraints or a string (`DECIMAL_TEXT`)."""
         number: JsonSchemaValue = super().decimal_schema(schema).get("anyOf", [{}])[0]
         return {"anyOf": [number | {"format": "decimal"}, {"type": "string", "format": "decimal"}]}
 
     def generate_inner(self, schema: Any) -> JsonSchemaValue:
-        """Add what operators need to read a text as the class does, and JSON Schema cannot say."""
+        """Add the non-standard keywords that operators need to parse a string the way the class does."""
         try:
             return super().generate_inner(schema) | _extra_keywords(schema)
-        except Exception as error:  # Types of the user can describe themselves, and fail. What is in them must not.
+        except Exception as error:  # A user type's schema hook can fail. Still describe the type that it wraps.
             name = getattr(schema.get("cls"), "__name__", schema["type"])
             _log.warning("operators do not see the whole description of %s: %s", name, type(error).__name__)
             inner: Any = schema.get("schema")
@@ -96,7 +96,7 @@ def _extra_keywords(schema: Any) -> JsonSchemaValue:
             return {"names": names} if names else {}
         case "function-before" | "function-wrap" | "function-plain":
             return {"parser": "json"}
-        case "str" if schema.keys() & {"strip_whitespace", "to_lower", "to_upper"}:  # before the limits apply
+        case "str" if schema.keys() & {"strip_whitespace", "to_lower", "to_upper"}:  # These run before constraints.
             return {"parser": "json"}
         case "enum" if issubclass(schema["cls"], Flag):  # Flags can be combined.
             return {"parser": "json"}
@@ -125,14 +125,14 @@ class _Builder:
         self.schema = structs.replace(self._build(schema, "", UNSET), env=env)
 
     def _build(self, raw: Mapping[str, Any], key: str | None, default: Any, seen: tuple[str, ...] = ()) -> Schema:
-        """Return the schema of the value at a key, without its default. *key* is None inside of lists and dicts."""
+        """Return the schema of the value at a key, without its default. *key* is None inside lists and dicts."""
         self._parts_left -= 1
         reference = raw.get("$ref", "").rpartition("/")[2]
         if reference in seen or self._parts_left < 0:
-            return Schema()  # The class contains itself, or it is far too large.
+            return Schema()  # The class is recursive, or far too large.
         if reference:
             raw, seen = {**self._definitions[reference], **raw}, (*seen, reference)
-        # What a person said of an object is true for its parts.
+        # The `restart` and `local` flags of an object also apply to its fields.
         marks = {name: True for name in ("restart", "local") if raw.get(name) is True}
         parts: dict[str, Any] = {
             **{
@@ -151,7 +151,7 @@ class _Builder:
                 parts[name] = self._build(raw[name], None, UNSET, seen)
         try:
             schema = msgspec.convert({**raw, **parts}, Schema)
-        except msgspec.ValidationError:  # The class uses one of our keywords in another way.
+        except msgspec.ValidationError:  # The class uses one of our keywords with another meaning.
             schema = msgspec.convert(parts, Schema)
         return structs.replace(schema, default=UNSET)
 
@@ -177,7 +177,7 @@ class _Builder:
 
 
 def _parser_for(model: type[BaseModel], field: Field, schema: Schema) -> str:
-    """Return `Schema.parser` with regard to the options of pydantic-settings."""
+    """Return the value of `Schema.parser`, taking the class's pydantic-settings options into account."""
     config: Mapping[str, Any] = model.model_config
     metadata = field.info.metadata if field.info else ()
     is_decoded = NoDecode not in metadata and (ForceDecode in metadata or config.get("enable_decoding") is not False)

@@ -1,4 +1,4 @@
-"""The values of a fleet that are stored on this host."""
+"""Loading and saving the fleet's values on this host: the local replica, and the last-known-good values."""
 
 import os
 from collections.abc import Iterable, Sequence
@@ -21,24 +21,24 @@ if TYPE_CHECKING:
     from tars_settings.storage.last_known_good import LastKnownGood
 
 LAST_KNOWN_GOOD = "last-known-good"
-"""The directory with a file for each service."""
+"""The directory that holds one file per service."""
 GROUPS = "@"
-"""The end of the name of another file for the values of groups. Release 0.1.0 would use them for ever."""
+"""The suffix of the separate file for group values. In the main file, version 0.1.0 would apply them forever."""
 
 
 def open_replica(config: FleetConfig, *, sync: bool = True) -> Replica:
-    """Return the messages of a fleet that this host has stored. All of its workers share the file."""
+    """Open this host's replica of a fleet's messages. All workers on the host share the file."""
     return Replica(config.fleet_dir / "replica.db", sync=sync)
 
 
 def load_snapshot(settings: S, local: LocalValues, config: FleetConfig, service: str) -> Snapshot[S]:
-    """Initialise *settings* with the values of its fleet that are stored on this host."""
+    """Initialise *settings* with the fleet's values from the local cache."""
     last_known_good = partial(load_last_known_good, config, service)
     return build_snapshot(type(settings), local, load_assignments(config, service), None, last_known_good, settings)
 
 
 def load_assignments(config: FleetConfig, service: str) -> Sequence[Assignment]:
-    """Return the stored assignments that count for a service. Without a fleet key, nothing can be read."""
+    """Return the cached assignments that apply to a service. Empty without a fleet key."""
     if config.fleet_key is None:
         return ()
     scopes = config.scopes_of(service)
@@ -52,9 +52,10 @@ def load_assignments(config: FleetConfig, service: str) -> Sequence[Assignment]:
 def fill_gaps(
     assignments: Sequence[Assignment], store: JournalStore, scopes: Sequence[str], known: Iterable[Assignment]
 ) -> Sequence[Assignment]:
-    """Add the *known* assignments from journals that the store does not have.
+    """Add the *known* assignments whose journals are missing from the store.
 
-    A disk can be damaged, and a broker can be restored in part. The values of removed writers do not remain.
+    Journals go missing when a disk is corrupt or a broker is only partly restored. Values from writers who are no
+    longer authorised are dropped.
     """
     journals = {(scope, journal.writer_id) for scope in scopes for journal in store.journals(scope)}
     writers = store.trust.writers
@@ -70,12 +71,12 @@ def fill_gaps(
 
 
 def load_last_known_good(config: FleetConfig, service: str) -> Sequence[Assignment]:
-    """Return the assignments of the last live settings that were valid. Without a fleet key, nothing can be read.
+    """Return the assignments of the last valid live settings. Empty without a fleet key.
 
-    The worker may have left some groups since then, or named them in another order.
+    They are filtered and ordered by the worker's current scopes, because its groups or their order may have changed.
     """
     if config.fleet_key is None or not os.path.isdir(config.fleet_dir / LAST_KNOWN_GOOD):
-        return ()  # This is faster than importing diskcache.
+        return ()  # Avoids the slow import of diskcache.
     files = open_last_known_good(config, service)
     assignments = [a for name in (service, service + GROUPS) for a in decode_assignments(files.load(name))]
     return [a for scope in config.scopes_of(service) for a in assignments if a.scope == scope]
@@ -84,7 +85,7 @@ def load_last_known_good(config: FleetConfig, service: str) -> Sequence[Assignme
 def open_last_known_good(
     config: FleetConfig, service: str, process_name: str = "", *, sync: bool = True
 ) -> "LastKnownGood":
-    """Return the store for the assignments of valid live settings. A process that saves needs a name of its own."""
+    """Open the store of last-known-good assignments. A process that saves must pass a unique *process_name*."""
     from tars_settings.storage.last_known_good import LastKnownGood
 
     assert config.fleet_key
@@ -94,7 +95,7 @@ def open_last_known_good(
 
 
 def encode_assignments(config: FleetConfig, service: str, assignments: Iterable[Assignment]) -> dict[str, bytes]:
-    """Return assignments as they are saved as last known good, by the name of the file."""
+    """Return the content of the last-known-good files for these assignments, by file name."""
     files: dict[str, list[Assignment]] = {service: [], **({service + GROUPS: []} if config.groups else {})}
     own = scopes_above(f"{service}@{config.instance}")
     for assignment in assignments:
@@ -103,6 +104,6 @@ def encode_assignments(config: FleetConfig, service: str, assignments: Iterable[
 
 
 def decode_assignments(content: bytes | None) -> tuple[Assignment, ...]:
-    """Return saved assignments without temporary ones: this process could not know when they end (PROTOCOL rule V3)."""
+    """Return saved assignments, omitting temporary ones: this process cannot tell when they expire (rule V3)."""
     assignments = parse_json(content, list[Assignment]) if content else None
     return tuple(assignment for assignment in assignments or () if not assignment.for_s)

@@ -1,4 +1,4 @@
-"""Overrides of settings during a test, and the objects that they change. Only `tars_settings.testing` adds some."""
+"""The active test overrides, and the objects that they apply to. Only `tars_settings.testing` adds overrides."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -7,14 +7,14 @@ from weakref import WeakSet, WeakValueDictionary
 from pydantic import BaseModel
 
 overrides: list[tuple[type[BaseModel], Mapping[str, Any]]] = []
-"""Values that are stronger than those of all sources, as nested objects by field name. They apply to a class and its
-subclasses. The last one is the strongest."""
+"""Values that take precedence over all sources, as nested dicts by field name. Each entry applies to a class and its
+subclasses, and later entries win."""
 
 objects: WeakValueDictionary[int, Any] = WeakValueDictionary()
-"""All objects that were made by calling a Settings class or `fetch`, by `id()`."""
+"""All instances created by calling a settings class or `fetch`, by `id()`."""
 
 lives: WeakSet[Any] = WeakSet()
-"""All `Live` objects that were started, also those that were closed since."""
+"""All `Live` handles that have been started, including closed ones."""
 
 bindings: WeakSet[Any] = WeakSet()
-"""The `Binding` of each of them."""
+"""The `Binding` of each handle in `lives`."""

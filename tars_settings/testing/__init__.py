@@ -1,4 +1,4 @@
-"""Tools for the tests of programs that use tars-settings."""
+"""Test helpers for applications that use tars-settings: an in-memory fleet, overrides and a pytest plugin."""
 
 import importlib
 from typing import TYPE_CHECKING, Any
@@ -7,7 +7,7 @@ if TYPE_CHECKING:
     from tars_settings.testing.fleet import InMemoryFleet as InMemoryFleet
     from tars_settings.testing.overrides import override as override
 
-# pytest imports this package at every start, because of the plugin. So these modules are loaded when they are used.
+# pytest imports this package on every run to load the plugin, so these modules are imported lazily.
 _MODULES = {"InMemoryFleet": "fleet", "override": "overrides"}
 __all__ = list(_MODULES)
 

@@ -1,4 +1,4 @@
-"""An MQTT broker in the memory of this process."""
+"""An in-memory MQTT broker, and the transport that connects to it."""
 # ruff: noqa: ARG002, D102 - `Transport` describes the methods and their arguments.
 
 import re
@@ -17,9 +17,9 @@ _brokers: WeakValueDictionary[str, "InMemoryBroker"] = WeakValueDictionary()
 
 
 class InMemoryBroker:
-    """Stores and forwards messages between the connections of this process, as a real broker does.
+    """Retains and forwards messages between the connections of this process, like a real broker.
 
-    Its address is `memory://<name>`. A forked child has a copy of its own.
+    Its URL is `memory://<name>`. A forked child gets an independent copy.
     """
 
     def __init__(self, name: str) -> None:
@@ -32,7 +32,7 @@ class InMemoryBroker:
         _brokers[name] = self
 
     def publish(self, message: Publish) -> None:
-        """Store a message, and send it to all connections with a matching subscription."""
+        """Deliver a message to all matching subscriptions, and retain it if requested."""
         with self.changed:
             if message.payload and message.retain:
                 self.retained[message.topic] = message.payload
@@ -43,7 +43,7 @@ class InMemoryBroker:
                     connection.deliver(Received(message.topic, message.payload))
 
     def crash(self) -> None:
-        """Forget everything, and end all connections."""
+        """Drop all retained messages and all connections."""
         with self.changed:
             self.retained = {}
             for connection in self.connections:
@@ -52,7 +52,7 @@ class InMemoryBroker:
             self.changed.notify_all()
 
     def wait_until_quiet(self, timeout_s: float, condition: Callable[[], bool] = lambda: True) -> bool:
-        """Block until all messages are handled and *condition* is true. Return whether that happened in time."""
+        """Block until all messages are handled and *condition* is true. Return False on timeout."""
         with self.changed:
             return self.changed.wait_for(lambda: all(c.is_waiting for c in self.connections) and condition(), timeout_s)
 
@@ -76,7 +76,7 @@ class InMemoryConnection:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether this client has handled everything and waits for the next message."""
+        """Whether this client is idle: it has handled every event and is polling for the next."""
         return self._is_polling and not self.events and not self._is_woken
 
     def deliver(self, event: Event) -> None:
@@ -105,7 +105,7 @@ class InMemoryConnection:
             self._has_work.notify()
 
     def subscribe(self, topics: Sequence[str], *, skip_own: bool = False) -> None:
-        if skip_own:  # Only a worker asks for this, about its own name.
+        if skip_own:  # Only workers use this, to watch their own status topic.
             return
         with self._changed:
             self.subscriptions.update(topics)
@@ -138,7 +138,7 @@ class InMemoryConnection:
 
 @lru_cache(maxsize=4096)
 def _matches(wanted: str, topic: str) -> bool:
-    """Return whether a subscription with `+` for any single part of a topic includes this topic."""
+    """Return whether a topic matches a topic filter. Only the single-level wildcard `+` is supported."""
     return re.fullmatch(re.escape(wanted).replace(r"\+", "[^/]*"), topic) is not None
 
 

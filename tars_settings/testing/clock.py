@@ -4,7 +4,7 @@ import time
 
 
 class FakeClock:
-    """Runs with the system clock, or stands still at the Unix timestamp *stopped_at*. `advance` moves it forward."""
+    """Tracks the system clock, or is frozen at the Unix timestamp *stopped_at*. `advance` moves it forward."""
 
     def __init__(self, stopped_at: int | None = None) -> None:
         self._stopped_at = stopped_at

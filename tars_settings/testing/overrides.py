@@ -1,4 +1,4 @@
-"""`override`: other settings for the duration of a test."""
+"""`override`: replacing settings for the duration of a test."""
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -21,11 +21,11 @@ S = TypeVar("S", bound=Settings)
 
 @contextmanager
 def override(model: type[Settings], values: Mapping[str, Any] | None = None, /, **fields: Any) -> Iterator[None]:
-    """Change settings for the duration of a `with` block, or of the function that this decorates.
+    """Override settings within a `with` block or a decorated function.
 
-    The values are stronger than all others. Every object of the class has them, also if it existed before, and so has
-    `live.current`. Loops over changes and callbacks see the change. The setting `audio.gain` is written `audio__gain`,
-    or with its key in *values*.
+    The values take precedence over all sources. They apply to `live.current` and to every instance of the class,
+    including existing ones. `watch` iterators and `on_change` callbacks see the change. For a nested setting such as
+    `audio.gain`, pass `audio__gain`, or use the dotted key in *values*.
 
     Example::
 
@@ -34,7 +34,7 @@ def override(model: type[Settings], values: Mapping[str, Any] | None = None, /, 
 
     Raises:
         KeyError: the class has no such setting.
-        ValidationError: a value is not valid, or not together with the other settings of an object.
+        ValidationError: a value is invalid, either by itself or together with an instance's other settings.
     """
     keys = {**(values or {}), **{name.replace("__", "."): value for name, value in fields.items()}}
     for key in keys:
@@ -51,14 +51,14 @@ def override(model: type[Settings], values: Mapping[str, Any] | None = None, /, 
             _apply_difference(settings, before)
         for binding in _open_bindings():
             if isinstance(binding.snapshot.settings, model):
-                _rebuild(binding.snapshot.settings)  # Raises the error that it would only report to its fleet.
+                _rebuild(binding.snapshot.settings)  # Raises the error that `update` would only report to the fleet.
             binding.update()
         yield
     finally:
-        current = _rebuild_all(model)  # Objects that were made inside the block do not keep the values.
+        current = _rebuild_all(model)  # Instances created inside the block lose the overrides too.
         overrides[:] = [other for other in overrides if other is not entry]
         for settings, before in current:
-            with suppress(Exception):  # It may need a value that only the override had.
+            with suppress(Exception):  # The instance may require a value that only the override supplied.
                 _apply_difference(settings, before)
         for settings, state in states:
             settings.__setstate__(state)
@@ -67,23 +67,23 @@ def override(model: type[Settings], values: Mapping[str, Any] | None = None, /, 
 
 
 def _validate_overrides(model: type[Settings]) -> None:
-    """Raise ValidationError if a value is not valid by itself."""
+    """Raise ValidationError if an override is invalid by itself."""
     values = build_input(model, {}, LocalValues({}, {}, {})).values
     invalid = None
     try:
         BaseModel.__init__(model.__new__(model), **values)
     except ValidationError as error:
-        # Missing values, and rules for several fields, depend on the other sources of an object.
+        # Missing values and cross-field rules depend on each instance's other sources.
         lines = {error_id(line) for line in error.errors() if line["loc"] and line["type"] != "missing"}
         invalid = Redactor(model, values).mask_error(error, lines) if lines else None
-    except Exception:  # A validator of the user can also need the values that are missing here.
+    except Exception:  # A user's validator may also need the values that are missing here.
         pass
     if invalid:
         raise invalid
 
 
 def _rebuild(settings: S) -> S:
-    """Return a new object from the same sources, with the present overrides."""
+    """Return a new instance built from the same sources, with the current overrides."""
     model, provenance = type(settings), settings.__provenance__
     new = model.__new__(model)
     return build_snapshot(
@@ -92,28 +92,28 @@ def _rebuild(settings: S) -> S:
 
 
 def _open_bindings() -> list[Any]:
-    """Return all classes that joined their fleet and did not leave it."""
+    """Return the bindings of all classes that are currently joined."""
     return [binding for binding in list(bindings) if not binding.is_closed]
 
 
 def _rebuild_all(model: type[S]) -> list[tuple[S, S]]:
-    """Return all objects of a class, each with a new one from the same sources.
+    """Return each instance of a class, paired with a new one built from the same sources.
 
-    Those that follow a fleet are missing: they change as `live.current` does.
+    Joined instances are omitted, because they are updated together with `live.current`.
     """
     result = []
     joined_ids = {id(binding.instance) for binding in _open_bindings()}
     for settings in list(objects.values()):
         if isinstance(settings, model) and id(settings) not in joined_ids:
-            with suppress(Exception):  # For example, a file that the settings name does not exist any more.
+            with suppress(Exception):  # For example, a setting refers to a file that no longer exists.
                 result.append((settings, _rebuild(settings)))
     return result
 
 
 def _apply_difference(settings: S, before: S) -> None:
-    """Change the fields that have other values than *before*, which was made with the previous overrides.
+    """Update the fields that now differ from *before*, which was built with the previous overrides.
 
-    Other fields stay as they are, because a test may have assigned them.
+    Other fields are left alone, because the test may have assigned them.
     """
     after = _rebuild(settings)
     current, old = vars(settings), vars(before)

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def tars_fleet() -> Iterator["InMemoryFleet"]:
-    """An empty fleet in memory, to which this process belongs during the test. Push to it with `tars_fleet.push`."""
+    """An empty in-memory fleet that this process belongs to during the test. Push with `tars_fleet.push`."""
     from tars_settings.testing.fleet import InMemoryFleet  # not needed by other tests
 
     with InMemoryFleet() as fleet:

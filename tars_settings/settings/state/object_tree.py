@@ -28,7 +28,7 @@ def are_equal(value: Any, other: Any) -> bool:
 
 
 def are_same(value: Any, other: Any) -> bool:
-    """Return whether two values are equal and look alike. `1` and `True` do not, nor `Decimal("0.1")` and `"0.10"`."""
+    """Return whether two values are equal and have the same repr, unlike `1` and `True`, or decimals 0.1 and 0.10."""
     try:
         return value is other or (are_equal(value, other) and (isinstance(value, Set) or repr(value) == repr(other)))
     except Exception:  # User types can raise anything.

@@ -1,9 +1,9 @@
-"""All names of a setting are one key. So a setting keeps its pushed value when a new release renames it.
+"""Mapping every name of a setting to one key, so that a pushed value survives when a new version renames the field.
 
-Operators may still push the old name, which their own answers contain.
+Operators may still push the old name, and the reports that they get back use that name.
 
-A setting can also be named by its variable, such as `REDIS_PASSWORD`. Then another class of the same program, which
-also has a field `password`, does not get the value.
+A setting can also be addressed by its environment variable, such as `REDIS_PASSWORD`. The value then does not reach
+another class in the same application that also has a `password` field.
 """
 
 from collections.abc import Iterable, Sequence
@@ -18,8 +18,8 @@ from tars_settings.settings.fields import fields_of, path_to, variables
 
 
 def use_field_names(model: type[BaseModel], assignments: Iterable[Assignment]) -> list[Assignment]:
-    """Return the assignments with the names of the fields in place of other names that the class accepts."""
-    fields = fields_of(model)  # With more keys than `_field_key` remembers, it would be slow for all of them.
+    """Return the assignments with aliases and environment variable names replaced by field names."""
+    fields = fields_of(model)  # Checked first: more keys than `field_key` caches would make every lookup miss.
     return [
         assignment
         if assignment.key in fields or (key := field_key(model, assignment.key)) == assignment.key
@@ -29,7 +29,7 @@ def use_field_names(model: type[BaseModel], assignments: Iterable[Assignment]) -
 
 
 class PushedNames:
-    """Translates keys back to the names that operators pushed. *named* is what `use_field_names` made of *pushed*."""
+    """Maps keys back to the names that operators pushed. *named* is the result of `use_field_names` for *pushed*."""
 
     def __init__(self, pushed: Iterable[Assignment], named: Iterable[Assignment]) -> None:
         pairs = zip(pushed, named, strict=True)
@@ -40,20 +40,20 @@ class PushedNames:
         return self._names.get((scope, epoch, key), key)
 
     def with_aliases(self, keys: Sequence[str]) -> tuple[str, ...]:
-        """Return some keys, followed by the other names under which they were pushed."""
+        """Return *keys*, followed by the aliases under which they were pushed."""
         return (*keys, *sorted({name for (_, _, key), name in self._names.items() if key in keys}))
 
 
 @lru_cache(maxsize=4096)
 def field_key(model: type[BaseModel], key: str) -> str:
-    """Return a key with the names of the fields in place of others."""
+    """Return a key with aliases and environment variable names replaced by field names."""
     first, dot, rest = key.partition(".")
     key = _fields_by_variable(model).get(first, first) + dot + rest
     return join_names(field.name for field in path_to(model, key)) or key
 
 
 def resolve_shared_names(model: type[BaseModel], assignments: Sequence[Assignment]) -> Sequence[Assignment]:
-    """Return the assignments without what `put_own_last` leaves out, and in its order."""
+    """Apply `put_own_last` if any assignment addresses a field by its environment variable."""
     names = _fields_by_variable(model)
     has_variable_keys = any(assignment.key.partition(".")[0] in names for assignment in assignments)
     return put_own_last(assignments, names) if has_variable_keys else assignments
@@ -61,7 +61,7 @@ def resolve_shared_names(model: type[BaseModel], assignments: Sequence[Assignmen
 
 @lru_cache(maxsize=512)
 def _fields_by_variable(model: type[BaseModel]) -> dict[str, str]:
-    """Return the names of the fields by their variables, without those that are also the name of a field."""
+    """Map environment variables to field names, omitting variables that are also a field name or alias."""
     fields = fields_of(model)
     names = {name for field in fields.values() for name in (field.name, *field.inputs)}
     return {variable: name for name in fields for variable in variables(model, name) if variable not in names}

@@ -1,4 +1,4 @@
-"""One validation of settings with some of the fleet's values, and which of these values caused its errors."""
+"""One validation attempt with a subset of the fleet's values, and attributing its errors to those values."""
 
 from collections.abc import Container, Iterable, Mapping
 from functools import cached_property
@@ -35,19 +35,19 @@ AssignmentId = tuple[str, PushId]
 
 
 class _Problem(NamedTuple):
-    """A line of a validation error, without secrets."""
+    """One entry of a validation error, with secrets masked."""
 
     key: str
-    """Empty if the error names no setting."""
+    """Empty if the error is not about a particular setting."""
     is_missing: bool
     """Whether the problem is that a required value is missing."""
     message: str
     id: ErrorId | None = None
-    """None if the error names no place in the values."""
+    """None if the error has no location."""
 
 
 class Attempt(Generic[S]):
-    """One validation of the values of this process with some of the fleet's assignments."""
+    """One validation of the local values together with some of the fleet's assignments."""
 
     def __init__(
         self,
@@ -80,7 +80,7 @@ class Attempt(Generic[S]):
             object.__setattr__(self.settings, "__provenance__", provenance)
 
     def raise_local_errors(self, without_fleet: "Attempt[S]") -> None:
-        """Raise the errors that the fleet did not cause: they have a place, and remain without the fleet's values."""
+        """Raise the errors that the fleet did not cause: those with a location that also occur without its values."""
         remaining = {problem.id for problem in without_fleet._problems if problem.id}
         local_errors = {
             problem.id for problem in self._problems if problem.id in remaining and not self._causes_of(problem)
@@ -89,13 +89,13 @@ class Attempt(Generic[S]):
             raise self.masked_error(local_errors)
 
     def masked_error(self, only: Container[ErrorId] | None = None) -> Exception:
-        """Return the error, or only some of its lines, without secrets, and with what a person can do."""
+        """Return the error, or *only* some of its entries, with secrets masked and hints added."""
         assert self.error is not None
         hints = {problem.id: text for problem in self._problems if problem.id and (text := self._hint_for(problem))}
         return self._redactor.mask_error(self.error, only, hints)
 
     def _hint_for(self, problem: _Problem) -> str:
-        """Return which push has caused a problem, or how to set a missing value."""
+        """Return a hint that identifies the push behind a problem, or explains how to set a missing value."""
         if causes := self._causes_of(problem):
             return f" (push {causes[-1].epoch} to {causes[-1].scope})"
         model = type(self.settings)
@@ -106,16 +106,16 @@ class Attempt(Generic[S]):
 
     @property
     def missing(self) -> list[str]:
-        """Required settings without a value, if no push is the cause."""
+        """The required settings that have no value, except where a push is the cause."""
         return [problem.key for problem in self._problems if problem.is_missing and not self._causes_of(problem)]
 
     @property
     def is_valid_so_far(self) -> bool:
-        """Whether nothing is wrong, except that later pushes may have to set required values."""
+        """Whether the only errors, if any, are missing values that a later push may supply."""
         return len(self.missing) == len(self._problems)
 
     def reject(self, push: Iterable[Assignment]) -> dict[AssignmentId, Refusal]:
-        """Return the assignments of an invalid push that the error names, or all of them if it names none."""
+        """Return rejections for the assignments of a push that caused the error, or for all if none is identified."""
         causes = {
             assignment_id(cause): _to_refusal(cause, cause.key, problem)
             for problem in self._problems
@@ -125,7 +125,7 @@ class Attempt(Generic[S]):
         return named or self.reject_all(push)
 
     def reject_all(self, assignments: Iterable[Assignment]) -> dict[AssignmentId, Refusal]:
-        """Return the assignments with the first error as the reason."""
+        """Return a rejection for each assignment, with the first error as the reason."""
         return {assignment_id(assignment): _to_refusal(assignment, "", self._problems[0]) for assignment in assignments}
 
     def dropped_keys(self) -> list[str]:
@@ -139,16 +139,16 @@ class Attempt(Generic[S]):
         return dropped
 
     def in_use(self) -> set[AssignmentId]:
-        """Return the assignments whose values reach the settings: no stronger scope or local value overrides them."""
+        """Return the assignments in effect: those that no higher-precedence scope or local value overrides."""
         return {assignment_id(a) for name in self._origins for a in self._assignments_at(quote_name(name))}
 
     @property
     def message(self) -> str:
-        """The first error, without secrets."""
+        """The message of the first error, with secrets masked."""
         return _describe(self._problems[0], "")
 
     def invalid_fields(self) -> set[str]:
-        """Return the top-level fields that the error names."""
+        """Return the top-level fields that failed validation."""
         return {top_level_field(problem.key) for problem in self._problems if problem.key}
 
     @cached_property
@@ -173,10 +173,10 @@ class Attempt(Generic[S]):
         ]
 
     def _causes_of(self, problem: _Problem) -> list[Assignment]:
-        """Return the assignments that can have caused a problem. There are none if the fleet did not cause it."""
+        """Return the assignments that may have caused a problem. Empty if the fleet did not cause it."""
         if not problem.is_missing:
             return self._assignments_at(problem.key)
-        # A push has unset the value, or has set the object around it without it.
+        # A push either unset the value, or set the enclosing object without it.
         unset = [other for other in self.assignments if other.is_unset and is_at_or_above(other.key, problem.key)]
         return unset or self._assignments_at(problem.key.rpartition(".")[0])
 
@@ -185,7 +185,7 @@ class Attempt(Generic[S]):
         return find_origins(self.assignments)
 
     def _assignments_at(self, key: str) -> list[Assignment]:
-        """Return the assignments that set a key or keys below it and that are part of the validated values."""
+        """Return the assignments at or below a key that are part of the validated input."""
         unused = {*self.input.hidden, *self.input.unknown}
         leaves = origins_at(self._origins, key) if key else {}
         return [assignment for leaf, assignment in leaves.items() if unused.isdisjoint(keys_above(leaf))]
@@ -197,7 +197,7 @@ def top_level_field(key: str) -> str:
 
 
 def assignment_id(assignment: Assignment) -> AssignmentId:
-    """Return what distinguishes an assignment from all others of the fleet."""
+    """Return an ID that is unique among the fleet's assignments."""
     return assignment.key, assignment.push
 
 
@@ -229,10 +229,10 @@ def _validate(
             initialise()
         else:
             run_init(settings, call, initialise)
-    except Exception as error:  # The validators are the user's code.
+    except Exception as error:  # Validators can raise anything.
         return error
     except KeyboardInterrupt:
         raise
-    except BaseException as error:  # such as SystemExit, or a panic of a library in Rust
+    except BaseException as error:  # such as SystemExit, or a panic in a Rust extension
         return RuntimeError(f"a validator ended the program: {error!r}")
     return None

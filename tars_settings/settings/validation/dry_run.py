@@ -1,4 +1,4 @@
-"""The fleet's values in a settings class, on a computer that is not a worker, such as one of CI."""
+"""Validating the fleet's values against a settings class on a host that is not a worker, such as a CI runner."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -13,17 +13,17 @@ from tars_settings.settings.validation.snapshot import select
 
 
 class DryRun(NamedTuple):
-    """What would become of the fleet's values."""
+    """The outcome that the fleet's values would have on a worker."""
 
     refused: Sequence[Refusal]
     unknown: Sequence[str]
-    """Keys that the class does not have, or never takes from the fleet."""
+    """Keys that the class does not define, or never accepts from the fleet."""
     missing: Sequence[str]
-    """Required settings without a value. Then pydantic does not reach the validators of the whole class."""
+    """Required settings that have no value. If there are any, pydantic does not run the model validators."""
 
 
 def dry_run(model: type[S], local: LocalValues, assignments: Sequence[Assignment]) -> DryRun:
-    """Validate the fleet's values with a class. Those of this process are used only for required settings."""
+    """Validate the fleet's values against a class. Local values are used only for required settings."""
     required = {name for f in fields_of(model).values() if f.info and f.info.is_required() for name in f.inputs}
     values = {name: value for name, value in local.values.items() if name in required}
     snapshot, missing = select(model, replace(local, values=values, above={}), assignments)

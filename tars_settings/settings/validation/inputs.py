@@ -1,4 +1,4 @@
-"""What pydantic validates: the local values and those of the fleet, under the names that it takes."""
+"""Building the input for pydantic: the local values merged with the fleet's, keyed by input name."""
 
 from collections.abc import Mapping, Sequence, Set
 from contextlib import suppress
@@ -21,20 +21,20 @@ from tars_settings.settings.validation.value_parsing import to_field_input
 
 @dataclass
 class ValidationInput:
-    """The input of a validation, and the keys of the fleet that are not part of it."""
+    """The input for one validation, and the pushed keys that were omitted from it."""
 
     model: type[BaseSettings]
     whole_keys: Set[str] = frozenset()
-    """Keys that a push set to an object. It replaces the default of a dict; single entries are added to it."""
+    """Keys that a push set to a whole object. That replaces a dict's default, whereas single entries extend it."""
     values: dict[str, Any] = field(default_factory=dict)
     requested: Mapping[str, Any] = field(default_factory=dict)
-    """What the fleet and the overrides of a test set, by field name."""
+    """The values set by the fleet and by test overrides, by field name."""
     hidden: list[str] = field(default_factory=list)
     """Keys that local values override."""
     unknown: list[str] = field(default_factory=list)
-    """Keys that the class does not have. They may belong to another release."""
+    """Keys that the class does not define. They may belong to another version of the application."""
     overridden: Mapping[str, Any] = field(default_factory=dict)
-    """What the overrides of a test set."""
+    """The values set by test overrides."""
 
     def override(self, values: Mapping[str, Any]) -> None:
         """Add values, as nested dicts by field name, that take precedence over all others."""
@@ -42,9 +42,9 @@ class ValidationInput:
         self.values = _unpin(overlay(self.values, placed))
 
     def pin(self, values: Mapping[Path, Any], parts: Mapping[str, Any]) -> dict[str, Any]:
-        """Add Python values by path, and pushed *parts* of them on top.
+        """Add Python values by path, and merge the pushed *parts* over them.
 
-        Return the values of top-level fields without such parts instead: they need no validation.
+        Top-level fields without pushed parts need no validation, so their values are returned instead of added.
         """
         top_level, nested = {}, dict[str, Any]()
         for path, value in values.items():
@@ -85,7 +85,7 @@ def _unpin(value: Any) -> Any:
 def build_input(
     model: type[BaseSettings], fleet: Mapping[str, Any], local: LocalValues, whole_keys: Set[str] = frozenset()
 ) -> ValidationInput:
-    """Merge the fleet's values, nested objects by field name, with the local ones, which have input names."""
+    """Merge the fleet's values (nested dicts by field name) with the local values (by input name)."""
     result = ValidationInput(model, whole_keys, requested=fleet)
     above = local.values if local.above is None else local.above
     placed = _place([model], fleet, local.values, above, "", result)
@@ -106,13 +106,13 @@ def _place(
     prefix: str,
     result: ValidationInput,
 ) -> dict[str, Any]:
-    """Return the fleet's values for the fields of *types* by input name, without those that *above* overrides.
+    """Return the fleet's values for the fields of *types* by input name, omitting those that *above* overrides.
 
-    *present* is the object that they change: the local values by input name, or a default.
+    *base* is the object that they modify: the local values by input name, or a default.
     """
     placed: dict[str, Any] = {}
     base_values = base if isinstance(base, Mapping) else {}
-    fields = fields_of(types[0]) if len(types) == 1 else {}  # An ordinary class needs no search in a union.
+    fields = fields_of(types[0]) if len(types) == 1 else {}  # Fast path for a type that is not a union.
     for name, value in fleet.items():
         key = prefix + quote_name(name)
         field_ = fields.get(name) or find_field(types, name)
@@ -121,16 +121,16 @@ def _place(
             continue
         above_name = field_.input_in(above)
         is_overridden, override = above_name in above, above.get(above_name, {})
-        # If the local values use another alias of the field, pydantic would see two values and take either.
+        # Use the same alias as the local values. Otherwise pydantic would see two values and might pick either.
         input_name = field_.input_in(base_values)
         if isinstance(value, _Pinned):
             placed[input_name] = value if isinstance(base, Mapping) else value.value
         elif field_.is_local and not _has_pins(value):
             result.hidden.append(key)
         elif isinstance(value, dict) and isinstance(override, dict) and has_keys(types_in(field_.annotation)):
-            # Nested objects are merged field by field: a local `audio.gain` hides only this part of a pushed `audio`.
+            # Nested objects are deep-merged: a local `audio.gain` overrides only that field of a pushed `audio`.
             inner_types = types_in(field_.annotation)
-            # Of a union, only the members that have all names.
+            # Narrow a union to the members that define all of the pushed names.
             inner_types = [type_ for type_ in inner_types if all(find_field([type_], n) for n in value)] or inner_types
             is_whole = key in result.whole_keys
             is_replaced = is_whole and not any(map(fields_of, inner_types))
@@ -146,7 +146,7 @@ def _place(
 
 
 def _base_value(field_: Field, owner: Any, fleet: Mapping[str, Any], base: Any, result: ValidationInput) -> Any:
-    """Return the value that a push of a part changes: the one in the object around the field, or else the default."""
+    """Return the value that a partial push modifies: the field's value in *base*, or else its default."""
     if isinstance(base, Mapping):
         value = base.get(field_.input_in(base), PydanticUndefined)
     else:

@@ -1,4 +1,4 @@
-"""Changing a part of a default: after a push of `audio.gain`, the rest of `audio` is as before."""
+"""Partial updates of a default: a push of `audio.gain` leaves the other fields of `audio` unchanged."""
 
 import dataclasses
 from collections.abc import Iterable, Mapping
@@ -15,11 +15,11 @@ from tars_settings.settings.state.object_tree import are_equal, detached
 
 
 def update_object(base: Any, changes: dict[str, Any]) -> Any:
-    """Return the input for a field of which a push changes some parts, by input name.
+    """Return the input for a field after applying *changes*, keyed by input name, to its *base* value.
 
-    The result is an object of the same class as the present one. Only the changes are validated, because validators
-    could convert other values again. If the changes are not valid, or belong to another member of a union, return a
-    dict: its validation finds the error and its place.
+    The result is an instance of the same class as *base*. Only the changes are validated, because validators might
+    convert the other values a second time. If the changes are invalid or belong to another member of a union, the
+    result is a dict, so that the main validation reports the error with its location.
     """
     if isinstance(base, Mapping):
         return {**base, **changes}
@@ -42,7 +42,7 @@ def update_object(base: Any, changes: dict[str, Any]) -> Any:
         return _replace(base, values, changes)
     except KeyboardInterrupt:
         raise
-    except BaseException:  # The validators are the user's code.
+    except BaseException:  # Validators can raise anything.
         return values | changes
 
 
@@ -54,7 +54,7 @@ def _replace(default: BaseModel, values: dict[str, Any], changes: Mapping[str, A
     others = tuple(name for name in given if name not in changed)
     before, after = _build(default, given, values, {}), _build(default, others, values, changes)
     for name in others:
-        # A validator of the whole model may have converted this value again, and not because of the changes.
+        # A model validator may have converted this value a second time, independently of the changes.
         if are_equal(before.__dict__[name], after.__dict__[name]):
             after.__dict__[name] = default.__dict__[name]
     after.model_fields_set.difference_update(set(others) - default.model_fields_set)
@@ -82,7 +82,7 @@ def _build(
     model = type(default)
     inputs = {name: detached(values[name]) for field in given for name in fields_of(model)[field].inputs[:1]}
     inputs = {**(default.model_extra or {}), **inputs, **changes}
-    if model.__pydantic_custom_init__ and not isinstance(default, BaseSettings):  # That one would read its sources.
+    if model.__pydantic_custom_init__ and not isinstance(default, BaseSettings):  # BaseSettings would read its sources.
         return model(**inputs)
     new = model.__new__(model)
     partial_validator(model, given).validate_python(inputs, self_instance=new)
@@ -91,20 +91,20 @@ def _build(
 
 @lru_cache(maxsize=512)
 def partial_validator(model: type[BaseModel], unchecked: tuple[str, ...]) -> SchemaValidator:
-    """Return a validator of a model that accepts any value of some fields as it is."""
+    """Return a validator for a model that passes the *unchecked* fields through unchanged."""
     return SchemaValidator(_without_validation(model.__pydantic_core_schema__, unchecked))
 
 
 def _without_validation(schema: Any, names: Iterable[str]) -> Any:
-    """Return the core schema of a model in which some fields accept any value as it is."""
-    if schema["type"] == "definitions" and schema["schema"]["type"] == "definition-ref":  # The class contains itself.
+    """Return a model's core schema, modified so that the fields in *names* accept any value unchanged."""
+    if schema["type"] == "definitions" and schema["schema"]["type"] == "definition-ref":  # The class is recursive.
         target = next(part for part in schema["definitions"] if part["ref"] == schema["schema"]["schema_ref"])
         schema = schema | {"schema": {name: value for name, value in target.items() if name != "ref"}}
     if schema["type"] == "model-fields":
-        # Only an `AliasPath` leads to some fields. `_replace` sets them afterwards.
+        # Fields that are reachable only through an `AliasPath` need a default. `_replace` sets them afterwards.
         anything = core_schema.with_default_schema(core_schema.any_schema(), default=None)
         fields = {name: schema["fields"][name] | {"schema": anything} for name in names}
         return schema | {"fields": schema["fields"] | fields}
     schema = schema | {"schema": _without_validation(schema["schema"], names)}
-    # For a schema with the real class, pydantic would use the validator that the class has already.
+    # Given the real class, pydantic would reuse that class's existing validator.
     return schema | {"cls": object} if schema["type"] == "model" else schema

@@ -22,10 +22,10 @@ from tars_settings.settings.validation.inputs import build_input
 
 
 class Resolver(Generic[S]):
-    """Tries to make valid settings with different assignments.
+    """Runs validation attempts with different sets of assignments, for one class and its local values.
 
-    Values that were accepted before stay without a new validation until a push changes them, even if they would not be
-    valid now: a file can be gone, or a date has passed.
+    A value that was accepted earlier is not revalidated until a push changes it, even if it would now fail: for
+    example, because a file has been deleted or a date has passed.
     """
 
     def __init__(
@@ -37,14 +37,15 @@ class Resolver(Generic[S]):
         self._carry_over_from = carry_over_from if previous is None else previous
         self._settings = settings
         self._kept: dict[str, Any] = {}
-        """Accepted values that are not valid any more, by top-level field."""
+        """Accepted values that are no longer valid, by top-level field."""
         self._accepted: Provenance | None = getattr(previous, "__provenance__", None)
         self.has_new_local_values = self._accepted is None or not are_equal(self._accepted.local, local)
 
     def keep_accepted(self) -> Sequence[Assignment] | None:
-        """Keep the previous values that are not valid any more, and return the assignments that belong to them.
+        """Exempt previous values that are no longer valid from validation, and return the accepted assignments.
 
-        Return None if they cannot be kept: a validator of the whole class refuses them, or their local part is new.
+        Returns None if the values cannot be kept, because a model validator rejects them or their local input has
+        changed.
         """
         if self._previous is None or self._accepted is None:
             return ()
@@ -52,7 +53,7 @@ class Resolver(Generic[S]):
         fields = [field_ for field_ in fields_of(self._model).values() if field_.inputs]
         same = {f.name for f in fields if are_equal(before.get(f.input_in(before)), now.get(f.input_in(now)))}
         while (current := self.attempt(self._accepted.assignments)).error is not None:
-            # An error such as KeyError names no field. It can also come from the validation of a default.
+            # An error such as KeyError identifies no field. It can also come from validating a default.
             suspects = (current.invalid_fields(), self._previous.model_fields_set, same)
             names = next((new for some in suspects if (new := same & some - self._kept.keys())), None)
             if names is None:
@@ -61,7 +62,7 @@ class Resolver(Generic[S]):
         return self._accepted.assignments if self._kept else ()
 
     def attempt(self, assignments: Iterable[Assignment]) -> Attempt[S]:
-        """Validate the settings."""
+        """Validate the local values together with *assignments*."""
         assignments = list(assignments)
         now = effective(assignments) if self._kept else ()
         kept = {name: value for name in self._kept if (value := self._keep(name, now)) is not PydanticUndefined}
@@ -92,9 +93,9 @@ class Resolver(Generic[S]):
         return chosen
 
     def _keep(self, name: str, assignments: Iterable[Assignment]) -> Any:
-        """Return the value to keep for a field, or PydanticUndefined if it was set again, and so needs a validation.
+        """Return the value to keep for a field, or PydanticUndefined if it was set again and must be revalidated.
 
-        If only some parts of an object were set, only these are validated.
+        If only some parts of an object were set, only those parts are validated.
         """
         accepted = self._accepted.assignments if self._accepted else ()
         before, now = ([a for a in some if top_level_field(a.key) == name] for some in (accepted, assignments))

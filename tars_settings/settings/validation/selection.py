@@ -117,12 +117,12 @@ class Selection(Generic[S]):
         return self._accept_push(excluded, position)
 
     def _accept_push(self, excluded: Excluded, position: int) -> Excluded:
-        """Reject what is invalid of a push. If something of it is accepted, it may make rejected values valid."""
+        """Reject the invalid part of a push. Whatever is accepted may make earlier rejected values valid."""
         excluded, is_used = self._accept(excluded, self._events[position].assignments, position + 1)
         return self._retry(excluded, position + 1) if is_used else excluded
 
     def _accept(self, excluded: Excluded, push: Sequence[Assignment], end: int) -> tuple[Excluded, bool]:
-        """Reject what is invalid of a push before *end*. Also return whether any of it is accepted."""
+        """Reject the invalid part of a push before *end*. Also return whether any of the push is accepted."""
         new = [assignment for assignment in push if assignment_id(assignment) not in self._pinned]
         while rest := [assignment for assignment in new if assignment_id(assignment) not in excluded]:
             current = self._attempt(excluded, end)

@@ -1,19 +1,19 @@
-"""Building a snapshot: valid settings, made from the values of this process and as many of the fleet's as possible.
+"""Building a snapshot: valid settings from the local values and as many of the fleet's values as possible.
 
-A push can be valid for one worker and not for another, so each worker decides which values it refuses. The result
-follows from the pushes, the class and the environment, and not from the order of arrival: so equal workers have equal
-settings. These rules apply, in this order:
+A push can be valid for one worker and invalid for another, so each worker decides which values it rejects. The result
+depends on the pushes, the class and the environment, but not on arrival order, so identical workers end up with
+identical settings. These rules apply, in order:
 
-1. If all values together are valid, they apply. Nearly always, this is the only validation.
-2. An invalid value of this process itself is not the fleet's fault. If it is new, it raises an error.
-3. A value in use stays without a new validation until its own key changes, whether the fleet or this process has set
-   it. It can be the path of a file that was deleted, for example.
+1. If all values are valid together, they apply. This is nearly always the only validation.
+2. An invalid local value is not the fleet's fault. If it is new, it raises an error.
+3. A value in effect is not revalidated until its own key changes, whether it is pushed or local. It may be the path of
+   a file that has since been deleted, for example.
 4. Otherwise the pushes are replayed in the order in which they were made, and in a conflict the newer one loses: see
    `selection`.
-5. If the replay finds no valid settings, the previous ones stay. At a start, these are the last known good ones, or
-   those without the fleet.
+5. If the replay finds no valid settings, the previous settings stay. At startup, the fallback is the last-known-good
+   values, or else the local values alone.
 
-For example, a class demands that `low` is below `high`, which is 10. A push of `low=20` is refused. After a push of
+For example, a class requires `low` to be below `high`, which is 10. A push of `low=20` is rejected. After a push of
 `high=30`, both values apply.
 """
 
@@ -33,23 +33,23 @@ from tars_settings.settings.validation.selection import NOTHING, Excluded, Selec
 
 @dataclass(frozen=True)
 class Snapshot(Generic[S]):
-    """A settings object, and what became of the fleet's values."""
+    """A settings object, and the outcome of each pushed value."""
 
     settings: S
     assignments: tuple[Assignment, ...] = field(default=(), repr=False)
-    """The assignments that the settings were made with."""
+    """The assignments that the settings were built from."""
     refused: tuple[Refusal, ...] = ()
-    """Pushed values that are not used, because the settings are not valid with them."""
+    """Pushed values that were rejected, because they would make the settings invalid."""
     hidden: tuple[str, ...] = ()
     """Pushed keys that the environment, files or arguments of this process override."""
     unknown: tuple[str, ...] = ()
-    """Pushed keys that the class does not have. This is normal while releases differ."""
+    """Pushed keys that the class does not define. This is normal while application versions differ."""
     received: Sequence[Assignment] = field(default=(), repr=False)
-    """All assignments from which these were chosen. The next search continues after them."""
+    """All assignments that were considered. The next selection resumes after them."""
     excluded: Excluded = field(default_factory=dict, repr=False)
-    """Those that are not used."""
+    """The received assignments that are not applied."""
     shadowed: tuple[Shadow, ...] = ()
-    """Pushed values that a stronger scope overrides."""
+    """Pushed values that a higher-precedence scope overrides."""
 
 
 def build_snapshot(
@@ -66,14 +66,14 @@ def build_snapshot(
     Args:
         model: The settings class.
         local: The result of `read_local_values`.
-        assignments: All assignments that count, in the order that `merge` expects.
-        previous: The snapshot to replace, perhaps with other local values. None at a start.
-        last_known_good: Returns the assignments that were saved on this host. It is called only if they are needed.
-        settings: An object to initialise. Without it, the result has a new object with read-only fields.
-        carry_over_from: The object whose generated values stay. By default it is that of *previous*.
+        assignments: All assignments for this worker, in the order that `merge` expects.
+        previous: The snapshot to replace, which may have different local values. None at startup.
+        last_known_good: Returns the assignments that were saved on this host. Called only if they are needed.
+        settings: An object to initialise. By default, a new object with read-only fields is created.
+        carry_over_from: The object whose generated values are kept if there is no *previous* snapshot.
 
     Raises:
-        ValidationError: the values of this process are invalid or incomplete. This happens only if they are new.
+        ValidationError: the local values are invalid or incomplete. Raised only if they are new.
     """
     resolver = Resolver(model, local, previous.settings if previous else None, carry_over_from, settings)
     if previous is None:
@@ -98,9 +98,9 @@ def reject_changes(previous: Snapshot[S], assignments: Sequence[Assignment], mes
 
 
 def select(model: type[S], local: LocalValues, assignments: Sequence[Assignment]) -> tuple[Snapshot[S], list[str]]:
-    """Return what a new worker would make of the fleet's values, and the required settings that have no value.
+    """Return the snapshot that a new worker would build, and the required settings that have no value.
 
-    If there are such settings, the snapshot has no valid settings object.
+    If any required setting is missing, the snapshot's settings object is not valid.
     """
     resolver = Resolver(model, local, None, None, None)
     assignments = resolve_shared_names(model, assignments)
@@ -112,7 +112,7 @@ def select(model: type[S], local: LocalValues, assignments: Sequence[Assignment]
 
 
 def _for_status(snapshot: Snapshot[S], names: PushedNames) -> Snapshot[S]:
-    """Return a snapshot that reports the shadowed values, and all keys under the names that were pushed."""
+    """Return the snapshot with shadowed values added, and with keys spelled as they were pushed."""
     refused = tuple(Refusal(r.scope, r.epoch, names.key(r.scope, r.epoch, r.key), r.message) for r in snapshot.refused)
     shadowed = tuple(
         Shadow(value.scope, names.key(value.scope, value.epoch, value.key), by.scope, by.epoch)
@@ -128,7 +128,7 @@ def _build_partial(
     last_known_good: Callable[[], Sequence[Assignment]],
     resolver: Resolver[S],
 ) -> Snapshot[S]:
-    """Return settings with a part of the assignments, after the *first* attempt with all of them failed."""
+    """Return a snapshot with a subset of the assignments, after the *first* attempt with all of them has failed."""
     has_new_values = resolver.has_new_local_values
     if has_new_values:
         first.raise_local_errors(resolver.attempt(()))

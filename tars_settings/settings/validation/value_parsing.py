@@ -1,4 +1,4 @@
-"""What a pushed JSON value means for a field: a text means the same as in the environment."""
+"""Converting a pushed JSON value to a field's input. A string is parsed like an environment variable."""
 
 import json
 from collections.abc import Iterable, Sequence
@@ -17,45 +17,46 @@ _COLLECTIONS = (tuple, set, frozenset)
 
 
 def to_field_input(model: type[BaseSettings], field: Field, value: Any) -> Any:
-    """Return the input for a field that stands for a pushed value.
+    """Return a pushed value as input for a field.
 
-    It is a copy, because several settings objects are made from one push, and users may change theirs.
+    The result is a copy, because several settings objects are built from one push and the application may mutate them.
     """
     annotation = field.annotation
     if annotation in (str, int, float, bool) and isinstance(value, str) == (annotation is str):
-        return value  # This is the usual case, and fast.
+        return value  # Fast path for the usual case.
     types = types_in(annotation)
     if isinstance(value, str):
         return _parse_string(model, field, types, value)
     if value is not None and types and types[0] in _STRING_TYPES and len(types) == 1:
-        # An operator who did not know the type has pushed the text `5` as a number. Blanks would be a guess.
+        # An operator who did not know the type pushed the string `5` as a number. If the JSON form contains spaces, the
+        # original spelling is unknown.
         text = json.dumps(value, ensure_ascii=False)
         return value if " " in text else text
     return to_input([annotation], value)
 
 
 def _parse_string(model: type[BaseSettings], field: Field, types: Sequence[Any], text: str) -> Any:
-    """Return what pydantic-settings makes of a text in the environment."""
-    # For a union, the operator has decoded everything that is not a text.
+    """Parse a string the way pydantic-settings parses an environment variable."""
+    # For a union, the operator's side has already decoded everything that is not a string.
     if field.info is None or len(types) != 1 or not isinstance(types[0], type | GenericAlias):
         return text
     try:
         return _string_parser(model).prepare_field_value(field.name, field.info, text, value_is_complex=False)
     except KeyboardInterrupt:
         raise
-    except BaseException:  # The validation explains what is wrong.
+    except BaseException:  # Validation will report the error.
         return text
 
 
 @lru_cache(maxsize=64)
 def _string_parser(model: type[BaseSettings]) -> EnvSettingsSource:
     source = EnvSettingsSource(model)
-    source.env_vars = {}  # It only converts texts, and reads none.
+    source.env_vars = {}  # The source is used only for parsing, and must not read the environment.
     return source
 
 
 def to_input(annotations: Iterable[Any], value: Any) -> Any:
-    """Return a copy of a JSON value, in which objects have the names that pydantic takes, and lists the right type."""
+    """Return a copy of a JSON value, with input names as keys and lists converted to the annotated collection type."""
     if not isinstance(value, list | dict):
         return value
     types = [type_ for annotation in annotations for type_ in types_in(annotation)]
@@ -63,7 +64,7 @@ def to_input(annotations: Iterable[Any], value: Any) -> Any:
         inner_annotations = [argument for type_ in types for argument in get_args(type_)]
         items = [to_input(inner_annotations, inner) for inner in value]
         collection = get_origin(types[0]) if len(types) == 1 else None
-        with suppress(TypeError):  # Strict fields accept no list in place of a tuple or set, but a set has no lists.
+        with suppress(TypeError):  # Strict fields reject a list for a tuple or set, but items may be unhashable.
             return collection(items) if collection in _COLLECTIONS else items
         return items
     result = {}
