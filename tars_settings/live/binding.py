@@ -46,7 +46,7 @@ Source = Callable[[Sequence[Assignment]], Sequence[Assignment]]
 
 MAX_PREVIOUS_SECRETS = 100
 _INIT_SUBJECT = "__init__"
-"""The subject of the problem that an `__init__` is skipped. It concerns the class, so it survives a fork."""
+"""The problem subject for a skipped `__init__`. That problem concerns the class, so it survives a fork."""
 
 _log = logging.getLogger("tars_settings")
 
@@ -104,7 +104,7 @@ class Binding(Generic[S]):
         self._source = source
 
     def get_assignments(self, current: Sequence[Assignment]) -> Sequence[Assignment]:
-        """Return the fleet's current assignments. *current*, those in use, fill in for journals that are missing."""
+        """Return the latest assignments of the fleet. Those in *current* stand in for missing journals."""
         return self._source(current)
 
     def disambiguate(self, other: "Binding[Any]") -> None:
