@@ -23,6 +23,7 @@ from tars_settings.schema.validation import ValueValidator
 from tars_settings.settings.model import read_local_values
 from tars_settings.settings.schema_builder import encode_schema
 from tars_settings.settings.validation.snapshot import build_snapshot
+from tests.settings.conftest import no_fleet  # noqa: F401 - an autouse fixture
 from tests.support.assignments import push
 
 

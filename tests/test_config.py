@@ -12,6 +12,7 @@ from tars_settings.protocol.names import is_name
 from tars_settings.settings.model import config_of, read_local_values
 from tars_settings.storage.locks import claim_process_number
 from tars_settings.testing import InMemoryFleet
+from tests.settings.conftest import no_fleet  # noqa: F401 - an autouse fixture
 
 WRITER = Signer(b"w" * 32)
 FLEET_KEY = FleetKey.create(Signer(b"r" * 32).public_key, b"k" * 32)
