@@ -26,6 +26,7 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "in_memory: the fixtures `ann` and `join` use `tars_fleet`, not mosquitto")
     config.addinivalue_line("markers", "posix: the test needs functions, file modes or programs that Windows lacks")
     config.addinivalue_line("markers", "provokes_defects: the test makes the library log a defect on purpose")
     fail_on_package_warnings(config)

@@ -1,13 +1,17 @@
-"""A fleet whose operator is Ann, and one in memory."""
+"""Fixtures for tests that run commands as the operator Ann."""
 
+import os
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
 import tars_settings
 from tars_settings import Settings
+from tars_settings.connection.runtime import resolve_runtime, use_runtime
 from tars_settings.fleet import create
 from tars_settings.live.live import Live
 from tars_settings.testing import InMemoryFleet
@@ -30,16 +34,31 @@ def broker(broker: Mosquitto, set_runtime: SetRuntime) -> Mosquitto:
 
 
 @pytest.fixture
-def ann(broker: Mosquitto, tmp_path: Path) -> Person:
-    """A person who has created a fleet."""
+def ann(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Person]:
+    """The operator of a new fleet on mosquitto, or of `tars_fleet` if the test is marked `in_memory`."""
     person = Person("ann", tmp_path)
-    person.fleet = person.read("init", broker.url)["environment"]
-    return person
+    if not request.node.get_closest_marker("in_memory"):
+        person.fleet = person.read("init", request.getfixturevalue("broker").url)["environment"]
+        yield person
+        return
+    request.getfixturevalue("tars_fleet")
+    with patch.dict(os.environ):
+        # As on mosquitto, only Ann has the writer key, and revisions follow the production rule.
+        variables = {name: os.environ.pop(name) for name in list(os.environ) if name.startswith("TARS_SETTINGS_")}
+        person.fleet = {name: variables[name] for name in ("TARS_SETTINGS_BROKER", "TARS_SETTINGS_FLEET_KEY")}
+        person.environment |= person.fleet | {"TARS_SETTINGS_WRITER_KEY": variables["TARS_SETTINGS_WRITER_KEY"]}
+        url = variables["TARS_SETTINGS_BROKER"]
+        with use_runtime(url, replace(resolve_runtime(url), revision_clock=None)):
+            yield person
 
 
 @pytest.fixture
-def workers(ann: Person, broker: Mosquitto, tmp_path: Path) -> Iterator[Workers]:
+def workers(request: pytest.FixtureRequest, ann: Person, tmp_path: Path) -> Iterator[Workers]:
     """The workers of Ann's fleet."""
+    if request.node.get_closest_marker("in_memory"):
+        broker = request.getfixturevalue("tars_fleet").broker
+    else:
+        broker = request.getfixturevalue("broker")
     with Workers(ann.fleet, broker, tmp_path) as workers:
         yield workers
 

@@ -15,6 +15,7 @@ from tests.support.command_line import Person
 Join = Callable[..., Any]
 
 
+@pytest.mark.in_memory
 def test_later_groups_override_earlier_ones_and_the_worker_overrides_all(ann: Person, join: Join) -> None:
     kitchen = join("kitchen", TARS_SETTINGS_GROUPS="berlin, rev-b")
     hall = join("hall", TARS_SETTINGS_GROUPS="rev-b,berlin")
@@ -72,6 +73,7 @@ def test_a_colleague_can_have_a_key_for_one_group(ann: Person, join: Join, tmp_p
     assert (kitchen.current.silence_s, attic.current.silence_s) == (3, 1)
 
 
+@pytest.mark.in_memory
 def test_a_group_with_the_name_of_a_worker_is_one_scope(ann: Person, join: Join) -> None:
     berlin = join("berlin", TARS_SETTINGS_GROUPS="berlin,rev-b")
     kitchen = join("kitchen", TARS_SETTINGS_GROUPS="berlin,rev-b")

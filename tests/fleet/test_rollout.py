@@ -218,6 +218,7 @@ class SmallHostSettings(SttSettings, service="stt-worker"):
         return value
 
 
+@pytest.mark.in_memory
 @pytest.mark.parametrize("groups", ["canary", "canary,berlin"])
 def test_the_preflight_check_runs_before_each_wider_stage(
     groups: str, ann: Person, canary: Live[Any], join: Join
@@ -230,12 +231,14 @@ def test_the_preflight_check_runs_before_each_wider_stage(
     assert canary.current.vad_threshold == 0.5
 
 
+@pytest.mark.in_memory
 def test_yes_skips_the_preflight_check_of_a_rollout(ann: Person, canary: Live[Any], join: Join) -> None:
     join("hall", SmallHostSettings)
     output = ann.type("push", "stt-worker", VALUE, "--first", "canary", "--after", "1s", "--yes", exit_code=1)
     assert "Push 1 to stt-worker: 1 of 2 workers use it." in output
 
 
+@pytest.mark.in_memory
 def test_the_preflight_check_runs_if_there_is_nothing_to_roll_out(ann: Person, canary: Live[Any], join: Join) -> None:
     ann.type("push", "stt-worker", VALUE)
     join("hall", SmallHostSettings)
@@ -263,6 +266,7 @@ def test_a_known_problem_with_another_number_is_not_a_new_one() -> None:
     assert [str(note) for note in find_new_problems({before.name: before}, [after], {})] == ["fan: stopped"]
 
 
+@pytest.mark.in_memory
 def test_a_refusal_stops_it(ann: Person, join: Join) -> None:
     for room in ("attic", "kitchen"):
         join(room, OldSttSettings, TARS_SETTINGS_GROUPS="canary")
@@ -324,6 +328,7 @@ def test_values_that_cannot_be_taken_back_are_named(
     assert "stt-worker@canary keeps the new values until they end by themselves" in " ".join(output.split())
 
 
+@pytest.mark.in_memory
 def test_it_does_not_start_if_the_group_cannot_show_how_all_workers_would_work(
     ann: Person, canary: Live[Any], hall: Live[Any], join: Join
 ) -> None:
@@ -344,6 +349,7 @@ def test_it_does_not_start_if_the_group_cannot_show_how_all_workers_would_work(
     assert "cannot be combined" in ann.type("push", "_all", VALUE, "--first", "canary", exit_code=2)
 
 
+@pytest.mark.in_memory
 @pytest.mark.parametrize("option", ["--first=", "--first=canary,", "--after=10m"])
 def test_a_forgotten_or_empty_option_does_not_push_to_all_workers_at_once(
     ann: Person, canary: Live[Any], option: str

@@ -23,6 +23,7 @@ from tars_settings.live.live import Live
 from tars_settings.protocol.crypto import Cipher, FleetKey
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import Status, encode_status, hash_schema, parse_status
+from tars_settings.testing.broker import InMemoryBroker
 from tests.support.brokers import Mosquitto
 from tests.support.waiting import wait_until
 
@@ -134,7 +135,7 @@ class Person:
 class Workers:
     """Workers of a fleet in this process. Each behaves as if it ran on a computer of its own."""
 
-    def __init__(self, fleet: Mapping[str, str], broker: Mosquitto, directory: Path) -> None:
+    def __init__(self, fleet: Mapping[str, str], broker: Mosquitto | InMemoryBroker, directory: Path) -> None:
         self._fleet = fleet
         self._broker = broker
         self._directory = directory
@@ -168,10 +169,11 @@ class Workers:
         wait_until(lambda: read_status(fleet, self._broker, service, name).schemas)
 
 
-def read_status(fleet: Mapping[str, str], broker: Mosquitto, service: str, process: str) -> Status:
+def read_status(fleet: Mapping[str, str], broker: Mosquitto | InMemoryBroker, service: str, process: str) -> Status:
     """Return what a worker has reported to the broker."""
     topic = TOPICS.status(service, process)
-    content = _cipher(fleet).decrypt(topic, broker.retained(topic).get(topic, b""))
+    retained = broker.retained if isinstance(broker, InMemoryBroker) else broker.retained(topic)
+    content = _cipher(fleet).decrypt(topic, retained.get(topic, b""))
     return parse_status(content or b"") or Status("offline")
 
 

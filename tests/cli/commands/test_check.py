@@ -59,6 +59,7 @@ def test_a_value_that_a_worker_would_refuse_is_named(check: Check) -> None:
     assert "porch" not in output
 
 
+@pytest.mark.in_memory
 def test_a_value_that_workers_refuse_already_is_no_fault_of_the_release(check: Check, ann: Person) -> None:
     ann.type("push", "stt-worker@porch", "silence_s=11", "--yes", exit_code=1)
     output = check("    vad_threshold: float = 0.5\n    silence_s: float = Field(default=1, le=10)\n")
@@ -66,12 +67,14 @@ def test_a_value_that_workers_refuse_already_is_no_fault_of_the_release(check: C
     assert "stt-worker@porch  refuses silence_s also now: Input should be less than or equal to 10" in output
 
 
+@pytest.mark.in_memory
 def test_a_worker_does_not_refuse_what_its_environment_overrides(check: Check, workers: Workers, ann: Person) -> None:
     workers.join("hall", STT_SILENCE_S="1")
     ann.type("push", "stt-worker@hall", "silence_s=8")
     assert "hall" not in check(LOWER, 1)
 
 
+@pytest.mark.in_memory
 def test_a_rule_for_several_settings_is_checked(check: Check) -> None:
     rule = """
     @model_validator(mode="after")
@@ -83,12 +86,14 @@ def test_a_rule_for_several_settings_is_checked(check: Check) -> None:
     assert "stt-worker@kitchen  refuses the whole push: nobody is heard" in check(SAME + rule, 1)
 
 
+@pytest.mark.in_memory
 def test_a_value_without_a_setting_is_lost(check: Check) -> None:
     assert "has no setting vad_threshold" in check("    gate: float = 0.5\n    silence_s: float = 1\n", 4)
     alias = "AliasChoices('gate', 'vad_threshold')"
     check(f"    gate: float = Field(0.5, validation_alias={alias})\n    silence_s: float = 1\n")
 
 
+@pytest.mark.in_memory
 def test_another_class_of_the_release_can_have_the_setting(check: Check, tmp_path: Path) -> None:
     rest = (
         "from tars_settings import Settings\nclass Rest(Settings, service='stt-worker'):\n    vad_threshold: float = 1"
@@ -97,18 +102,21 @@ def test_another_class_of_the_release_can_have_the_setting(check: Check, tmp_pat
     check("    silence_s: float = 1\n", 0, "next_rest:Rest")
 
 
+@pytest.mark.in_memory
 def test_a_value_of_another_service_is_not_lost(check: Check, ann: Person, workers: Workers) -> None:
     workers.join("kitchen", TtsSettings)
     ann.type("push", "_all", "voice=joe")
     check(SAME)
 
 
+@pytest.mark.in_memory
 def test_a_new_required_setting_stops_the_release(check: Check, ann: Person) -> None:
     assert "needs a value for language, which is new and has no default" in check(SAME + "    language: str\n", 1)
     ann.type("push", "stt-worker", "language=de", "--yes")
     check(SAME + "    language: str\n")
 
 
+@pytest.mark.in_memory
 def test_the_environment_of_ci_has_only_required_settings(check: Check, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("STT_SILENCE_S", "1")
     check(LOWER, 1)
@@ -123,6 +131,7 @@ def test_a_program_that_joins_at_its_import_does_not_become_a_worker(check: Chec
     assert len(ann.read("status", "stt-worker")["workers"]) == 2
 
 
+@pytest.mark.in_memory
 def test_secrets_stay_secret(check: Check, ann: Person) -> None:
     ann.type("push", "stt-worker", "api_key=hunter2")
     output = check(SAME + "    api_key: SecretStr = Field('', max_length=3)\n", 1)
@@ -130,6 +139,7 @@ def test_secrets_stay_secret(check: Check, ann: Person) -> None:
     assert "hunter2" not in output
 
 
+@pytest.mark.in_memory
 @pytest.mark.parametrize(
     ("path", "message"),
     [

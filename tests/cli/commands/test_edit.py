@@ -190,6 +190,7 @@ def test_edit_pushes_what_was_changed(ann: Person, join: Join, tmp_path: Path) -
     assert "sesame" not in (tmp_path / "shown").read_text()
 
 
+@pytest.mark.in_memory
 @pytest.mark.parametrize(
     ("substitution", "error"),
     [
@@ -213,6 +214,7 @@ def test_edit_explains_an_error_once_and_pushes_nothing(
     assert kitchen.current.silence_s == 2
 
 
+@pytest.mark.in_memory
 @pytest.mark.parametrize("substitutions", [(), ("d",)], ids=["unchanged", "emptied"])
 def test_edit_without_a_change_pushes_nothing(
     ann: Person, join: Join, tmp_path: Path, substitutions: tuple[str, ...]
@@ -231,6 +233,7 @@ def test_edit_offers_the_text_again_after_an_error(ann: Person, join: Join, tmp_
     assert kitchen.current.vad_threshold == 0.7
 
 
+@pytest.mark.in_memory
 @pytest.mark.parametrize(
     ("editor", "problem"), [("false", "exit code 1"), ("/nowhere", "No such file or directory"), ("'", "No closing")]
 )

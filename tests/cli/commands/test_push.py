@@ -4,23 +4,17 @@ import signal
 import subprocess
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tars_settings import Settings
 from tars_settings.protocol.status import Status
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import OldSttSettings, Person, SttSettings, invent_worker
 from tests.support.waiting import wait_until
 
 Join = Callable[..., Any]
-
-
-class RobotSettings(Settings, service="robot"):
-    pause: timedelta = timedelta(seconds=5)
 
 
 class NewSttSettings(SttSettings, service="stt-worker"):
@@ -61,32 +55,7 @@ def test_ctrl_c_does_not_hide_that_the_push_is_published(ann: Person, join: Join
     assert ann.read("get", "stt-worker", "vad_threshold") == 0.6
 
 
-@pytest.mark.parametrize(
-    ("arguments", "message"),
-    [
-        (["stt-wroker", "vad_threshold=0.6"], "Did you mean stt-worker?"),
-        (["stt-worker", "vad_treshold=0.6"], "Did you mean vad_threshold?"),
-        (["stt-worker", "vad_threshold=6"], "vad_threshold must be at most 1"),
-    ],
-)
-def test_a_typing_error_pushes_nothing(ann: Person, join: Join, arguments: list[str], message: str) -> None:
-    """O2."""
-    join("kitchen")
-    output = ann.type("push", *arguments, exit_code=1)
-    assert message in output
-    assert "--yes" not in output, "it would push what no worker can use"
-    assert ann.read("history", "stt-worker") == []
-
-
-def test_a_service_that_does_not_exist_yet_can_be_prepared(ann: Person) -> None:
-    assert "To push it anyway, add --yes." in ann.type("push", "new-worker", "volume=7", exit_code=1)
-    output = ann.type("push", "new-worker", "volume=7", "--yes")
-    assert "no worker is online" in output
-    assert "no worker of new-worker has ever joined" in output
-    assert ann.read("get", "new-worker", "volume", "--reveal") == 7
-    assert ann.read("get", "new-worker", "volume") == "**********", "it could be a secret"
-
-
+@pytest.mark.in_memory
 def test_a_refusal_says_who_why_and_how_to_take_the_push_back(ann: Person, join: Join) -> None:
     kitchen, attic = join("kitchen"), join("attic", OldSttSettings)
     output = ann.type("push", "stt-worker", "vad_threshold=0.9", "--yes", exit_code=1)
@@ -101,36 +70,6 @@ def test_on_a_terminal_a_refused_push_can_be_taken_back_at_once(ann: Person, joi
     rollback, _ = ann.read("history", "stt-worker")
     assert f"Push {rollback['epoch']} to stt-worker: 2 of 2 workers use it." in shown
     assert kitchen.current.vad_threshold == 0.5
-
-
-def test_a_worker_that_keeps_its_own_value_is_named(ann: Person, join: Join) -> None:
-    join("kitchen", STT_SILENCE_S="3")
-    result = ann.read("push", "stt-worker", "silence_s=2")
-    assert [(hidden["worker"], hidden["key"]) for hidden in result["hidden"]] == [("stt-worker@kitchen", "silence_s")]
-    assert result["applied"] == []
-
-
-def test_a_scope_that_keeps_its_own_value_is_named(ann: Person, join: Join) -> None:
-    kitchen = join("kitchen")
-    ann.type("push", "stt-worker@kitchen", "vad_threshold=0.6")
-    text = ann.type("push", "stt-worker", "vad_threshold=0.7")
-    assert "0 of 1 workers use it" in text
-    assert "keeps vad_threshold = 0.6, the value of stt-worker@kitchen" in text
-    kitchen.close()
-    text = ann.type("push", "stt-worker", "vad_threshold=0.75")
-    assert "stt-worker@kitchen  has a value of its own for vad_threshold, which stays in force there" in text
-    assert "has a value of its own" not in ann.type("push", "stt-worker@kitchen", "vad_threshold=0.8")
-    ann.type("unset", "stt-worker@kitchen", "vad_threshold")
-    assert "has a value of its own" not in ann.type("push", "stt-worker", "vad_threshold=0.9")
-
-
-def test_a_dry_run_shows_old_and_new_values_and_changes_nothing(ann: Person, join: Join) -> None:
-    join("kitchen")
-    assert ann.read("push", "stt-worker", "vad_threshold=0.6", "api_key=sesame", "--dry-run")["changes"] == [
-        {"key": "vad_threshold", "present": 0.5, "new": 0.6, "is_unset": False},
-        {"key": "api_key", "present": None, "new": "**********", "is_unset": False},
-    ]
-    assert ann.read("history", "stt-worker") == []
 
 
 def test_a_worker_that_goes_offline_before_its_answer_is_named(ann: Person, join: Join, broker: Mosquitto) -> None:
@@ -181,34 +120,13 @@ def test_on_a_terminal_a_push_that_ends_a_worker_can_be_taken_back(ann: Person, 
     assert kitchen.current.vad_threshold == 0.5
 
 
-def test_a_push_can_require_that_nobody_pushed_meanwhile(ann: Person, join: Join) -> None:
-    join("kitchen")
-    ann.type("push", "stt-worker", "vad_threshold=0.6", "--expect-epoch", 0)
-    assert "has number 1, not 0" in ann.type("push", "stt-worker", "silence_s=2", "--expect-epoch", 0, exit_code=1)
-
-
 def test_a_forgotten_equals_sign_is_an_error_and_not_a_question(ann: Person, join: Join) -> None:
     join("kitchen")
     shown = ann.type_on_terminal("push", "stt-worker", "vad_threshold", "0.9", answers={": ": "sesame"})
     assert shown.startswith("Error: stt-worker has no setting 0.9.")
 
 
-@pytest.mark.parametrize("text", ["10m", "600", "PT10M"])
-def test_a_duration_can_be_typed_in_several_ways(ann: Person, join: Join, text: str) -> None:
-    """O8."""
-    robot = join("kitchen", RobotSettings)
-    ann.type("push", "robot", f"pause={text}")
-    assert robot.current.pause == timedelta(minutes=10)
-
-
-def test_a_wrong_duration_is_explained(ann: Person, join: Join) -> None:
-    """O8, O9."""
-    join("kitchen", RobotSettings)
-    assert "pause must be a duration such as 10m" in ann.type("push", "robot", "pause=soon", exit_code=1)
-    assert "'soon' is not a duration" in ann.type("push", "robot", "pause=1s", "--for", "soon", exit_code=2)
-    assert "--for" in ann.type("push", "robot", "pause=1s", "--for", "0s", exit_code=2)
-
-
+@pytest.mark.in_memory
 def test_a_value_that_is_removed_for_a_time_returns(ann: Person, join: Join) -> None:
     kitchen = join("kitchen")
     ann.type("push", "stt-worker", "vad_threshold=0.6")
@@ -217,21 +135,10 @@ def test_a_value_that_is_removed_for_a_time_returns(ann: Person, join: Join) -> 
     wait_until(lambda: kitchen.current.vad_threshold == 0.6)
 
 
+@pytest.mark.in_memory
 def test_a_push_without_changes_is_wrong_usage(ann: Person) -> None:
     assert "KEY=VALUE" in ann.type("push", "stt-worker", exit_code=2)
     assert "vad_threshold has no value" in ann.type("push", "stt-worker", "vad_threshold", exit_code=2)
-
-
-def test_a_command_that_is_typed_twice_is_one_push(ann: Person, join: Join) -> None:
-    join("kitchen")
-    for value in ("0.6", "0.9", "0.9"):
-        result = ann.read("push", "stt-worker", f"vad_threshold={value}")
-    epoch, _ = (push["epoch"] for push in ann.read("history", "stt-worker"))
-    assert (result["epoch"], result["applied"], result["is_unchanged"]) == (epoch, ["stt-worker@kitchen"], True)
-    output = ann.type("push", "stt-worker", "vad_threshold=0.9")
-    assert output == f"Nothing to push: stt-worker has these values from push {epoch}, and 1 of 1 workers use it.\n"
-    ann.type("rollback", "stt-worker")
-    assert ann.read("get", "stt-worker", "vad_threshold") == 0.6
 
 
 def test_equal_pushes_of_two_people_are_taken_back_one_by_one(ann: Person, join: Join, tmp_path: Path) -> None:
@@ -243,28 +150,6 @@ def test_equal_pushes_of_two_people_are_taken_back_one_by_one(ann: Person, join:
     assert kitchen.current.vad_threshold == 0.6
 
 
-def test_a_refused_push_is_tried_again_each_time_and_taken_back_as_one(ann: Person, join: Join) -> None:
-    kitchen, _ = join("kitchen"), join("attic", OldSttSettings)
-    epoch = ann.read("push", "stt-worker", "vad_threshold=0.6")["epoch"]
-    for _ in range(3):
-        result = ann.read("push", "stt-worker", "vad_threshold=0.9", "--yes", exit_code=1)
-        assert result["epoch"] > epoch
-        epoch = result["epoch"]
-        assert result["applied"] == ["stt-worker@kitchen"]
-        assert [refusal["worker"] for refusal in result["refused"]] == ["stt-worker@attic"]
-    ann.type("rollback", "stt-worker")
-    assert kitchen.current.vad_threshold == 0.6
-
-
-def test_a_temporary_value_begins_again_or_becomes_permanent(ann: Person, join: Join) -> None:
-    join("kitchen")
-    first, second, third = (
-        ann.read("push", "stt-worker", "audio.gain=2", *options)["epoch"]
-        for options in [("--for", "1h"), ("--for", "1h"), ()]
-    )
-    assert first < second < third
-
-
 # Unset and rollback
 
 
@@ -274,61 +159,6 @@ def test_unset_returns_to_the_default(ann: Person, join: Join) -> None:
     ann.type("unset", "stt-worker", "vad_threshold")
     assert kitchen.current.vad_threshold == 0.5
     assert ann.read("history", "stt-worker")[0]["unset"] == ["vad_threshold"]
-
-
-@pytest.mark.parametrize(
-    ("key", "exit_code", "message"),
-    [
-        ("silence_s=3", 2, "Write only the name: tars-settings unset stt-worker silence_s"),
-        ("api_key:=null", 2, "Write only the name: tars-settings unset stt-worker api_key"),
-        ("vad threshhold", 1, "stt-worker has no setting vad threshhold. Did you mean vad_threshold?"),
-        ("api_key@file", 1, "stt-worker has no setting api_key@file"),
-    ],
-)
-def test_unset_with_a_wrong_key_changes_nothing_and_says_what_to_type(
-    ann: Person, join: Join, key: str, exit_code: int, message: str
-) -> None:
-    join("kitchen")
-    ann.type("push", "stt-worker", "silence_s=3", "vad_threshold=0.6")
-    output = " ".join(ann.type("unset", "stt-worker", "vad_threshold", key, exit_code=exit_code).split())
-    assert message in output.replace("│ │ ", "")
-    assert "UnsetType" not in output
-    assert ann.read("get", "stt-worker", "vad_threshold") == 0.6
-
-
-def test_no_command_begins_if_one_of_its_keys_is_not_valid(ann: Person, tmp_path: Path) -> None:
-    (tmp_path / "fleet.yaml").write_text("app: {rate: 5}\napp@kitchen: {'rate=6': 1}\n")
-    output = ann.type("apply", tmp_path / "fleet.yaml", "--yes", exit_code=1)
-    assert "'rate=6' is not a valid key: write the name of a setting, such as audio.gain" in output
-    assert "no worker of app has ever joined this fleet" in ann.type("get", "app", "rate", exit_code=1)
-
-
-def test_all_values_of_a_scope_can_be_removed(ann: Person, join: Join) -> None:
-    kitchen = join("kitchen")
-    ann.type("push", "stt-worker@kitchen", "vad_threshold=0.7", "audio.gain=3")
-    ann.type("push", "stt-worker", "silence_s=2")
-    ann.type("push", "old-worker", "volume=7", "--yes")
-    assert ann.read("unset", "stt-worker@kitchen", "--all")["applied"] == ["stt-worker@kitchen"]
-    assert kitchen.current == SttSettings(silence_s=2)
-    assert "does not set anything" in ann.type("unset", "stt-worker@kitchen", "--all")
-    assert "write the KEY of each setting" in ann.type("unset", "stt-worker", exit_code=2)
-    ann.type("unset", "old-worker", "--all")
-    assert ann.read("list") == {"stt-worker": 1}, "old-worker has neither values nor workers"
-
-
-def test_a_value_that_no_worker_knows_can_be_read_and_removed(ann: Person, join: Join) -> None:
-    join("kitchen")
-    ann.type("push", "stt-worker", "volume=6", "--yes")
-    assert ann.type("get", "stt-worker", "volume", "--reveal") == "6\n"
-    ann.type("unset", "stt-worker", "volume")
-    assert "stt-worker has no setting gain." in ann.type("unset", "stt-worker", "gain", exit_code=1)
-
-
-def test_there_is_nothing_to_unset(ann: Person, join: Join) -> None:
-    """O9."""
-    join("kitchen")
-    assert ann.type("unset", "stt-worker", "vad_threshold") == "Nothing to do: stt-worker does not set vad_threshold.\n"
-    assert ann.read("history", "stt-worker") == []
 
 
 def test_rollback_takes_one_push_back_or_returns_to_a_former_state(ann: Person, join: Join) -> None:
@@ -357,16 +187,6 @@ def test_a_rollback_that_is_typed_twice_is_one_rollback(ann: Person, join: Join,
     assert kitchen.current.vad_threshold == 0.6
 
 
-def test_a_rollback_can_be_taken_back_with_its_number(ann: Person, join: Join) -> None:
-    kitchen = join("kitchen")
-    ann.type("push", "stt-worker", "vad_threshold=0.9")
-    epoch = ann.read("rollback", "stt-worker")["epoch"]
-    assert "already" not in ann.type("rollback", "stt-worker", epoch)
-    assert kitchen.current.vad_threshold == 0.9
-    ann.type("rollback", "stt-worker")
-    assert kitchen.current.vad_threshold == 0.9, "the last push was a rollback, too"
-
-
 def test_rollback_takes_back_no_push_of_a_colleague_and_finds_the_way_to_each_value(
     ann: Person, join: Join, tmp_path: Path
 ) -> None:
@@ -382,26 +202,6 @@ def test_rollback_takes_back_no_push_of_a_colleague_and_finds_the_way_to_each_va
     assert (kitchen.current.vad_threshold, kitchen.current.silence_s) == (0.5, 2)
 
 
-def test_a_value_that_was_replaced_and_pushed_again_belongs_to_the_later_push(ann: Person, join: Join) -> None:
-    join("kitchen")
-    for value in ("0.1", "0.2", "0.1"):
-        ann.type("push", "stt-worker", f"vad_threshold={value}")
-    assert "later pushes have replaced all values" in ann.type("rollback", "stt-worker", 1, exit_code=1)
-
-
-def test_a_temporary_value_that_is_taken_back_ends_everywhere_at_once(ann: Person, join: Join) -> None:
-    kitchen, _ = join("kitchen"), join("attic", OldSttSettings)
-    for _ in range(2):
-        ann.type("push", "stt-worker", "vad_threshold=0.9", "--for", "1h", "--yes", exit_code=1)
-    assert kitchen.current.vad_threshold == 0.9
-    assert ann.read("rollback", "stt-worker")["is_ok"]
-    assert kitchen.current.vad_threshold == 0.5
-    assert "end vad_threshold" in ann.type("history", "stt-worker")
-    ann.type("push", "stt-worker", "vad_threshold=0.7", "--for", "2s")
-    wait_until(lambda: kitchen.current.vad_threshold == 0.5)
-    assert "have ended already" in ann.type("rollback", "stt-worker", exit_code=1)
-
-
 def test_on_a_terminal_rollback_shows_what_it_signs(ann: Person, join: Join) -> None:
     """S2."""
     kitchen = join("kitchen")
@@ -412,6 +212,7 @@ def test_on_a_terminal_rollback_shows_what_it_signs(ann: Person, join: Join) -> 
     assert kitchen.current.vad_threshold == 0.2
 
 
+@pytest.mark.in_memory
 def test_a_worker_without_the_setting_is_not_counted(ann: Person, join: Join) -> None:
     join("kitchen")
     join("hall", NewSttSettings)
@@ -422,12 +223,3 @@ def test_a_worker_without_the_setting_is_not_counted(ann: Person, join: Join) ->
     assert "1 of 2 workers use it" in text
     assert "has no setting language" in text
     assert ann.read("push", "_all", "language=en", "--yes")["unknown"] == []
-
-
-def test_a_typing_error_is_found_although_another_program_has_no_settings(ann: Person, join: Join) -> None:
-    class PlainSettings(Settings, service="stt-worker"):
-        pass
-
-    join("kitchen")
-    join("hall", PlainSettings)
-    assert "Did you mean silence_s?" in ann.type("push", "stt-worker", "silence=2", exit_code=1)

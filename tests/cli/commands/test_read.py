@@ -17,7 +17,6 @@ import pytest
 from msgspec.structs import replace
 from pydantic import AliasChoices, Field, ValidationError
 
-import tars_settings
 from tars_settings import Fleet, PushResult, Settings, fetch, join
 from tars_settings.cli import output
 from tars_settings.fleet import observer
@@ -30,11 +29,13 @@ from tests.support.waiting import wait_for_worker, wait_until
 Join = Callable[..., Any]
 
 
+@pytest.mark.in_memory
 def test_without_a_service_list_shows_all_services(ann: Person, join: Join) -> None:
     join("kitchen"), join("hall"), join("kitchen", TtsSettings)
     assert ann.read("list") == {"stt-worker": 2, "tts-worker": 1}
 
 
+@pytest.mark.in_memory
 def test_a_new_fleet_has_no_workers(ann: Person) -> None:
     assert ann.type("status") == "There are no workers yet.\n"
     assert ann.type("list") == "There are no services yet.\n"
@@ -71,6 +72,7 @@ main()
     assert (done.returncode, done.stderr) == (130, "")
 
 
+@pytest.mark.in_memory
 def test_the_page_needs_a_port_that_exists(ann: Person) -> None:
     assert "--port" in ann.type("ui", "--port", 80000, exit_code=2)
 
@@ -107,30 +109,7 @@ def test_list_shows_values_types_and_who_set_them(ann: Person, join: Join) -> No
     assert re.split("  +", next_line)[3] == "default"
 
 
-def test_the_list_has_what_the_author_of_the_class_wrote(ann: Person, join: Join) -> None:
-    class CloudSettings(Settings, service="cloud"):
-        region: str = Field(
-            default="eu",
-            pattern="[a-z]{2}",
-            description="Where it runs.",
-            examples=["eu", "us"],
-            json_schema_extra={"help": "Far regions are slow."},
-        )
-
-    join("kitchen", CloudSettings), join("kitchen", TtsSettings)
-    (setting,) = ann.read("list", "cloud")
-    assert (setting["help"], setting["examples"], setting["pattern"]) == (
-        "Far regions are slow.",
-        ["eu", "us"],
-        "[a-z]{2}",
-    )
-    assert "text like [a-z]{2}  default  Where it runs. Far regions are slow. Examples: eu, us" in ann.type(
-        "list", "cloud", "slow"
-    )
-    services = {setting["key"]: setting["services"] for setting in ann.read("list", "_all")}
-    assert services == {"region": ["cloud"], "voice": ["tts-worker"], "log_level": ["tts-worker"]}
-
-
+@pytest.mark.in_memory
 def test_a_table_is_cut_before_it_floods_the_terminal(ann: Person, join: Join, monkeypatch: pytest.MonkeyPatch) -> None:
     join("kitchen")
     monkeypatch.setattr(output, "MAX_ROWS", 2)
@@ -152,54 +131,12 @@ def test_a_table_that_fits_needs_no_library(
     assert "x" * 200 in capsys.readouterr().out
 
 
-def test_words_filter_the_list(ann: Person, join: Join) -> None:
-    join("kitchen")
-    assert [setting["key"] for setting in ann.read("list", "stt-worker", "Silence", "sentence")] == ["silence_s"]
-
-
-def test_a_limit_is_written_as_it_is_checked(tars_fleet: InMemoryFleet, tmp_path: Path) -> None:
-    class PoolSettings(Settings, service="pool"):
-        size: int = Field(default=1, gt=0, lt=9)
-        retries: int = Field(default=1, ge=0, le=9)
-
-    with tars_settings.join(PoolSettings):
-        wait_for_worker(tars_fleet, "pool")
-        text = Person("ann", tmp_path).type("list", "pool")
-    assert "integer above 0 below 9" in text
-    assert "integer from 0 to 9" in text
-
-
-def test_a_list_without_a_match_says_so(ann: Person, join: Join) -> None:
-    join("kitchen")
-    assert "No setting of stt-worker has the words smpt." in ann.type("list", "stt-worker", "smpt")
-    assert ann.read("list", "stt-worker", "smpt") == []
-
-
-def test_advanced_settings_appear_on_request_or_when_they_are_set(ann: Person, join: Join) -> None:
-    join("kitchen")
-
-    def is_listed(*options: str) -> bool:
-        return "chunk_bytes" in [setting["key"] for setting in ann.read("list", "stt-worker", *options)]
-
-    assert not is_listed()
-    assert is_listed("--all")
-    assert is_listed("chunk")
-    ann.type("push", "stt-worker", "chunk_bytes=1024")
-    assert is_listed()
-
-
 def test_get_prints_the_value_alone(ann: Person, join: Join) -> None:
     join("kitchen")
     ann.type("push", "stt-worker", "audio.gain=3", "audio.device=usb mic")
     assert ann.type("get", "stt-worker", "audio.device") == "usb mic\n"
     assert ann.read("get", "stt-worker", "audio.gain") == 3
     assert ann.read("get", "stt-worker", "audio") == {"audio.gain": 3, "audio.device": "usb mic"}
-
-
-@pytest.mark.parametrize("command", ["list", "history", "schema", "status", "watch"])
-def test_an_unknown_service_gets_the_nearest_name(ann: Person, join: Join, command: str) -> None:
-    join("kitchen")
-    assert "Did you mean stt-worker?" in ann.type(command, "stt-wroker", exit_code=1)
 
 
 def test_explain_names_every_scope_and_the_workers_that_differ(ann: Person, join: Join) -> None:
@@ -235,6 +172,7 @@ def test_status_fails_while_a_worker_refuses_a_value(ann: Person, join: Join) ->
     }
 
 
+@pytest.mark.in_memory
 def test_status_shows_how_long_a_temporary_value_applies(ann: Person, join: Join) -> None:
     join("kitchen")
     ann.type("push", "stt-worker", "log_level=DEBUG", "--for", "1h")
@@ -328,13 +266,6 @@ def test_a_fleet_with_too_many_workers_says_that_some_are_missing(
     assert ann.read("status", exit_code=0)["problems"] == []
     invent_worker(ann.fleet, broker, "hall", Status("ready", at=int(time.time())))
     assert "more than 2 workers" in ann.type("status", exit_code=1)
-
-
-def test_settings_have_types_while_all_workers_are_offline(ann: Person, join: Join) -> None:
-    join("kitchen").close()
-    ann.type("push", "stt-worker", "api_key=sesame", "log_level=DEBUG")
-    assert ann.read("list", "stt-worker", "backend")[0]["value"] == "**********"
-    assert ann.read("get", "stt-worker", "log_level") == "DEBUG"
 
 
 def test_watch_shows_pushes_and_answers(ann: Person, join: Join) -> None:

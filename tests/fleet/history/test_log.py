@@ -97,6 +97,7 @@ def test_a_journal_revision_is_not_part_of_the_push_with_the_same_epoch() -> Non
     assert [assignment.key for assignment in list_assignments(new_store(message(topic, [journal])), SERVICE)] == ["a"]
 
 
+@pytest.mark.in_memory
 def test_the_log_is_searched_by_time_person_and_words(ann: Person, join: Callable[..., object]) -> None:
     join("kitchen")
     ann.type("push", "stt-worker", "vad_threshold=0.6", "--reason", "noisy kitchen")
@@ -110,6 +111,7 @@ def test_the_log_is_searched_by_time_person_and_words(ann: Person, join: Callabl
     assert ann.read("history", "--by", "ben") == ann.read("history", "--since", "2100-01-31") == []
 
 
+@pytest.mark.in_memory
 @pytest.mark.parametrize("since", ["soon", "2026-13-01"])
 def test_a_time_that_is_not_clear_is_refused(ann: Person, since: str) -> None:
     assert "write yesterday, a date" in ann.type("history", "--since", since, exit_code=2).replace("\n", " ")

@@ -1,9 +1,17 @@
 """A rollback restores what workers had, and a reason is free text."""
 
+from collections.abc import Callable
+from typing import Any
+
 import pytest
 
 from tars_settings import PushError, Settings, join
-from tests.support.command_line import Person
+from tests.support.command_line import OldSttSettings, Person
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.in_memory
+
+Join = Callable[..., Any]
 
 
 class AppSettings(Settings, service="app"):
@@ -88,3 +96,46 @@ def test_a_canary_rollout_warns_of_entries_that_only_the_final_push_removes(tars
     output = Person("ann", tmp_path).type("push", "app", 'levels:={"new":2}', "--first", "test", "--after", "2s")
     assert "The canary stages keep levels.old" in output
     assert live.current.levels == {"new": 2}
+
+
+def test_a_refused_push_is_tried_again_each_time_and_taken_back_as_one(ann: Person, join: Join) -> None:
+    kitchen, _ = join("kitchen"), join("attic", OldSttSettings)
+    epoch = ann.read("push", "stt-worker", "vad_threshold=0.6")["epoch"]
+    for _ in range(3):
+        result = ann.read("push", "stt-worker", "vad_threshold=0.9", "--yes", exit_code=1)
+        assert result["epoch"] > epoch
+        epoch = result["epoch"]
+        assert result["applied"] == ["stt-worker@kitchen"]
+        assert [refusal["worker"] for refusal in result["refused"]] == ["stt-worker@attic"]
+    ann.type("rollback", "stt-worker")
+    assert kitchen.current.vad_threshold == 0.6
+
+
+def test_a_rollback_can_be_taken_back_with_its_number(ann: Person, join: Join) -> None:
+    kitchen = join("kitchen")
+    ann.type("push", "stt-worker", "vad_threshold=0.9")
+    epoch = ann.read("rollback", "stt-worker")["epoch"]
+    assert "already" not in ann.type("rollback", "stt-worker", epoch)
+    assert kitchen.current.vad_threshold == 0.9
+    ann.type("rollback", "stt-worker")
+    assert kitchen.current.vad_threshold == 0.9, "the last push was a rollback, too"
+
+
+def test_a_value_that_was_replaced_and_pushed_again_belongs_to_the_later_push(ann: Person, join: Join) -> None:
+    join("kitchen")
+    for value in ("0.1", "0.2", "0.1"):
+        ann.type("push", "stt-worker", f"vad_threshold={value}")
+    assert "later pushes have replaced all values" in ann.type("rollback", "stt-worker", 1, exit_code=1)
+
+
+def test_a_temporary_value_that_is_taken_back_ends_everywhere_at_once(ann: Person, join: Join) -> None:
+    kitchen, _ = join("kitchen"), join("attic", OldSttSettings)
+    for _ in range(2):
+        ann.type("push", "stt-worker", "vad_threshold=0.9", "--for", "1h", "--yes", exit_code=1)
+    assert kitchen.current.vad_threshold == 0.9
+    assert ann.read("rollback", "stt-worker")["is_ok"]
+    assert kitchen.current.vad_threshold == 0.5
+    assert "end vad_threshold" in ann.type("history", "stt-worker")
+    ann.type("push", "stt-worker", "vad_threshold=0.7", "--for", "2s")
+    wait_until(lambda: kitchen.current.vad_threshold == 0.5)
+    assert "have ended already" in ann.type("rollback", "stt-worker", exit_code=1)
