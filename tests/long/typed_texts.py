@@ -199,7 +199,7 @@ def _read_environment(model: type[Settings], text: str) -> Any:
 
 
 def _push(model: type[Settings], schema: Schema, value: Any) -> Any:
-    if ValueValidator(schema.find("value")).find_error(value):
+    if ValueValidator(schema.find("value")).validation_error(value):
         return REFUSED
     sent = msgspec.json.decode(msgspec.json.encode(value))
     snapshot = build_snapshot(model, read_local_values(model), push(1, {"value": sent}))
