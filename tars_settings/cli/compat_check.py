@@ -3,8 +3,9 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache
 
+from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.workers import Note, Worker
+from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.status import Refusal, Status
 from tars_settings.settings.model import Settings

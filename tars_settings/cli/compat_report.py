@@ -14,7 +14,7 @@ from tars_settings.cli.compat_check import rehearse_release
 from tars_settings.cli.display import list_notes
 from tars_settings.cli.output import DIFFERENT, Result
 from tars_settings.fleet.fleet import Fleet, require_snapshot
-from tars_settings.fleet.snapshot.workers import Note
+from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.settings.model import Settings, read_local_values, service_name
 from tars_settings.settings.provenance import LocalValues
 

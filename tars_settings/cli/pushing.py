@@ -13,8 +13,8 @@ from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.in_use import ask_worker
 from tars_settings.fleet.push.pending import PushResult
 from tars_settings.fleet.snapshot.masking import masked_settings
+from tars_settings.fleet.snapshot.notes import Note, to_note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.workers import Note, to_note
 from tars_settings.protocol.names import KeySet, overlap
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 

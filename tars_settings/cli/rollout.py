@@ -12,7 +12,7 @@ from tars_settings.errors import ObjectionError
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.rollout import Rollout
-from tars_settings.fleet.snapshot.workers import Note
+from tars_settings.fleet.snapshot.notes import Note
 
 
 def run_rollout(

@@ -16,8 +16,9 @@ from tars_settings.errors import BrokerError, ObjectionError, PushError
 from tars_settings.fleet.fleet import Fleet, departures, require_snapshot
 from tars_settings.fleet.history.log import CANARY_MARGIN_S, Changes
 from tars_settings.fleet.push.pending import PushResult
+from tars_settings.fleet.snapshot.notes import Note, read_report
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.workers import Note, Worker, read_report
+from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.merge import Assignment, PushId, look_up
 from tars_settings.protocol.names import KeySet, overlap, quote_name
 from tars_settings.protocol.reasons import canary_marker, with_note

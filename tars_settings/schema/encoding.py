@@ -1,6 +1,7 @@
-"""Python values as the JSON that is pushed.
+"""Encoding of Python values as the JSON values in a push.
 
-Commands push texts and numbers. So this module does not load pydantic, and knows its objects by their attributes.
+The CLI pushes only strings and numbers, so this module avoids importing pydantic and recognises its objects by duck
+typing.
 """
 
 from collections.abc import Mapping, Sequence, Set
@@ -16,15 +17,15 @@ from tars_settings.protocol.lines import is_nested_too_deeply
 from tars_settings.schema.model import Schema
 
 _OLD_DECIMAL = [("number", ""), ("string", "")]
-"""The types and formats by which workers with 0.1.0 describe a decimal number."""
+"""The types and formats with which 0.1.0 workers describe a `Decimal`."""
 
 
 def encode_value(key: str, value: Any) -> Any:
-    """Return a Python value as the JSON that is pushed for a key. Raises PushError."""
+    """Return the JSON value to push for a Python value. Raises PushError if it cannot be encoded."""
     try:
         text = msgspec.json.encode(to_json(value))
-        if not is_nested_too_deeply(text):  # Otherwise, what follows could raise RecursionError.
-            return msgspec.json.decode(text)  # raises for half a character
+        if not is_nested_too_deeply(text):  # Later processing could raise RecursionError.
+            return msgspec.json.decode(text)  # Raises on a lone surrogate.
     except RecursionError:
         pass
     except (TypeError, ValueError) as error:
@@ -33,9 +34,9 @@ def encode_value(key: str, value: Any) -> Any:
 
 
 def to_json(value: Any) -> Any:
-    """Return a Python value as JSON. Secrets are revealed, because pushes are encrypted.
+    """Convert a Python value to a JSON value. Secrets are unwrapped, because pushes are encrypted.
 
-    Raises ValueError, TypeError or RecursionError if JSON cannot express the value.
+    Raises ValueError, TypeError or RecursionError if JSON cannot represent the value.
     """
     if hasattr(value, "get_secret_value"):
         return to_json(value.get_secret_value())
@@ -48,8 +49,8 @@ def to_json(value: Any) -> Any:
     if isinstance(value, Sequence | Set) and not isinstance(value, str | bytes | bytearray):
         return [to_json(inner) for inner in value]
     if isinstance(value, float) and not isfinite(value):
-        return str(value)  # pydantic takes `inf` and `nan` for a number, and JSON does not have them.
-    from pydantic_core import to_jsonable_python  # not needed to read values
+        return str(value)  # JSON has no `inf` or `nan`, but pydantic parses these strings as floats.
+    from pydantic_core import to_jsonable_python  # Deferred: read-only commands do not need it.
 
     return to_jsonable_python(value)
 
@@ -59,9 +60,9 @@ def _is_model(value: Any) -> bool:
 
 
 def is_ambiguous(parts: Sequence[Schema], value: Any) -> bool:
-    """Return whether workers could take the JSON of a Python value for a value of another type.
+    """Return whether workers could decode the JSON form of a Python value as a different type.
 
-    JSON has no dates, for example. If a setting can be a date or a text, a date would arrive as a text.
+    For example, JSON has no dates, so a date pushed to a `date | str` setting would arrive as a string.
     """
     if isinstance(value, str | int | dict | None) or _is_model(value) or (isinstance(value, float) and isfinite(value)):
         return False

@@ -1,4 +1,4 @@
-"""Names of settings as people write them: keys in any usual form, or variables of a worker's environment."""
+"""Resolution of user-supplied names, such as alternative spellings and environment variables, to setting keys."""
 
 import difflib
 import re
@@ -11,9 +11,9 @@ from tars_settings.schema.model import EnvOptions, Schema
 
 
 def find_keys(schemas: Sequence[Schema], names: Iterable[str]) -> dict[str, str]:
-    """Return the keys of settings by the names that a person used. A name that no single setting has is its own key.
+    """Map user-supplied names to setting keys. An unknown or ambiguous name maps to itself.
 
-    A key can be typed in capitals, with hyphens, or as the name of its environment variable.
+    A name may be in upper case, use hyphens, or be the setting's environment variable.
     """
     result = {name: name for name in names}
     if unknown := [name for name in result if not any(schema.find(name) for schema in schemas)]:
@@ -34,16 +34,16 @@ def find_keys(schemas: Sequence[Schema], names: Iterable[str]) -> dict[str, str]
 
 
 def _with_dots(name: str) -> Iterator[str]:
-    """Yield the keys that a name means if its last dots belong to an entry, as in `limits.gpt-4.1`."""
+    """Yield the keys that result if the trailing dots are part of a dict entry's name, as in `limits.gpt-4.1`."""
     parts = name.split(".")
     for length in range(1, len(parts) - 1):
         yield join_names([*parts[:length], ".".join(parts[length:])])
 
 
 def suggest(name: str, known: Iterable[str]) -> str:
-    """Return a question with the known name that is most similar, or an empty text.
+    """Return a "Did you mean" hint with the closest known name, or an empty string.
 
-    The last part of a key or of a worker is enough, and so is the beginning of a name.
+    A prefix of a name matches, and so does the last component of a key or worker name.
     """
     by_name = {_fold(form): other for other in known for form in (re.split("[.@]", other)[-1], other)}
     folded = _fold(name)
@@ -52,15 +52,15 @@ def suggest(name: str, known: Iterable[str]) -> str:
 
 
 def assign_variables(schema: Schema, texts: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
-    """Return the texts of a .env file by key, as the settings class reads them, and the names that it does not use.
+    """Map the variables of a .env file to keys, as the settings class would. Setting keys are valid names too.
 
-    A name can also be a key.
+    Returns the strings by key, and the names that match no setting.
     """
     env = schema.env or EnvOptions()
     fold = str if env.case_sensitive else str.lower
     names = {fold(name): name for name, text in texts.items() if text or not env.ignore_empty}
     used: set[str] = set()
-    """One name can set several settings."""
+    """Tracked separately from `names`, because one variable can set several settings."""
     values: dict[str, str] = {}
     for key, part in schema.settings():
         has_entries = env.nested_delimiter and any(option.type == "object" for option in part.options)
@@ -68,7 +68,7 @@ def assign_variables(schema: Schema, texts: Mapping[str, str]) -> tuple[dict[str
             if variable in names:
                 values.setdefault(key, texts[names[variable]])
                 used.add(variable)
-            start = variable + env.nested_delimiter  # such as LABELS__ROOM for a dict
+            start = variable + env.nested_delimiter  # For example LABELS__ROOM, an entry of a dict.
             for name in [name for name in names if has_entries and name.startswith(start) and name not in used]:
                 inner = f"{key}.{join_names(name.removeprefix(start).split(env.nested_delimiter))}"
                 if schema.find(inner):
@@ -81,5 +81,5 @@ def assign_variables(schema: Schema, texts: Mapping[str, str]) -> tuple[dict[str
 
 
 def _fold(name: str) -> str:
-    """Return the form in which names are compared: `Größe` can be written in two ways, and `a-b` means `a_b`."""
+    """Normalise a name for comparison: ignore case and Unicode composition, and treat `a-b` as `a_b`."""
     return re.sub(r"[-\s]", "_", unicodedata.normalize("NFKC", name).casefold())

@@ -1,6 +1,6 @@
-"""The schema of a service as operators read it: which settings there are, and what they take.
+"""The data model of a service's schema: its settings, their types and their constraints.
 
-Workers publish it: see `schema_builder`.
+Workers generate the schema with `schema_builder` and publish it for operators.
 """
 
 from collections import defaultdict
@@ -21,7 +21,7 @@ _FORMATS = {"duration": "duration", "date": "date", "time": "time", "date-time":
 
 
 class EnvOptions(Struct, frozen=True, rename="camel", omit_defaults=True):
-    """The options of a settings class that change what a .env file means."""
+    """The options of a settings class that affect how a .env file is parsed."""
 
     case_sensitive: bool = False
     nested_delimiter: str = ""
@@ -31,9 +31,9 @@ class EnvOptions(Struct, frozen=True, rename="camel", omit_defaults=True):
 
 
 class Schema(Struct, frozen=True, rename="camel", omit_defaults=True):
-    """A JSON Schema, or a part of one, with the keywords that matter for settings and without references.
+    """A JSON Schema or subschema, limited to the keywords that settings need and without references.
 
-    Any member of the fleet can have written it, so code that reads it must limit its own work.
+    Any fleet member can publish a schema, so code that reads one must bound its work.
     """
 
     type: str = ""
@@ -61,37 +61,41 @@ class Schema(Struct, frozen=True, rename="camel", omit_defaults=True):
 
     examples: tuple[Any, ...] = ()
 
-    # The rest is not part of JSON Schema.
+    # Extensions to JSON Schema.
     help: str = ""
-    """A longer text than the description: `Field(json_schema_extra={"help": "..."})`."""
+    """Extended help, in addition to the description: `Field(json_schema_extra={"help": "..."})`."""
     secret: bool | None = None
-    """False if the setting is not secret, for any name: `Field(json_schema_extra={"secret": False})`."""
+    """False marks the setting as not secret, whatever its name: `Field(json_schema_extra={"secret": False})`."""
     variable: str = ""
     """The environment variable that overrides the setting on a worker."""
     variables: tuple[str, ...] = ()
-    """All of these variables, if there are several."""
+    """All such environment variables, if there is more than one."""
     names: tuple[str, ...] = ()
-    """The names that pydantic takes for a field in place of its own name."""
+    """The field's validation aliases."""
     parser: str = ""
-    """Not empty if code of the class reads the value, so that the schema does not say which texts are valid: `text` if
-    this code gets every text as it is, `json` if pydantic-settings decodes lists and objects before."""
+    """Set if the class parses the value with custom code, so that the schema cannot tell which strings are valid.
+
+    `text` if that code receives the raw string, `json` if pydantic-settings first decodes lists and objects.
+    """
     common: str = ""
-    """The name that several classes of a program have for settings with different variables. Each of these settings has
-    the name of its variable. The common name is also a setting, which changes all of them."""
+    """The field name shared by settings in several classes of an application that have different variables.
+
+    Each such setting is keyed by its variable. The shared name is a setting too, and sets all of them.
+    """
     env: EnvOptions | None = None
-    """Only the schema of a whole class has it."""
+    """Set only on the root schema of a class."""
     advanced: bool = False
-    """True if few people need the setting: `Field(json_schema_extra={"advanced": True})`."""
+    """Marks an advanced setting: `Field(json_schema_extra={"advanced": True})`."""
     unit: str = ""
     """The unit of a number: `Field(json_schema_extra={"unit": "Hz"})`."""
     restart: bool = False
-    """True if workers read the setting only at their start: `Field(json_schema_extra={"restart": True})`."""
+    """Marks a setting that workers read only at startup: `Field(json_schema_extra={"restart": True})`."""
     local: bool = False
-    """True if the fleet can never set it: `Field(json_schema_extra={"local": True})`."""
+    """Marks a setting that cannot be pushed: `Field(json_schema_extra={"local": True})`."""
 
     @property
     def options(self) -> "tuple[Schema, ...]":
-        """The members of a union, or the schema itself. The text of a decimal number is not a member of its own."""
+        """The members of a union, or else the schema itself. The string form of a `Decimal` is omitted."""
         members = self.any_of or self.one_of
         return tuple(member for member in members if member != DECIMAL_TEXT) or (self,)
 
@@ -102,18 +106,18 @@ class Schema(Struct, frozen=True, rename="camel", omit_defaults=True):
 
     @property
     def choices(self) -> tuple[Any, ...]:
-        """The only valid values. Empty if the values are not listed."""
+        """The allowed values of an enum or constant. Empty for other types."""
         return self.enum if self.const is UNSET else (self.const,)
 
     @property
     def can_sound_secret(self) -> bool:
-        """Whether a name that sounds like a secret counts. That of a path, a duration or a choice does not."""
+        """Whether a secret-sounding name makes the setting secret. It does not for a path, duration or choice."""
         return self.secret is not False and any(
             option.format in ("", "binary") and not option.choices for option in self.options
         )
 
     def secret_name(self, key: str) -> str:
-        """Return the part of a key that decides whether its value is secret by name. Empty if no part does."""
+        """Return the part of a key to test for a secret-sounding name. Empty if the name is irrelevant."""
         if not any(part.can_sound_secret for part in self.find(key)):
             return ""
         parent, _, name = key.rpartition(".")
@@ -128,7 +132,7 @@ class Schema(Struct, frozen=True, rename="camel", omit_defaults=True):
         return any(option.properties for option in self.options)
 
     def find(self, key: str) -> "list[Schema]":
-        """Return the schema of the value at a key. There are several if members of a union have the key."""
+        """Return the subschemas at a key: none if it is unknown, several if more than one union member defines it."""
         parts = [self]
         for name in names_in(key):
             options = [option for part in parts for option in part.options]
@@ -136,36 +140,36 @@ class Schema(Struct, frozen=True, rename="camel", omit_defaults=True):
         return parts
 
     def settings(self, prefix: str = "") -> "Iterator[tuple[str, Schema]]":
-        """Yield all settings in this schema by key, nested models and their fields too."""
+        """Yield the key and schema of every setting, including nested models and their fields."""
         for option in self.options:
             for name, part in option.properties.items():
                 yield prefix + name, part
                 yield from part.settings(f"{prefix}{name}.")
 
     def below(self, name: str) -> "Schema | None":
-        """Return the schema of a field of this object, or of an entry of this dict, or None without this name."""
+        """Return the schema of a model field or dict entry, or None if the name is not allowed."""
         part = self.properties.get(name, self.additional_properties)
         if isinstance(part, Schema):
             return part
         if self.properties or not part or self.type not in ("", "object"):
             return None
-        return Schema(parser="text") if self.type else Schema()  # Entries of a `dict[str, Any]` are texts.
+        return Schema(parser="text") if self.type else Schema()  # A `dict[str, Any]` keeps strings unparsed.
 
 
 DECIMAL_TEXT = Schema("string", "decimal")
-"""Operators with 0.1.0 push a `Decimal` as a text. They need to see that the setting can be one."""
+"""The string form of a `Decimal`. Version 0.1.0 pushes decimals as strings, so the schema must allow them."""
 
 
 @lru_cache(maxsize=64)
 def parse_schema(content: bytes) -> Schema:
-    """Return a schema from a message. If it is not one, return an empty schema, which allows every value."""
+    """Parse a schema message. An invalid message yields the empty schema, which allows every value."""
     return parse_json(content, Schema) or Schema()
 
 
 def mask_defaults(schema: Schema, secret_keys: Container[str] = (), key: str = "") -> Schema:
-    """Return a schema whose defaults are masked like any other value. Idempotent.
+    """Return the schema with its defaults masked like any other value. Idempotent.
 
-    A setting that has a secret type, or is one of *secret_keys*, loses its default.
+    The default is removed if the setting has a secret type or is in *secret_keys*.
     """
     if schema.secret or key in secret_keys:
         default = UNSET
@@ -184,11 +188,11 @@ def mask_defaults(schema: Schema, secret_keys: Container[str] = (), key: str = "
 
 
 class SettingInfo(Struct, frozen=True, omit_defaults=True):
-    """One setting of a service as operators see it, in a list or on a page."""
+    """The description of one setting, as listed by the CLI and the web UI."""
 
     key: str
     type: str
-    """The result of `type_name`."""
+    """The name of the type, such as `text`, `integer` or `list of text`."""
     description: str = ""
     default: Any = None
     choices: tuple[Any, ...] = ()
@@ -199,40 +203,40 @@ class SettingInfo(Struct, frozen=True, omit_defaults=True):
     """The environment variable that overrides the setting on a worker."""
     secret: bool = False
     advanced: bool = False
-    """True if few people need the setting."""
+    """Whether this is an advanced setting."""
     nullable: bool = False
     """Whether the value can be `null`."""
     restart: bool = False
-    """Whether a new value needs a restart of the workers."""
+    """Whether workers must restart to apply a new value."""
     help: str = ""
-    """A longer text than the description."""
+    """Extended help, in addition to the description."""
     examples: tuple[Any, ...] = ()
     pattern: str = ""
-    """A regular expression for texts."""
+    """A regular expression that string values must match."""
     local: bool = False
-    """Whether only the worker's own environment can set it."""
+    """Whether the setting can be set only in the worker's own environment."""
     differs: bool = False
-    """Whether services have different defaults. Then there is none for all of them."""
+    """Whether the default differs between services. If so, `default` is not set."""
     excludes_minimum: bool = False
-    """Whether a value must be above the minimum."""
+    """Whether the minimum is exclusive."""
     excludes_maximum: bool = False
-    """Whether a value must be below the maximum."""
+    """Whether the maximum is exclusive."""
 
 
 @lru_cache(maxsize=64)
-def describe_message(content: bytes) -> Sequence[SettingInfo]:
-    """Return the settings in the schema of a message. A command needs them several times."""
+def parse_setting_infos(content: bytes) -> Sequence[SettingInfo]:
+    """Return the settings in a schema message. Cached, because one command needs them repeatedly."""
     return describe(parse_schema(content))
 
 
 def describe(schema: Schema) -> list[SettingInfo]:
-    """Return the settings in a schema, in the order of the class. A nested model is listed field by field."""
+    """Return the settings in a schema, in definition order. Nested models are flattened into their fields."""
     infos: dict[str, SettingInfo] = {}
     choices: defaultdict[str, list[Any]] = defaultdict(list)
     for key, part in schema.settings():
         if is_key(key) and not part.has_fields:
             infos[key] = _describe_one(key, part)
-            # Members of a union can have fields in common, such as the tag that distinguishes them.
+            # Union members can share a field, such as their discriminator.
             choices[key] += infos[key].choices
     return [structs.replace(info, choices=tuple(choices[key])) for key, info in islice(infos.items(), MAX_SETTINGS)]
 
@@ -263,12 +267,17 @@ def _describe_one(key: str, schema: Schema) -> SettingInfo:
 
 
 def type_name(schema: Schema) -> str:
-    """Return what to type: `text`, `number`, `integer`, `boolean`, `choice`, `duration`, `list of text`, `object`...
+    """Return the type's display name, such as `text`, `number`, `choice`, `duration` or `list of text`.
 
     The members of a union are joined by ` or `.
     """
     names = [_type_name(option) for option in schema.options if option.type != "null"]
     return " or ".join(dict.fromkeys(names)) or "any value"
+
+
+def holds_strings(info: SettingInfo) -> bool:
+    """Return whether a setting can be a string or a list of strings."""
+    return any(name.removeprefix("list of ") == _TYPES["string"] for name in info.type.split(" or "))
 
 
 def _type_name(schema: Schema) -> str:

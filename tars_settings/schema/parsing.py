@@ -1,7 +1,7 @@
-"""The values that typed texts mean, by the schema of a service.
+"""Parsing of user-supplied strings into values, according to a service's schema.
 
-There is one rule: a text means what pydantic-settings makes of it in the environment of a worker. Only a text that is
-not valid there can have another meaning, such as `10m` for a duration or `a,b` for a list.
+A string is interpreted as pydantic-settings would interpret it in a worker's environment. Shorthands, such as `10m` for
+a duration or `a,b` for a list, apply only to strings that would be invalid there.
 """
 
 import json
@@ -17,34 +17,34 @@ from tars_settings.schema.validation import ValueValidator, validation_error
 
 _DURATION = re.compile(r"(?:(\d+)d)?(?:(\d+)h)?(?:(\d+)m)?(?:(\d+(?:\.\d+)?)s?)?", re.IGNORECASE)
 _DECIMAL_COMMA = re.compile(r"[+-]?(0,\d+|\d+,(\d{1,2}|\d{4,}))")
-"""`0,7` and `12,5`. But `1,234` can also be a thousand."""
+"""Matches `0,7` and `12,5`, but not `1,234`, where the comma could be a thousands separator."""
 _LIST = re.compile(r"(?!\s*')[^]\[{}\"]*(?<!')")
-"""A list without brackets. With some, it was JSON, of which a shell has removed the quotation marks."""
-_CODES = ("uri", "multi-host-uri", "uuid", "ip", "email", "date", "time", "duration")
-"""Formats of texts that are never a word such as `null`."""
+"""A list without brackets. A string with brackets is probably JSON whose quotes the shell has stripped."""
+_STRUCTURED_FORMATS = ("uri", "multi-host-uri", "uuid", "ip", "email", "date", "time", "duration")
+"""String formats for which a word such as `null` is never a valid value."""
 _ISO_DURATION = re.compile(r"P(\d+D)?(?:T(\d+H)?(\d+M)?([\d.]+S)?)?")
-"""Durations that have a shorter spelling, such as 1h30m for PT1H30M."""
-LONG_JSON = 40
+"""ISO 8601 durations that have a short form, such as 1h30m for PT1H30M."""
+MAX_INLINE_JSON_LENGTH = 40
 _UNKNOWN = Schema()
 _INTEGER = Schema("integer")
 _ANY = Schema("any")
-"""The type of values in a known list or dict that takes all values."""
+"""The item type of a known but untyped list or dict."""
 
 
 class Number(str):
-    """A number in a file, as it was written: only the type of its setting says whether `1.10` can become 1.1."""
+    """A number as written in a file. Only the setting's type determines whether `1.10` may become 1.1."""
 
     def read(self) -> int | float:
-        """Return the number. Raises ValueError."""
+        """Return the numeric value. Raises ValueError."""
         if self.startswith(("0x", "0o")):
             number = int(self, 0)
-            str(number)  # raises ValueError if it has too many digits
+            str(number)  # Raises ValueError if there are too many digits.
             return number
         return int(self) if self.lstrip("+-").isdecimal() else float(self)
 
 
 def parse_duration(text: str) -> float:
-    """Return the seconds of a duration such as `90`, `90s`, `10m` or `1h30m`. Raises ValueError for anything else."""
+    """Parse a duration such as `90`, `90s`, `10m` or `1h30m` into seconds. Raises ValueError if it is invalid."""
     match = _DURATION.fullmatch(text.strip())
     if match is None or not any(match.groups()):
         raise ValueError(f"{text!r} is not a duration: write for example 90s, 10m or 1h30m")
@@ -53,27 +53,28 @@ def parse_duration(text: str) -> float:
 
 
 def parse_texts(schemas: Sequence[Schema], texts: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the JSON values to push for typed texts, and for values from files, by key.
+    """Convert user-supplied strings, and values loaded from files, into the JSON values to push.
 
-    If a text has several meanings, because releases or services differ, it is pushed and each worker reads it itself.
+    If the schemas of different services or versions disagree about a string, it is pushed unparsed, and each worker
+    parses it.
     """
     result = {}
     for key, value in texts.items():
         known = [schema for schema in schemas if schema.find(key)]
         if type(value) is str:
-            meanings = [parse_text(schema, key, value) for schema in known or [_UNKNOWN]]
+            candidates = [parse_text(schema, key, value) for schema in known or [_UNKNOWN]]
         else:
-            meanings = [parse_value(schema.find(key), value) for schema in known] or [parse_value([], value)]
-        is_clear = len(set(map(repr, meanings))) == 1 or not isinstance(value, str)
-        if is_clear or any(validation_error(schema, key, str(value)) for schema in known):
-            result[key] = meanings[0]
+            candidates = [parse_value(schema.find(key), value) for schema in known] or [parse_value([], value)]
+        is_unambiguous = len(set(map(repr, candidates))) == 1 or not isinstance(value, str)
+        if is_unambiguous or any(validation_error(schema, key, str(value)) for schema in known):
+            result[key] = candidates[0]
         else:
             result[key] = str(value)
     return result
 
 
 def parse_value(parts: Sequence[Schema], value: Any) -> Any:
-    """Return the JSON for a value in a file. *parts* describe its type, and are empty if no worker knows it."""
+    """Convert a value loaded from a file to JSON. *parts* are its schemas, empty if no worker defines it."""
     options = [option for part in parts for option in part.options]
     anything = [_ANY] if parts else []
     if isinstance(value, Number):
@@ -83,8 +84,8 @@ def parse_value(parts: Sequence[Schema], value: Any) -> Any:
         has_digits = isinstance(number, int) or repr(number) == value
         return number if has_digits or all(option.format != "decimal" for option in options) else str(value)
     if isinstance(value, str) and any(option.format == "duration" for option in options):
-        meanings = _durations(options, [value]) if ValueValidator(parts).validation_error(value) else ()
-        return next(map(to_json, meanings), value)
+        candidates = _parse_durations(options, [value]) if ValueValidator(parts).validation_error(value) else ()
+        return next(map(to_json, candidates), value)
     if isinstance(value, list):
         items = [option.items for option in options if option.items]
         return [parse_value(items or anything, item) for item in value]
@@ -95,10 +96,10 @@ def parse_value(parts: Sequence[Schema], value: Any) -> Any:
 
 
 def parse_text(schema: Schema, key: str, text: str) -> Any:
-    """Return the JSON value to push for a typed text.
+    """Parse a user-supplied string into the JSON value to push. The result is not necessarily valid.
 
-    Numbers, booleans, durations, lists and objects become JSON. Every other text is pushed as it is, and the workers
-    read it like their environment. The result can still be invalid.
+    Numbers, booleans, durations, lists and objects are converted. Any other string is pushed unchanged, and workers
+    parse it like an environment variable.
     """
     if schema.env and text == schema.env.parse_none_str:
         return None
@@ -108,23 +109,23 @@ def parse_text(schema: Schema, key: str, text: str) -> Any:
     options = [option for part in parts for option in part.options]
     parsers = {part.parser for part in (*parts, *options)}
     is_json = "text" not in parsers and any(option.type in ("array", "object") for option in options)
-    decoded = _decode(text) if is_json else text  # as pydantic-settings does
+    decoded = _decode(text) if is_json else text  # Mirrors pydantic-settings.
     is_container = isinstance(decoded, list | dict)
     if parsers != {""}:
         return decoded if is_container else text
     if decoded is None or _means_none(options, text):
         return None
     type_ = ValueValidator(parts)
-    for value in (decoded, *(() if is_container else (text, *_other_meanings(options, text)))):
+    for value in (decoded, *(() if is_container else (text, *_parse_shorthands(options, text)))):
         with suppress(ValueError):
-            return _shorten(value, type_.convert(value))
-    return decoded if value == text else value  # The error of a list names the wrong item.
+            return _normalize(value, type_.convert(value))
+    return decoded if value == text else value  # Prefer the list, so that the error points at the invalid item.
 
 
 def write_text(schema: Schema, key: str, value: Any) -> str | None:
-    """Return the text for which `parse_text` returns a value, or None for no value.
+    """Format a value as a string that `parse_text` parses back to it. None stays None.
 
-    A list has one item on each line, or it is JSON.
+    A list is formatted with one item per line where that round-trips, and as JSON otherwise.
     """
     if value is None:
         return None
@@ -137,11 +138,11 @@ def write_text(schema: Schema, key: str, value: Any) -> str | None:
         if parse_text(schema, key, text) == value:
             return text
     text = json.dumps(value, ensure_ascii=False)
-    return text if len(text) <= LONG_JSON else json.dumps(value, ensure_ascii=False, indent=2)
+    return text if len(text) <= MAX_INLINE_JSON_LENGTH else json.dumps(value, ensure_ascii=False, indent=2)
 
 
 def _guess(text: str) -> Any:
-    """Return JSON if no schema is known. Workers can get the same text back if the setting is a text."""
+    """Parse a string without a schema, as JSON only where a worker with a string setting can recover the input."""
     value = _decode(text)
     if isinstance(value, list | dict) or (value is not None and json.dumps(value) == text and value == value):
         return value
@@ -149,22 +150,24 @@ def _guess(text: str) -> Any:
 
 
 def _decode(text: str) -> Any:
-    """Return the value of JSON, or any other text as it is."""
+    """Decode JSON, or return the string unchanged if it is not valid JSON."""
     with suppress(ValueError, RecursionError):
         return json.loads(text)
     return text
 
 
 def _means_none(options: Iterable[Schema], text: str) -> bool:
-    """Return whether the word `null` stands for no value: only if the setting cannot be a text."""
-    texts = [option for option in options if option.type == "string" and not option.format.startswith(_CODES)]
+    """Return whether the input is `null` and stands for None, which requires that it is not a valid string value."""
+    texts = [
+        option for option in options if option.type == "string" and not option.format.startswith(_STRUCTURED_FORMATS)
+    ]
     is_word = any(not option.choices or text in option.choices for option in texts)
     return text.strip().lower() == "null" and not is_word and any(option.type == "null" for option in options)
 
 
-def _other_meanings(options: Sequence[Schema], text: str) -> Iterator[Any]:
-    """Yield what a text can mean that is not valid in the environment."""
-    yield from _durations(options, [text])
+def _parse_shorthands(options: Sequence[Schema], text: str) -> Iterator[Any]:
+    """Yield the shorthand interpretations of a string that would be invalid as an environment variable."""
+    yield from _parse_durations(options, [text])
     if isinstance(quoted := _decode(text), str) and quoted != text:
         yield quoted
     if any(option.type == "number" for option in options) and _DECIMAL_COMMA.fullmatch(text.strip()):
@@ -175,21 +178,18 @@ def _other_meanings(options: Sequence[Schema], text: str) -> Iterator[Any]:
             yield from (choice for choice in option.choices if choice == number)
         if option.type == "array" and _LIST.fullmatch(text):
             items = _split_items(text)
-            yield from filter(None, [list(_durations(option.items.options if option.items else (), items))])
+            yield from filter(None, [list(_parse_durations(option.items.options if option.items else (), items))])
             yield items
 
 
 def _split_items(text: str) -> list[str]:
-    """Return the items of a list without brackets: one on each line, or between commas if there is only one line.
-
-    Empty lines, and empty places between two commas, are not items.
-    """
+    """Split a list without brackets at line breaks, or at commas if it is a single line. Skip empty items."""
     lines = [line.strip() for line in text.split("\n") if line.strip()]
     return lines if len(lines) > 1 else [item.strip() for line in lines for item in line.split(",") if item.strip()]
 
 
-def _durations(options: Iterable[Schema], texts: Sequence[str]) -> Iterator[timedelta]:
-    """Yield the durations in texts such as `10m` or `-1.5`, if the options allow durations."""
+def _parse_durations(options: Iterable[Schema], texts: Sequence[str]) -> Iterator[timedelta]:
+    """Parse strings such as `10m` or `-1.5` as durations. Yield nothing unless the type allows durations."""
     if any(option.format == "duration" for option in options):
         for read_seconds in (float, parse_duration):
             with suppress(ValueError, OverflowError):
@@ -197,10 +197,10 @@ def _durations(options: Iterable[Schema], texts: Sequence[str]) -> Iterator[time
                 return
 
 
-def _shorten(value: Any, converted: Any) -> Any:
-    """Return the JSON for a value that pydantic has converted.
+def _normalize(value: Any, converted: Any) -> Any:
+    """Return the JSON value to push, given the input and pydantic's conversion of it.
 
-    A text stays as it was typed, except that a duration has one form. Numbers, true and false are not texts.
+    Strings keep their spelling, except that durations are normalised, and numbers and booleans become JSON scalars.
     """
     result = to_json(converted)
     if isinstance(value, str):

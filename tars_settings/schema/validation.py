@@ -1,4 +1,4 @@
-"""The type of a setting, as a pydantic validator that is built from the schema of its workers."""
+"""Validation of values on the operator's side, with a pydantic-core validator built from the workers' schema."""
 
 import re
 from collections.abc import Sequence
@@ -9,11 +9,11 @@ from tars_settings.mask import mask_value
 from tars_settings.schema.encoding import encode_value, is_ambiguous
 from tars_settings.schema.model import Schema
 
-MAX_PARTS = 1_000
-"""Any member of the fleet can write a schema. A type with more parts accepts every value."""
+MAX_NODES = 1_000
+"""Any fleet member can publish a schema, so a type with more nodes than this is not validated."""
 MAX_WORK = 10_000_000
-"""The same for the number of parts, multiplied by the length of the value."""
-MAX_LEVELS = 20
+"""Validation is also skipped if the number of nodes times the length of the value exceeds this."""
+MAX_DEPTH = 20
 MAX_SHOWN_LENGTH = 40
 
 _KINDS = {
@@ -30,10 +30,10 @@ _KINDS = {
     "array": "list",
     "object": "dict",
 }
-"""pydantic's name of a type, by the format or the type in a schema."""
-_NUMBER_LIMITS = {"ge": "minimum", "gt": "exclusive_minimum", "le": "maximum", "lt": "exclusive_maximum"}
-_LIMITS = {
-    **dict.fromkeys(("int", "float", "decimal"), _NUMBER_LIMITS),
+"""The pydantic-core type for each JSON Schema format or type."""
+_NUMBER_CONSTRAINTS = {"ge": "minimum", "gt": "exclusive_minimum", "le": "maximum", "lt": "exclusive_maximum"}
+_CONSTRAINTS = {
+    **dict.fromkeys(("int", "float", "decimal"), _NUMBER_CONSTRAINTS),
     "str": {"min_length": "min_length", "max_length": "max_length"},
     "list": {"min_length": "min_items", "max_length": "max_items"},
 }
@@ -52,31 +52,31 @@ _EXPECTED = {
     "date": "a date such as 2026-01-31",
     "time": "a time such as 23:59",
 }
-"""What a person can write, by the beginning of the name of pydantic's error."""
+"""A description of the expected input, by the prefix of pydantic's error type."""
 
 
 class ValueValidator:
-    """Accepts what the workers accept, as far as their schema says. They have the last word."""
+    """Validates values as far as the schema allows. The workers' own validation is authoritative."""
 
     def __init__(self, parts: Sequence[Schema]) -> None:
         self._is_secret = any(part.secret for part in parts)
-        self._parts_left = MAX_PARTS
-        from pydantic_core import SchemaError, SchemaValidator  # not needed to read values
+        self._nodes_left = MAX_NODES
+        from pydantic_core import SchemaError, SchemaValidator  # Deferred: read-only commands do not need it.
 
         type_ = self._union(parts, 0)
         try:
-            self._validator = SchemaValidator(type_ if self._parts_left >= 0 else {"type": "any"})
-        except (SchemaError, OverflowError):  # The limits in the schema are not ordinary numbers.
+            self._validator = SchemaValidator(type_ if self._nodes_left >= 0 else {"type": "any"})
+        except (SchemaError, OverflowError):  # The schema has unusable constraints.
             self._validator = SchemaValidator({"type": "any"})
 
     def convert(self, value: Any) -> Any:
-        """Return the value as pydantic converts it. Raises ValueError."""
-        if (MAX_PARTS - self._parts_left) * len(str(value)) > MAX_WORK:
+        """Return the value as pydantic coerces it. Raises ValueError if it is invalid."""
+        if (MAX_NODES - self._nodes_left) * len(str(value)) > MAX_WORK:
             return value
         return self._validator.validate_python(value)
 
     def validation_error(self, value: Any, secret_name: str = "") -> str | None:
-        """Return what is wrong with a value, such as `must be at most 1`, or None if it seems valid.
+        """Return an error message such as `must be at most 1`, or None if the value appears valid.
 
         The message quotes a short string, unless its type, its content or *secret_name* marks it as secret.
         """
@@ -85,55 +85,56 @@ class ValueValidator:
         except ValueError as error:
             is_short = isinstance(value, str) and 0 < len(value) <= MAX_SHOWN_LENGTH
             is_shown = is_short and mask_value(value, self._is_secret, secret_name) == value
-            return (_describe(error) + (f", not {value!r}" if is_shown else ""))[:MAX_STATUS_TEXT_LENGTH]
+            return (_format_error(error) + (f", not {value!r}" if is_shown else ""))[:MAX_STATUS_TEXT_LENGTH]
         return None
 
-    def _union(self, parts: Sequence[Schema], level: int) -> Any:
+    def _union(self, parts: Sequence[Schema], depth: int) -> Any:
         options = [option for part in parts for option in part.options][:MAX_OPTIONS]
-        self._parts_left -= len(options)
-        if not options or self._parts_left < 0 or level > MAX_LEVELS:
+        self._nodes_left -= len(options)
+        if not options or self._nodes_left < 0 or depth > MAX_DEPTH:
             return {"type": "any"}
-        types = [self._member(option, level + 1) for option in options]
+        types = [self._member(option, depth + 1) for option in options]
         if any(part.parser for part in (*parts, *options)):
-            # Code of the class can accept more than the schema. But a number is not a text: 1.10 would become `1.1`.
+            # Custom parsers can accept more than the schema does. Strings still exclude numbers: 1.10 would become
+            # `1.1`.
             is_text = {type_["type"] for type_ in types} <= {"str", "none"}
             return {"type": "nullable", "schema": {"type": "str"}} if is_text else {"type": "any"}
-        # No field has the name `|`. So it shows which parts of an error's location belong to the union.
+        # No field is named `|`, so this label identifies union members in an error's location.
         return types[0] if len(types) == 1 else {"type": "union", "choices": [(type_, "|") for type_ in types]}
 
-    def _member(self, schema: Schema, level: int) -> Any:
+    def _member(self, schema: Schema, depth: int) -> Any:
         if schema.choices:
             return {"type": "literal", "expected": list(schema.choices)}
         kind = _KINDS.get(schema.format) or _KINDS.get(schema.type, "any")
-        limits = {name: getattr(schema, limit) for name, limit in _LIMITS.get(kind, {}).items()}
+        limits = {name: getattr(schema, limit) for name, limit in _CONSTRAINTS.get(kind, {}).items()}
         type_: dict[str, Any] = {"type": kind} | {name: limit for name, limit in limits.items() if limit is not None}
         others = schema.additional_properties
         if kind == "list" and schema.prefix_items:
-            return {"type": "tuple", "items_schema": [self._union([item], level) for item in schema.prefix_items]}
+            return {"type": "tuple", "items_schema": [self._union([item], depth) for item in schema.prefix_items]}
         if kind == "list" and schema.items:
-            return type_ | {"items_schema": self._union([schema.items], level)}
+            return type_ | {"items_schema": self._union([schema.items], depth)}
         if kind == "dict" and schema.properties:
-            fields = {name: self._field(schema, name, part, level) for name, part in schema.properties.items()}
+            fields = {name: self._field(schema, name, part, depth) for name, part in schema.properties.items()}
             return {"type": "typed-dict", "fields": fields, "extra_behavior": "allow" if others else "forbid"}
-        return type_ | ({"values_schema": self._union([others], level)} if isinstance(others, Schema) else {})
+        return type_ | ({"values_schema": self._union([others], depth)} if isinstance(others, Schema) else {})
 
-    def _field(self, schema: Schema, name: str, part: Schema, level: int) -> Any:
+    def _field(self, schema: Schema, name: str, part: Schema, depth: int) -> Any:
         aliases = [[alias] for alias in (*part.names, name)]
         is_required = name in schema.required
-        type_ = self._union([part], level)
+        type_ = self._union([part], depth)
         return {"type": "typed-dict-field", "schema": type_, "required": is_required, "validation_alias": aliases}
 
 
 def validation_error(schema: Schema, key: str, value: Any) -> str | None:
-    """Return what is wrong with a value by the schema of some workers, or None if it seems valid."""
+    """Validate a value against one schema. Return the error message, or None if the value appears valid."""
     parts = schema.find(key)
     if parts and is_ambiguous(parts, value):
         return f"cannot be a {type(value).__name__}: workers would take it for another type. Push a text or a number"
     return ValueValidator(parts).validation_error(encode_value(key, value), schema.secret_name(key))
 
 
-def _describe(error: Any) -> str:
-    """Return the errors of pydantic in plain words. Several members of a union can have one each."""
+def _format_error(error: Any) -> str:
+    """Format a pydantic ValidationError as one message. Each member of a union can contribute an error."""
     texts = []
     for line in error.errors(include_url=False, include_input=False, include_context=False)[:MAX_OPTIONS]:
         message = re.sub("^[A-Z][a-z]+ should ", "must ", line["msg"]).partition(" after validation")[0]

@@ -1,3 +1,3 @@
-"""The page of a fleet, and its JSON routes."""
+"""The web UI and its HTTP API: an ASGI application, a local server for it, and the browser code in `static/`."""
 
 from tars_settings.ui.application import create_app as create_app

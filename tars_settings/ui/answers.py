@@ -1,4 +1,4 @@
-"""What people and programs see of a fleet: services, settings, workers and pushes. Secrets are masked."""
+"""The response types of the HTTP API, and the functions that build them from a snapshot. Secrets are masked."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
@@ -12,9 +12,10 @@ from tars_settings.errors import ObjectionError
 from tars_settings.fleet.history.log import Changes, PastPush
 from tars_settings.fleet.push.pending import PushResult
 from tars_settings.fleet.snapshot.masking import mask_pushes, masked_history, masked_settings
+from tars_settings.fleet.snapshot.notes import Note, describe_problems
 from tars_settings.fleet.snapshot.settings import Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.workers import Note, Worker, describe_problems
+from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.merge import Assignment, look_up
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.query import InUse
@@ -24,13 +25,13 @@ from tars_settings.schema.parsing import write_text
 from tars_settings.text import has_words
 
 MAX_NAMES = 4
-"""A sentence names so many workers, and counts the others."""
+"""The maximum number of workers listed by name in one message. The rest are counted."""
 
-REPORTED = ("state", "at", "release", "groups", "refused", "hidden", "restart")
-"""What `WorkerAnswer` has as the worker reports it."""
+STATUS_FIELDS = ("state", "at", "release", "groups", "refused", "hidden", "restart")
+"""The fields that `WorkerAnswer` copies from the worker's status."""
 
 MAX_PUSHES = 50
-"""In the history of the page."""
+"""The default number of history entries in the web UI."""
 
 
 class ServiceAnswer(Struct, frozen=True):
@@ -38,29 +39,29 @@ class ServiceAnswer(Struct, frozen=True):
 
     name: str
     online: int
-    """The number of workers that are connected."""
+    """The number of connected workers."""
     offline: int
-    """The number of the other workers."""
+    """The number of disconnected workers."""
     problems: int
-    """The number of workers that have a problem."""
+    """The number of unhealthy workers."""
 
 
 class SettingAnswer(Struct, frozen=True):
-    """A setting with its value."""
+    """A setting and its effective value."""
 
     info: SettingInfo
     value: Any
-    """Asterisks if it is secret."""
+    """The value, masked if it is secret."""
     text: str | None
-    """The value as people type it. Empty if it is secret, and None for no value."""
+    """The value as an editable string. Empty if it is secret, and None if the value is null."""
     inherited: str | None
-    """The text of the value that applies if this scope sets none. Empty if it is secret."""
+    """The value that would apply if this scope set none, as a string. Empty if it is secret."""
     assignment: Assignment | None
-    """The push that set the value, without the value. None if it is the default."""
+    """The assignment that set the value, with the value itself omitted. None for the default."""
     services: tuple[str, ...] = ()
-    """The services that have the setting."""
+    """The services that define the setting."""
     source: str = ""
-    """Where a worker has the value from, if it does not use the fleet's."""
+    """The source of a worker's value if it differs from the fleet's value."""
 
 
 class SettingsAnswer(Struct, frozen=True):
@@ -68,12 +69,12 @@ class SettingsAnswer(Struct, frozen=True):
 
     scope: str
     epoch: int
-    """The number of the last push, for `seen_epoch` and `expect_epoch`."""
+    """The latest revision, for use as `seen_epoch` or `expect_epoch`."""
     settings: list[SettingAnswer]
 
 
 class WorkerAnswer(Struct, frozen=True):
-    """A worker and its last report."""
+    """A worker and its latest status."""
 
     name: str
     state: str
@@ -81,57 +82,57 @@ class WorkerAnswer(Struct, frozen=True):
     release: str
     groups: tuple[str, ...]
     problems: list[str]
-    """Empty if the worker is fine."""
+    """Empty if the worker is healthy."""
     refused: tuple[Refusal, ...]
     """Pushed values that the worker rejects."""
     hidden: tuple[str, ...]
-    """Settings for which the environment of the worker has a value."""
+    """The settings that the worker's environment overrides."""
     restart: tuple[str, ...]
-    """Settings whose new value the worker uses after a restart."""
+    """The settings whose new value takes effect when the worker restarts."""
 
 
 class WorkersAnswer(Struct, frozen=True):
-    """Some of the workers that match a search: those with problems come first."""
+    """The first workers that match a search, unhealthy workers first."""
 
     total: int
-    """The number of all workers that match."""
+    """The total number of matching workers."""
     workers: list[WorkerAnswer]
 
 
 class NoteGroup(Struct, frozen=True):
-    """What is true of some workers of a service, such as a problem that they have."""
+    """A problem or remark that applies to one or more workers of a service."""
 
     service: str
     text: str
-    """The sentence that follows their names."""
+    """The message to display after the workers' names."""
     kind: str
     is_problem: bool
     key: str
-    """The setting that it is about. Can be empty."""
+    """The key of the affected setting, if any."""
     scope: str
-    """The scope of a refused push. Otherwise empty."""
+    """The scope of the rejected push, if any."""
     count: int
-    """The number of the workers."""
+    """The number of affected workers."""
     workers: list[str]
-    """The first ones of many."""
+    """Their names, truncated if there are many."""
 
 
 class PushAnswer(PushResult, frozen=True):
-    """What became of a push, and the answers of the workers."""
+    """The result of a push, including the workers' acknowledgements."""
 
     replaced: tuple[str, ...] = ()  # type: ignore[assignment]
-    """The keys that have newer values. These can be secrets."""
+    """The keys that a newer push has overwritten. The values are omitted because they may be secret."""
     ended: tuple[str, ...] = ()  # type: ignore[assignment]
-    """The keys whose temporary values this push has ended."""
+    """The keys whose temporary overrides this push cancelled."""
     is_ok: bool = False
     summary: str = ""
     answers: tuple[NoteGroup, ...] = ()
-    """Why workers do not use all values, as sentences."""
+    """The reasons why workers did not apply every value."""
     warnings: tuple[str, ...] = ()
 
 
 def list_services(snapshot: FleetSnapshot, workers: Iterable[WorkerAnswer]) -> list[ServiceAnswer]:
-    """Return all services. *workers* are those of the fleet."""
+    """Return all services with their worker counts. *workers* are all workers of the fleet."""
     online, offline, problems = Counter[str](), Counter[str](), Counter[str]()
     for worker in workers:
         service = service_of(worker.name)
@@ -141,15 +142,15 @@ def list_services(snapshot: FleetSnapshot, workers: Iterable[WorkerAnswer]) -> l
 
 
 def list_workers(snapshot: FleetSnapshot, scope: str) -> list[WorkerAnswer]:
-    """Return the workers of a scope. Those with problems come first."""
+    """Return the workers of a scope, unhealthy workers first."""
     return describe_workers((worker, snapshot.notes(worker)) for worker in snapshot.workers(scope))
 
 
 def describe_workers(workers: Iterable[tuple[Worker, Iterable[Note]]]) -> list[WorkerAnswer]:
-    """Return workers with the problems in their notes. Those with problems come first."""
+    """Build a response for each pair of a worker and its notes, unhealthy workers first."""
     answers = [
         WorkerAnswer(
-            worker.name, problems=describe_problems(notes), **{it: getattr(worker.status, it) for it in REPORTED}
+            worker.name, problems=describe_problems(notes), **{it: getattr(worker.status, it) for it in STATUS_FIELDS}
         )
         for worker, notes in workers
     ]
@@ -157,13 +158,13 @@ def describe_workers(workers: Iterable[tuple[Worker, Iterable[Note]]]) -> list[W
 
 
 def search_workers(workers: Iterable[WorkerAnswer], text: str, limit: int) -> WorkersAnswer:
-    """Return the first workers that contain all words of a text in their name, groups, state or problems."""
+    """Return up to *limit* workers whose name, groups, state, version or problems contain every search term."""
     found = [w for w in workers if has_words((w.name, *w.groups, w.state, w.release, *w.problems), text)]
     return WorkersAnswer(len(found), found[:limit])
 
 
 def group_notes(notes: Iterable[Note]) -> list[NoteGroup]:
-    """Return each different note about workers of a service once. The most frequent comes first."""
+    """Group notes by service and message, largest group first."""
     groups = defaultdict[tuple[str, str], list[Note]](list)
     for note in notes:
         groups[service_of(note.worker), str(note)].append(note)
@@ -177,9 +178,9 @@ def group_notes(notes: Iterable[Note]) -> list[NoteGroup]:
 
 def list_settings(snapshot: FleetSnapshot, scope: str, in_use: Mapping[str, InUse]) -> list[SettingAnswer]:
     """Return all settings of a scope. *in_use* is the result of `ask_worker`."""
-    schema, weaker = snapshot.schema(service_of(scope)), snapshot.inherited(scope)
+    schema, parent_values = snapshot.schema(service_of(scope)), snapshot.inherited(scope)
     settings = masked_settings(snapshot, scope, in_use=in_use)
-    values = {s.info.key: value for s in settings if (value := look_up(weaker, s.info.key)) is not UNSET}
+    values = {s.info.key: value for s in settings if (value := look_up(parent_values, s.info.key)) is not UNSET}
     inherited = {s.info.key: s.info.default for s in settings} | snapshot.mask(scope, values)
     return [_describe_setting(setting, inherited[setting.info.key], schema) for setting in settings]
 
@@ -187,24 +188,24 @@ def list_settings(snapshot: FleetSnapshot, scope: str, in_use: Mapping[str, InUs
 def list_pushes(
     snapshot: FleetSnapshot, scope: str, words: str, before: int, limit: int
 ) -> tuple[list[dict[str, Any]], int]:
-    """Return the last pushes to a scope, the newest first, and how many older ones there are.
+    """Return the latest pushes to a scope, newest first, and the number of older ones.
 
-    For `_all` or with words, they are those of the fleet. *before* is a time in seconds since 1970.
+    For `_all`, or with search terms in *words*, the whole fleet is covered. *before* is a Unix timestamp.
     """
     scopes = snapshot.scopes() if words or scope == ALL else [scope]
-    read = masked_history if words else FleetSnapshot.history  # A search must not find secrets.
+    read = masked_history if words else FleetSnapshot.history  # Search only masked values.
     pushes = [push for other in scopes for push in read(snapshot, other) if push.contains(words)]
     pushes = [push for push in pushes if push.at < before] if before else pushes
     newest = sorted(pushes, key=lambda push: -push.at)[:limit]
     number_older = len(pushes) - len(newest)
     pushes = [masked for push in newest for masked in mask_pushes(snapshot, push.scope, [push])]
-    in_force = {(a.scope, a.epoch) for other in {push.scope for push in pushes} for a in snapshot.assignments(other)}
-    shown = [describe_push(snapshot, p.scope, p) | {"is_in_force": (p.scope, p.epoch) in in_force} for p in pushes]
+    in_effect = {(a.scope, a.epoch) for other in {push.scope for push in pushes} for a in snapshot.assignments(other)}
+    shown = [describe_push(snapshot, p.scope, p) | {"is_in_force": (p.scope, p.epoch) in in_effect} for p in pushes]
     return shown, number_older
 
 
 def describe_push(snapshot: FleetSnapshot, scope: str, push: PastPush | Changes) -> dict[str, Any]:
-    """Return a push whose values are texts as people type them."""
+    """Return the fields of a push, with its values formatted as editable strings."""
     schema, fields = snapshot.schema(service_of(scope)), asdict(push)
     for name in {"values", "former"} & fields.keys():
         fields[name] = {key: write_text(schema, key, value) for key, value in fields[name].items()}
@@ -212,13 +213,13 @@ def describe_push(snapshot: FleetSnapshot, scope: str, push: PastPush | Changes)
 
 
 def describe_result(result: PushResult) -> PushAnswer:
-    """Return the result of a push without the values that replaced the pushed ones."""
+    """Build the response to a push. The values that overwrote the pushed ones are omitted."""
     answers = tuple(group_notes(result.notes))
     return PushAnswer(**result.to_dict(), summary=result.summary, warnings=result.warnings, answers=answers)
 
 
 def describe_error(error: Exception) -> dict[str, Any]:
-    """Return the sentence that the command line would print, and whether `force` pushes the values in any case."""
+    """Return an error response with the same message as the CLI, and `can_force` if `force` overrides the error."""
     return {"error": str(error)} | ({"can_force": True} if isinstance(error, ObjectionError) else {})
 
 
@@ -237,7 +238,7 @@ def _describe_setting(setting: Setting, inherited: Any, schema: Schema) -> Setti
         value=setting.value,
         text="" if is_hidden else write(setting.value),
         inherited="" if info.secret else write(inherited),
-        # The assignment of `audio` contains all settings below `audio`, secrets too.
+        # Omit the value: an assignment to `audio` holds every setting below `audio`, including secrets.
         assignment=assignment and replace(assignment, value=None, order=0),
         services=setting.services,
         source=setting.source,

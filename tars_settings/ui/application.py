@@ -1,4 +1,4 @@
-"""The page and its routes as an ASGI application, for `tars-settings ui` and for other applications."""
+"""The web UI and HTTP API as an ASGI application, served by `tars-settings ui` or mounted in another application."""
 
 import mimetypes
 from collections.abc import Awaitable, Callable, Mapping
@@ -28,7 +28,7 @@ from tars_settings.ui.security import (
     GetUser,
     add_headers,
     audited,
-    may_change,
+    can_write,
     read_body,
     require_login,
     while_logged_in,
@@ -39,64 +39,64 @@ from tars_settings.ui.streams import JSON_LINES, stream_push
 def create_app(
     fleet: Fleet, get_user: GetUser, *, reveal_secrets: bool = True, frame_ancestors: str = "'self'"
 ) -> Starlette:
-    """Return the page of a fleet as an application, which FastAPI and Starlette can mount below any path.
+    """Return the web UI as an ASGI application, which FastAPI or Starlette can mount under any path.
 
     Args:
-        fleet: The first request opens it if it is not open. While the broker is away, the page says so.
-        get_user: Called with each request, and each minute of a stream. It returns the name of the person who is logged
-            in, for the history. If nobody is, it returns nothing or raises HTTPException, like dependencies of FastAPI.
-            It is also asked whether a person could use the other method, GET or POST.
-        reveal_secrets: Whether people can look at secrets, and at texts from the environments of workers. They can
-            always replace secrets.
-        frame_ancestors: Which other websites can show the page in a frame, such as `https://home.lan`.
+        fleet: The fleet to manage. The first request opens it if necessary. The UI reports an unreachable broker.
+        get_user: Returns the authenticated user's name, which is recorded in the history. To deny a request, return
+            an empty value or raise HTTPException, as in a FastAPI dependency. Called for each request and once a minute
+            during a stream. Also called with the other HTTP method, GET or POST, to determine the user's permissions.
+        reveal_secrets: Whether users can view secrets and strings from the workers' environments. They can overwrite
+            secrets either way.
+        frame_ancestors: The sites that may embed the UI in a frame, such as `https://home.lan`.
     """
-    # On Windows, some programs register scripts as plain text, and browsers do not run those.
+    # Some Windows applications register `.js` as plain text, which browsers refuse to run.
     mimetypes.add_type("text/javascript", ".js")
     routes: list[BaseRoute] = [
         Route(operation.path + end, _endpoint(fleet, reveal_secrets, operation), methods=[operation.method])
         for operation in OPERATIONS
-        for end in ("", "/")  # Litestar adds a slash.
+        for end in ("", "/")  # Litestar appends a trailing slash.
     ]
     routes += [
         Route("/api/openapi.json", lambda request: _json(describe_routes(request.scope.get("root_path", "")))),
-        Mount("/api", _refuse_unknown_route),
+        Mount("/api", _not_found),
         Mount("/", StaticFiles(directory=Path(__file__).parent / "static", html=True)),
     ]
     return Starlette(
         routes=[Mount("/", routes=routes, middleware=[Middleware(require_login, get_user=get_user)])],
         middleware=[Middleware(add_headers, frame_ancestors=frame_ancestors)],
-        exception_handlers={HTTPException: _answer_error, TarsSettingsError: _answer_error},
+        exception_handlers={HTTPException: _error_response, TarsSettingsError: _error_response},
     )
 
 
 def _endpoint(fleet: Fleet, reveal_secrets: bool, operation: Operation) -> Callable[[Request], Awaitable[Response]]:
-    """Return a function that reads a request, calls a method of `Routes`, and answers with its result."""
+    """Return the Starlette endpoint for an operation: it parses the request and calls the `Routes` method."""
 
-    async def answer(request: Request) -> Response:
+    async def endpoint(request: Request) -> Response:
         request.state.route = request.scope["root_path"] + operation.path
-        arguments = await _read(request, operation.question)
-        await run_in_threadpool(fleet.open)  # Until the first request, the application needs no broker.
-        has_insight = reveal_secrets and await may_change(request)
-        routes = Routes(fleet if has_insight else fleet.for_readers(), reveal_secrets)
+        arguments = await _parse_arguments(request, operation.request_type)
+        await run_in_threadpool(fleet.open)  # Connect lazily, so the application starts without a broker.
+        can_reveal = reveal_secrets and await can_write(request)
+        routes = Routes(fleet if can_reveal else fleet.for_readers(), reveal_secrets)
         run: Callable[..., Any] = partial(operation.function, routes, **arguments)
         if operation.method == "POST":
             run = audited(run, request, arguments, reveals=operation.reveals)
         if operation.has_options:
             run = partial(run, by=request.state.user)
-        if operation.answer is PushAnswer and JSON_LINES in request.headers.get("accept", ""):
+        if operation.response_type is PushAnswer and JSON_LINES in request.headers.get("accept", ""):
             return stream_push(run)
         result = await run_in_threadpool(run)
         if isinstance(result, StreamingResponse) and request.method == "HEAD":
-            return Response(headers=result.headers)  # Otherwise the connection waits for the end of the stream.
+            return Response(headers=result.headers)  # Otherwise the connection blocks until the stream ends.
         if isinstance(result, StreamingResponse):
-            result.body_iterator = while_logged_in(result.body_iterator, request.state.find_user)
+            result.body_iterator = while_logged_in(result.body_iterator, request.state.authenticate)
         return result if isinstance(result, Response) else _json(result)
 
-    return answer
+    return endpoint
 
 
-async def _read(request: Request, type_: type[Struct]) -> dict[str, Any]:
-    """Return the arguments in a request."""
+async def _parse_arguments(request: Request, type_: type[Struct]) -> dict[str, Any]:
+    """Parse and validate the arguments in the query string or POST body. Raises HTTPException."""
     try:
         if request.method == "POST":
             return asdict(msgspec.json.decode(await read_body(request), type=type_))
@@ -107,13 +107,13 @@ async def _read(request: Request, type_: type[Struct]) -> dict[str, Any]:
         raise HTTPException(400, "the request has too many levels") from None
 
 
-async def _refuse_unknown_route(scope: Scope, *_: object) -> None:
+async def _not_found(scope: Scope, *_: object) -> None:
     path = scope["path"].removeprefix(scope["root_path"].removesuffix("/api"))
     raise HTTPException(404, f"{scope['method']} {path} does not exist. /api/openapi.json describes all routes")
 
 
-def _answer_error(request: Request, error: Exception) -> Response:
-    """Answer with the sentence that the command line would print."""
+def _error_response(request: Request, error: Exception) -> Response:
+    """Convert an exception to a JSON response with the same message as the CLI."""
     if isinstance(error, HTTPException):
         return _json({"error": error.detail}, error.status_code, error.headers)
     status = 409 if isinstance(error, ConflictError) else 503 if isinstance(error, BrokerError) else 400

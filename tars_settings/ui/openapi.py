@@ -1,4 +1,4 @@
-"""The OpenAPI description of the routes. It is made from the types and docstrings of their functions."""
+"""The OpenAPI document, generated from the signatures and docstrings of the `Routes` methods."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -10,8 +10,8 @@ from tars_settings.ui.routes import OPERATIONS, Operation, Routes
 from tars_settings.version import VERSION
 
 ERROR = {
-    "description": "Nothing was changed. `error` has the sentence that the command line would print. If `can_force` is "
-    "true, the same request with `force` pushes the values all the same.",
+    "description": "Nothing was changed. `error` is the message that the CLI would print. If `can_force` is true, "
+    "repeating the request with `force` pushes the values anyway.",
     "content": {
         "application/json": {
             "schema": {
@@ -25,9 +25,9 @@ ERROR = {
 
 
 def describe_routes(root_path: str = "") -> dict[str, Any]:
-    """Return an OpenAPI document. *root_path* is where the application is mounted."""
+    """Return the OpenAPI document for an application mounted at *root_path*."""
     operations = [operation for operation in OPERATIONS if operation.function is not Routes.state]
-    _, components = _describe_types([type_ for o in operations for type_ in (o.answer, o.question)])
+    _, components = _describe_types([type_ for o in operations for type_ in (o.response_type, o.request_type)])
     return {
         "openapi": "3.1.0",
         "info": {"title": "tars-settings", "version": VERSION},
@@ -38,27 +38,30 @@ def describe_routes(root_path: str = "") -> dict[str, Any]:
 
 
 def _describe(operation: Operation, components: dict[str, Any]) -> dict[str, Any]:
-    (answer,), _ = _describe_types([operation.answer])
-    media_type = "text/event-stream" if operation.answer is StreamingResponse else "application/json"
+    (response,), _ = _describe_types([operation.response_type])
+    media_type = "text/event-stream" if operation.response_type is StreamingResponse else "application/json"
     result: dict[str, Any] = {
         "operationId": operation.function.__name__,
         "summary": operation.function.__doc__,
-        "responses": {"200": {"description": "Done", "content": {media_type: {"schema": answer}}}, "default": ERROR},
+        "responses": {
+            "200": {"description": "Success", "content": {media_type: {"schema": response}}},
+            "default": ERROR,
+        },
     }
     if operation.method == "GET":
-        schema = components[operation.question.__name__]
+        schema = components[operation.request_type.__name__]
         result["parameters"] = [
             {"name": name, "in": "query", "required": name in schema["required"], "schema": part}
             for name, part in schema["properties"].items()
         ]
     else:
-        (body,), _ = _describe_types([operation.question])
+        (body,), _ = _describe_types([operation.request_type])
         result["requestBody"] = {"required": True, "content": {"application/json": {"schema": body}}}
     return result
 
 
 def _describe_types(types: Iterable[Any]) -> tuple[tuple[dict[str, Any], ...], dict[str, Any]]:
-    """Return a JSON Schema for each type, and those to which they refer, by name. A stream is a text."""
+    """Return a JSON Schema for each type, and the components that they reference. Streams are typed as strings."""
     return msgspec.json.schema_components(
         types, schema_hook=lambda _: {"type": "string"}, ref_template="#/components/schemas/{name}"
     )

@@ -1,4 +1,4 @@
-"""Everything that the page shows of one scope. Many workers are counted, and only some of them are named."""
+"""The state that the web UI renders for one scope. Long lists of workers are truncated and counted."""
 
 import re
 from collections.abc import Iterable, Sequence
@@ -11,8 +11,8 @@ from tars_settings.fleet.credentials import without_login
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import for_all_at
 from tars_settings.fleet.in_use import ask_worker
+from tars_settings.fleet.snapshot.notes import Note, to_note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.workers import Note, to_note
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, service_of
@@ -30,7 +30,7 @@ from tars_settings.ui.answers import (
 )
 
 MAX_WORKERS = 100
-"""The page shows so many workers. A search finds the others."""
+"""The maximum number of workers listed. The rest can be found by searching."""
 MAX_PROBLEMS = 100
 _SHELL_QUOTES = re.compile("'([^']*)' in single quotation marks")
 """A part of errors for the command line. On the page, no shell removes quotation marks."""
@@ -47,15 +47,14 @@ def describe_page(
     pushes: int = MAX_PUSHES,
     **more: object,
 ) -> dict[str, Any]:
-    """Return what the page shows for a scope, or the first service.
+    """Return the web UI's state for a scope, by default the first service.
 
-    *search* selects workers, and *words* past pushes. *push* is the number of one whose answers the page shows, and
-    *other* a scope to compare with. The history has so many *pushes* from *before* a time.
+    *search* filters the workers and *words* the history, which lists up to *pushes* entries older than the Unix time
+    *before*. *push* is the revision whose acknowledgements are shown, and *other* is a scope to compare with.
     """
     scope = scope or next(iter(fleet.services()), ALL)
-    snapshot = fleet.snapshot(
-        *filter(None, (scope, other))
-    )  # first: nobody may overwrite what is newer than this state
+    # Taken first, so that an edit based on this state conflicts with any newer push.
+    snapshot = fleet.snapshot(*filter(None, (scope, other)))
     in_use, in_use_there = ask_worker(fleet, scope), ask_worker(fleet, other) if other else {}
     result = fleet.follow_push(scope, push) if push else None
     notes_by_worker = [(worker, snapshot.notes(worker)) for worker in snapshot.workers()]
@@ -78,7 +77,7 @@ def describe_page(
         "workers": search_workers(workers, search, MAX_WORKERS),
         "worker_problems": group_notes(n for n in notes if n.is_problem and n.worker not in lost)[:MAX_PROBLEMS],
         "lost_workers": sorted(lost),
-        "setting_notes": group_notes([*own_notes, *_find_kept_values(fleet, own_notes), *map(to_note, overrides)]),
+        "setting_notes": group_notes([*own_notes, *_query_kept_values(fleet, own_notes), *map(to_note, overrides)]),
         "settings": list_settings(snapshot, scope, in_use),
         "compared": list_settings(snapshot, other, in_use_there) if other else [],
         "history": history,
@@ -91,7 +90,7 @@ def describe_page(
 
 
 def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str, str | bool | None]:
-    """Return the text of the value that a typed text means, or an error. No worker tries the value."""
+    """Return the normalised form of an input string, or its validation error. Workers are not queried."""
     snapshot = fleet.snapshot(scope)
     values = snapshot.parse(scope, {key: text})
     try:
@@ -104,7 +103,7 @@ def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str
 
 
 def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment) -> dict[str, Any]:
-    """Return what a group or a worker uses for a time, and when a careful push gives it to all workers."""
+    """Describe a temporary override and, for a canary, the time at which it is promoted."""
     scope, key = assignment.scope, assignment.key
     shown = mask_value(snapshot.mask(scope, {key: assignment.value})[key], assignment.is_secret)
     text = write_text(snapshot.schema(service_of(scope)), key, shown)
@@ -112,8 +111,8 @@ def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment) -> dict
     return fields | {"text": text, "for_all_at": for_all_at(assignment)}
 
 
-def _find_kept_values(fleet: Fleet, notes: Iterable[Note]) -> list[Note]:
-    """Return which values workers use in place of those that they refuse. Of many workers, only some are asked."""
+def _query_kept_values(fleet: Fleet, notes: Iterable[Note]) -> list[Note]:
+    """Query workers for the values that they kept in place of rejected ones. A large fleet is only sampled."""
     refused = {(note.worker, note.key) for note in notes if note.kind == "refused"}
     if not refused or not fleet.config.writer_key:
         return []
@@ -124,7 +123,7 @@ def _find_kept_values(fleet: Fleet, notes: Iterable[Note]) -> list[Note]:
 
 
 def _list_narrower_scopes(snapshot: FleetSnapshot, scope: str) -> dict[str, Sequence[str]]:
-    """Return the groups of a service, and some instances: the first ones, those with values, and the chosen one."""
+    """Return a service's groups and some of its instances: the first few, those with values, and the selected one."""
     service = service_of(scope)
     workers = snapshot.workers(service)
     groups = {group for worker in workers for group in worker.group_scopes}

@@ -1,7 +1,7 @@
-"""What programs and the page can request, as functions of plain values.
+"""The endpoints of the HTTP API, as methods that take and return plain values.
 
-`application.py` makes a route of each method of `Routes`, and `openapi.py` describes it. So `settings` answers
-`GET api/settings`.
+`application.py` serves each method of `Routes` under its name, for example `settings` as `GET api/settings`, and
+`openapi.py` documents it.
 """
 
 import inspect
@@ -43,29 +43,29 @@ from tars_settings.ui.streams import stream_events, stream_state
 
 ScopeName = Annotated[str, Meta(description="A service, `service@name` for one worker or a group, or `_all`")]
 Count = Annotated[int, Meta(ge=0, le=MAX_INTEGER)]
-Key = Annotated[str, Meta(description="A setting, such as `audio.gain`")]
+Key = Annotated[str, Meta(description="The key of a setting, such as `audio.gain`")]
 SeenEpoch = Annotated[
     Count | None,
-    Meta(description="The last push that the person knows. Refuse if a later one has changed one of the same keys"),
+    Meta(description="The latest revision that the client has seen. Fail if a later push changed any of these keys"),
 ]
 
 
 class Routes:
-    """Answers requests about one fleet."""
+    """The request handlers for one fleet."""
 
     def __init__(self, fleet: Fleet, reveal_secrets: bool) -> None:
         self._fleet = fleet
         self._reveal_secrets = reveal_secrets
 
-    # Reading
+    # Read-only endpoints
 
     def services(self) -> list[ServiceAnswer]:
-        """Return all services, and how many of their workers have problems."""
+        """List all services with their numbers of online, offline and unhealthy workers."""
         snapshot = self._fleet.snapshot()
         return list_services(snapshot, list_workers(snapshot, ALL))
 
     def settings(self, scope: ScopeName = ALL) -> SettingsAnswer:
-        """Return the settings of a scope, with asterisks in place of secrets."""
+        """List the settings of a scope, with secrets masked."""
         snapshot = require_snapshot(self._fleet, scope)
         return SettingsAnswer(
             scope, snapshot.last_epoch(scope), list_settings(snapshot, scope, ask_worker(self._fleet, scope))
@@ -74,9 +74,9 @@ class Routes:
     def explain(
         self,
         scope: Annotated[str, Meta(description="A worker, such as `stt-worker@pi-3`")],
-        key: Annotated[str, Meta(description="Without it, all settings are explained")] = "",
+        key: Annotated[str, Meta(description="The setting to explain. Defaults to all settings")] = "",
     ) -> list[InUse]:
-        """Return what a worker uses, and where it has that from. Empty if it does not answer."""
+        """List a worker's effective values and their sources. Empty if the worker does not respond."""
         keys = [key] if key else []
         require_snapshot(self._fleet, scope, *keys)
         return list(ask_worker(self._fleet, scope, keys).values())
@@ -84,18 +84,18 @@ class Routes:
     def workers(
         self,
         scope: ScopeName = ALL,
-        search: Annotated[str, Meta(description="Words in the name, groups, state or problems of a worker")] = "",
-        limit: Annotated[Count, Meta(description="The largest number of workers in the answer")] = MAX_WORKERS,
+        search: Annotated[str, Meta(description="Search terms for the name, groups, state or problems")] = "",
+        limit: Annotated[Count, Meta(description="The maximum number of workers to return")] = MAX_WORKERS,
     ) -> WorkersAnswer:
-        """Return workers and their problems. Those with problems come first."""
+        """List workers and their problems, unhealthy workers first."""
         return search_workers(list_workers(require_snapshot(self._fleet, scope), scope), search, limit)
 
     def history(self, scope: ScopeName = ALL) -> list[PastPush]:
-        """Return the pushes to a scope, the newest first, with asterisks in place of secrets."""
+        """List the pushes to a scope, newest first, with secrets masked."""
         return masked_history(require_snapshot(self._fleet, scope), scope)
 
     def events(self, scope: ScopeName = ALL) -> StreamingResponse:
-        """Send a server-sent event for each push from now on, and for each worker whose state or problems change."""
+        """Stream a server-sent event for each new push and for each change in a worker's state or problems."""
         require_snapshot(self._fleet, scope)
         return stream_events(self._fleet, scope)
 
@@ -110,26 +110,26 @@ class Routes:
         pushes: Count = MAX_PUSHES,
         **options: Any,
     ) -> StreamingResponse:
-        """Send all that the page shows, and again after each change. It differs from release to release."""
+        """Stream the web UI's state, initially and after each change. The format is not stable across versions."""
         options |= {"can_reveal": self._reveal_secrets}
         describe = partial(describe_page, self._fleet, scope, search, words, push, other, before, pushes, **options)
         return stream_state(self._fleet, describe)
 
     def plan(self, scope: ScopeName, epoch: Count) -> dict[str, Any]:
-        """Return what an undo would push, with texts as people type them, and the `seen_epoch` for it."""
+        """Preview a rollback: return its changes, with values as strings, and the `seen_epoch` to send with it."""
         snapshot = self._fleet.snapshot(scope)
         changes = snapshot.plan_rollback(scope, epoch)
         masked = replace(changes, values=snapshot.mask(scope, changes.values))
         return describe_push(snapshot, scope, masked) | {"seen_epoch": snapshot.last_epoch(scope)}
 
     def check(
-        self, scope: ScopeName, key: Key, text: Annotated[str | None, Meta(description="null stands for no value")]
+        self, scope: ScopeName, key: Key, text: Annotated[str | None, Meta(description="The input string, or null")]
     ) -> dict[str, str | bool | None]:
-        """Return what a typed text means, or why it cannot be pushed."""
+        """Validate an input string, and return its normalised form or the reason why it cannot be pushed."""
         return check_text(self._fleet, scope, key, text)
 
     def reveal(self, scope: ScopeName, key: Key) -> str | None:
-        """Return a secret. No other route does."""
+        """Return the unmasked value of a setting. This is the only endpoint that returns secrets."""
         if not self._reveal_secrets:
             raise HTTPException(403, "this application does not show secrets")
         snapshot = self._fleet.snapshot(scope)
@@ -138,26 +138,24 @@ class Routes:
                 return write_text(snapshot.schema(scope), key, setting.value)
         raise PushError(f"{scope} has no setting {key}")
 
-    # Changing. The options are those of `Fleet.push`.
+    # Endpoints that push. `options` are passed on to `Fleet.push`.
 
     def push(
         self,
         scope: ScopeName,
         values: Annotated[Mapping[str, Any], Meta(description="New values by key")] = {},
         texts: Annotated[
-            Mapping[str, str | None], Meta(description="New values as people type them, such as `10m`")
+            Mapping[str, str | None], Meta(description="New values as strings to parse, such as `10m`")
         ] = {},
-        unset: Annotated[
-            Sequence[str], Meta(description="Keys that return to the value of `_all`, or to the default")
-        ] = (),
+        unset: Annotated[Sequence[str], Meta(description="Keys to reset to their inherited value or default")] = (),
         reason: Annotated[str, Meta(description="Shown in the history")] = "",
-        for_s: Annotated[Count, Meta(description="After how many seconds the values end. 0 means never")] = 0,
-        expect_epoch: Annotated[Count | None, Meta(description="Refuse unless the last push has this number")] = None,
+        for_s: Annotated[Count, Meta(description="The TTL in seconds. 0 makes the change permanent")] = 0,
+        expect_epoch: Annotated[Count | None, Meta(description="Fail unless this is the latest revision")] = None,
         seen_epoch: SeenEpoch = None,
-        force: Annotated[bool, Meta(description="Push also what workers would refuse")] = False,
+        force: Annotated[bool, Meta(description="Push even if validation fails")] = False,
         **options: Any,
     ) -> PushAnswer:
-        """Change settings, and return the answers of the workers."""
+        """Push a change and return the workers' acknowledgements."""
         snapshot = self._fleet.snapshot(scope)
         settings = (
             masked_settings(snapshot, scope, *texts, in_use=ask_worker(self._fleet, scope, texts)) if texts else []
@@ -168,12 +166,12 @@ class Routes:
         return describe_result(self._fleet.push(scope, {**values, **edited}, **options))
 
     def undo(self, scope: ScopeName, epoch: Count, seen_epoch: SeenEpoch = None, **options: Any) -> PushAnswer:
-        """Take back a push, and return the answers of the workers."""
+        """Roll back a push and return the workers' acknowledgements."""
         return describe_result(self._fleet.roll_back(scope, epoch, seen_epoch=seen_epoch, **options))
 
 
 class Operation:
-    """A method of `Routes`, and the request that calls it."""
+    """An endpoint: a method of `Routes` with its HTTP method, path, and request and response types."""
 
     def __init__(self, function: Callable[..., Any], method: str = "GET", *, reveals: bool = False) -> None:
         signature = inspect.signature(function)
@@ -182,15 +180,14 @@ class Operation:
         self.function = function
         self.method = method
         self.reveals = reveals
-        """Whether the answer is a secret. Then the log names who has requested it."""
+        """Whether the response is a secret, in which case the request is written to the audit log."""
         self.path = f"/api/{function.__name__}"
-        """The path below the one where the application is mounted."""
-        self.question = defstruct(f"{function.__name__.title()}Request", fields, forbid_unknown_fields=bool(fields))
-        """The type of the query or of the body. It has the arguments of the function."""
-        self.answer = signature.return_annotation
-        """The type of the answer."""
+        """The path, relative to the application's mount point."""
+        self.request_type = defstruct(f"{function.__name__.title()}Request", fields, forbid_unknown_fields=bool(fields))
+        """The type of the query or request body, with one field per parameter of the function."""
+        self.response_type = signature.return_annotation
         self.has_options = "options" in signature.parameters
-        """Whether the function takes `by`, the person who sends the request, and perhaps more."""
+        """Whether the function takes extra keyword arguments, such as `by`, the authenticated user."""
 
 
 OPERATIONS = (

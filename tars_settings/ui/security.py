@@ -1,6 +1,6 @@
-"""What protects the page: a login, browsers that keep it away from other websites, and a log.
+"""Security for the web UI: authentication, CSRF protection, response headers and the audit log.
 
-The log names who looked at a secret, and who was refused something. `docs/change/web-page.rst` has its fields.
+The audit log records revealed secrets and denied requests. `docs/change/web-page.rst` lists its fields.
 """
 
 import logging
@@ -26,8 +26,8 @@ from tars_settings.limits import MAX_FILE_BYTES
 from tars_settings.text import printable
 
 GetUser = Callable[[Request], str | Awaitable[str]]
-"""Returns the name of the person who is logged in."""
-ANOTHER_WEBSITE = (
+"""Returns the name of the authenticated user."""
+CROSS_SITE_ERROR = (
     "This request comes from another website, or a proxy changes its Host header. In nginx, write: "
     "proxy_set_header Host $http_host;"
 )
@@ -39,15 +39,15 @@ HEADERS = {
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
     "Cache-Control": "no-store",
-    "X-Accel-Buffering": "no",  # Otherwise nginx keeps news until it has some kilobytes.
+    "X-Accel-Buffering": "no",  # Otherwise nginx buffers several kilobytes of a stream.
 }
 LOGIN_CHECK_S = 60.0
-"""How long a stream goes on after the end of a login."""
+"""The interval at which a stream re-authenticates its user, and so how long it can outlive a login."""
 _log = logging.getLogger("tars_settings.audit")
 
 
 def add_headers(app: ASGIApp, frame_ancestors: str) -> ASGIApp:
-    """Return an application whose responses have headers, so browsers neither store nor give them to other websites."""
+    """Middleware that adds headers which forbid browsers to cache responses or share them with other sites."""
     policy = HEADERS["Content-Security-Policy"].replace("ancestors 'none'", f"ancestors {frame_ancestors}")
 
     async def run(scope: Scope, receive: Receive, send: Send) -> None:
@@ -62,29 +62,29 @@ def add_headers(app: ASGIApp, frame_ancestors: str) -> ASGIApp:
 
 
 def require_login(app: ASGIApp, get_user: GetUser) -> ASGIApp:
-    """Return an application that refuses strangers, and what another website sends with the cookies of a person."""
+    """Middleware that denies unauthenticated requests and cross-site POST requests (CSRF)."""
 
     async def run(scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "websocket":
             await send({"type": "websocket.close"})
             return
         request = Request(scope, receive)
-        request.state.find_user = partial(_find_user, request, get_user)
+        request.state.authenticate = partial(_authenticate, request, get_user)
         try:
-            if request.method == "POST" and _is_from_another_website(request.headers):
-                raise HTTPException(403, ANOTHER_WEBSITE)
-            request.state.user = await request.state.find_user()
+            if request.method == "POST" and _is_cross_site(request.headers):
+                raise HTTPException(403, CROSS_SITE_ERROR)
+            request.state.user = await request.state.authenticate()
         except HTTPException as error:
-            if request.method == "POST":  # The first request of a browser also lacks a login.
-                await _log_stranger_or_reader(request, error.detail)
+            if request.method == "POST":  # Do not log GETs: a browser's first request is always unauthenticated.
+                await _log_denied_post(request, error.detail)
             raise
         await app(scope, receive, send)
 
     return run
 
 
-async def _find_user(request: Request, get_user: GetUser, method: str = "") -> str:
-    """Return who is logged in. Raises HTTPException if nobody is, or if this person may not use the *method*."""
+async def _authenticate(request: Request, get_user: GetUser, method: str = "") -> str:
+    """Return the user's name. Raises HTTPException if the user is not logged in or may not use the HTTP *method*."""
     request = Request({**request.scope, "method": method or request.method}, request.receive)
     result = await run_in_threadpool(get_user, request)
     user = await result if isawaitable(result) else result
@@ -93,31 +93,33 @@ async def _find_user(request: Request, get_user: GetUser, method: str = "") -> s
     return user
 
 
-async def may_change(request: Request) -> bool:
-    """Return whether the person who sends a request could also send a change."""
-    if request.method == "POST":  # This is one.
+async def can_write(request: Request) -> bool:
+    """Return whether the request's user is allowed to send POST requests."""
+    if request.method == "POST":  # Already authorised by the middleware.
         return True
     try:
-        return bool(await request.state.find_user(method="POST"))
+        return bool(await request.state.authenticate(method="POST"))
     except HTTPException:
         return False
 
 
-async def while_logged_in(content: AsyncIterable[Any], find_user: Callable[[], Awaitable[str]]) -> AsyncIterator[Any]:
-    """Yield the parts of a stream until *find_user* refuses its reader."""
+async def while_logged_in(
+    content: AsyncIterable[Any], authenticate: Callable[[], Awaitable[str]]
+) -> AsyncIterator[Any]:
+    """Relay a stream, and stop it when *authenticate* denies its user."""
     checked_s = time.monotonic()
     with suppress(HTTPException):
         async for part in content:
             if time.monotonic() - checked_s > LOGIN_CHECK_S:
-                await find_user()
+                await authenticate()
                 checked_s = time.monotonic()
             yield part
 
 
-def _is_from_another_website(headers: Headers) -> bool:
-    if site := headers.get("sec-fetch-site"):  # Browsers leave it out for addresses with http://.
+def _is_cross_site(headers: Headers) -> bool:
+    if site := headers.get("sec-fetch-site"):  # Browsers omit this header for http:// URLs.
         return site not in ("same-origin", "none")
-    if headers.get("x-requested-with") == "tars-settings":  # Browsers let only the page send this.
+    if headers.get("x-requested-with") == "tars-settings":  # Browsers do not let other origins set this.
         return False
     return "origin" in headers and urlsplit(headers["origin"]).netloc != headers.get("host")
 
@@ -125,7 +127,7 @@ def _is_from_another_website(headers: Headers) -> bool:
 def audited(
     function: Callable[..., Any], request: Request, arguments: Mapping[str, Any], *, reveals: bool
 ) -> Callable[..., Any]:
-    """Return a function that does the same, and logs who has requested it if it reveals a secret or fails."""
+    """Wrap a handler so that its failures, and its successes if it *reveals* a secret, go to the audit log."""
 
     def run(**options: Any) -> Any:
         try:
@@ -145,13 +147,13 @@ async def read_body(request: Request) -> bytes:
     body = bytearray()
     async for part in request.stream():
         body += part
-        if len(body) > MAX_FILE_BYTES:  # The rest is not read.
+        if len(body) > MAX_FILE_BYTES:  # Stop without reading the rest.
             raise HTTPException(413, f"the request is larger than {MAX_FILE_BYTES} bytes")
     return bytes(body)
 
 
 class _Subject(Struct):
-    """What a request is about, as far as the log names it."""
+    """The fields of a request body that the audit log uses."""
 
     scope: str = ""
     key: str = ""
@@ -160,17 +162,17 @@ class _Subject(Struct):
     unset: tuple[str, ...] = ()
 
 
-async def _log_stranger_or_reader(request: Request, reason: str) -> None:
-    """Log that a person may not send changes. If this person may read, the log also names the person and the keys."""
+async def _log_denied_post(request: Request, reason: str) -> None:
+    """Log a denied POST request. If the user has read access, include the user's name and the affected keys."""
     subject = _Subject()
     with suppress(HTTPException, msgspec.DecodeError, RecursionError):
-        request.state.user = await request.state.find_user(method="GET")
+        request.state.user = await request.state.authenticate(method="GET")
         subject = msgspec.json.decode(await read_body(request), type=_Subject)
     log_refusal(request, reason, asdict(subject))
 
 
 def log_refusal(request: Request, reason: str, arguments: Mapping[str, Any]) -> None:
-    """Log that a request changed and revealed nothing."""
+    """Log a request that was denied or failed, and so changed and revealed nothing."""
     text = "%(user)s was refused %(route)s for %(keys)s of %(scope)s: %(reason)s"
     _log_event("refused", text, request, arguments, reason=reason)
 
@@ -184,5 +186,5 @@ def _log_event(event: str, text: str, request: Request, arguments: Mapping[str, 
         "keys": ", ".join(filter(None, keys)),
         **more,
     }
-    fields = {name: printable(value) for name, value in fields.items()}  # People type these texts.
-    _log.warning(text, fields, extra=fields | {"event": event})  # Without configuration, Python hides lower levels.
+    fields = {name: printable(value) for name, value in fields.items()}  # The values are untrusted input.
+    _log.warning(text, fields, extra=fields | {"event": event})  # Python drops lower levels by default.

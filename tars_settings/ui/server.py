@@ -1,4 +1,4 @@
-"""`tars-settings ui`: a server on this computer for the person who has started it."""
+"""The local, single-user server behind `tars-settings ui`."""
 
 import os
 import re
@@ -26,25 +26,25 @@ LOOPBACK_HOST = re.compile(r"(127\.0\.0\.1|localhost|\[::1\])(:\d+)?")
 
 
 def serve(fleet: Fleet, port: int = 0, open_browser: bool = True) -> None:
-    """Show the fleet on a local page until Ctrl-C. The page's address is printed first.
+    """Print the URL of the web UI, then serve it on the loopback interface. Blocks until Ctrl-C.
 
-    Raises TarsSettingsError if the port cannot be used.
+    Raises TarsSettingsError if the port is unavailable.
     """
     page = Page(fleet)
     with socket.socket() as listener:
-        if os.name != "nt":  # On Windows, two servers could then have the same port.
+        if os.name != "nt":  # On Windows, this option would let two servers bind the same port.
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             listener.bind(("127.0.0.1", port))
-            listener.listen()  # The browser can connect before the server runs.
+            listener.listen()  # Lets the browser connect before the server has started.
         except OSError as error:
             raise TarsSettingsError(f"port {port} cannot be used: {error.strerror}. Choose another one") from None
         server = Server(Config(page.app, log_level="warning", lifespan="off", ws="none", timeout_graceful_shutdown=3))
-        # The server handles Ctrl-C only when it runs. Before that, an exception could get lost while asyncio starts.
+        # Install uvicorn's handler early: a KeyboardInterrupt could get lost while asyncio starts.
         previous = signal.signal(signal.SIGINT, server.handle_exit)
         address = f"http://127.0.0.1:{listener.getsockname()[1]}"
         print(f"{address}/#token={page.token}\nPress Ctrl-C to end.", flush=True)  # noqa: T201
-        # Without a screen, Python would start a text browser in this terminal.
+        # Without a display, `webbrowser` would start a text browser in this terminal.
         if open_browser and (sys.platform != "linux" or {"DISPLAY", "WAYLAND_DISPLAY"} & os.environ.keys()):
             webbrowser.open(f"{address}/open/{page.single_use_code}")
         server.run([listener])
@@ -52,26 +52,26 @@ def serve(fleet: Fleet, port: int = 0, open_browser: bool = True) -> None:
 
 
 class Page:
-    """The application for browsers on this computer that know a token."""
+    """The web UI, restricted to browsers on this host that present a token."""
 
     def __init__(self, fleet: Fleet) -> None:
         self.token = secrets.token_urlsafe()
         self.single_use_code = secrets.token_urlsafe()
-        """Opens the page once. The browser gets this and not the token, because other users can read command lines."""
+        """Passed to the browser instead of the token, because other users can read a process's command line."""
         self.app = Starlette(routes=[Route("/open/{code}", self.open), Mount("/", create_app(fleet, self.get_user))])
 
     def open(self, request: Request) -> Response:
-        """Lead the browser that this process has started to the page."""
+        """Exchange the single-use code for a redirect that carries the token."""
         code, self.single_use_code = self.single_use_code, ""
         if not code or not compare_digest(code.encode(), request.path_params["code"].encode()):
             return PlainTextResponse("This link works once. Open the address that the terminal shows.", 403, HEADERS)
         return RedirectResponse(f"/#token={self.token}", 303, HEADERS)
 
     def get_user(self, request: Request) -> str:
-        """Return who has started this process. Raises HTTPException for requests that do not come from the page."""
+        """Return the user who started this process. Raises HTTPException unless the request comes from the web UI."""
         host = request.headers.get("host", "")
-        is_own_website = request.headers.get("origin", f"http://{host}") == f"http://{host}"
-        if not (LOOPBACK_HOST.fullmatch(host) and is_own_website):  # A stranger's domain can lead here (DNS rebinding).
+        is_same_origin = request.headers.get("origin", f"http://{host}") == f"http://{host}"
+        if not (LOOPBACK_HOST.fullmatch(host) and is_same_origin):  # Guards against DNS rebinding.
             raise HTTPException(403, "This page only answers itself, as 127.0.0.1 or localhost.")
         authorization = request.headers.get("authorization", "")
         is_allowed = compare_digest(authorization.encode(), f"Bearer {self.token}".encode())

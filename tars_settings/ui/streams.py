@@ -1,4 +1,4 @@
-"""Responses that go on while something happens: news of a fleet, and the progress of a push."""
+"""Streaming responses: the web UI's state, fleet events, and the progress of a push."""
 
 import asyncio
 import math
@@ -24,69 +24,70 @@ from tars_settings.ui.answers import PushAnswer, describe_error, describe_result
 
 JSON_LINES = "application/x-ndjson"
 UNCOMPRESSED = {"Content-Encoding": "identity"}
-"""Otherwise some releases of Starlette's GZipMiddleware keep news until there are more."""
+"""Stops some versions of Starlette's GZipMiddleware from buffering the stream."""
 MAX_STATE_S = 15.0
-"""How long a page gets news from one stream. Some servers wait for the end of all streams before they restart."""
+"""The lifetime of a state stream. It is limited because some servers wait for all streams before they restart."""
 HEARTBEAT_S = 0.5
-"""How long a stream is silent at most. Only sending something shows that the reader has gone."""
+"""The longest silence on a stream. A disconnected client is only detected by writing to it."""
 MIN_INTERVAL_S, MAX_INTERVAL_S = 0.05, 2.0
-"""When many workers answer at once, the reader gets news a few times, not once for each."""
+"""The bounds of the pause between updates, which coalesces bursts of worker reports."""
 MAX_LOAD = 0.1
-"""The share of a processor that a stream may use. With thousands of workers, some report every second."""
+"""The fraction of one CPU that a stream may use. In a fleet of thousands, some worker reports every second."""
 MAX_AGE_S = MAX_STATE_S
-"""When to read the fleet again without news. Some problems begin because time passes."""
+"""How often to re-read an unchanged fleet, because some problems arise from the passage of time alone."""
 PROGRESS_INTERVAL_S = 0.2
 
 
 def stream_state(fleet: Fleet, describe: Callable[[], object]) -> StreamingResponse:
-    """Send a JSON line with the result of a function, and again each time that it changes."""
-    news = _follow(fleet, lambda: {"": _to_line(describe)}, {}, b"\n", MAX_STATE_S)
-    return StreamingResponse(news, headers=UNCOMPRESSED, media_type=JSON_LINES)
+    """Stream the result of *describe* as JSON lines, initially and whenever it changes."""
+    updates = _watch(fleet, lambda: {"": _to_line(describe)}, {}, b"\n", MAX_STATE_S)
+    return StreamingResponse(updates, headers=UNCOMPRESSED, media_type=JSON_LINES)
 
 
 def stream_events(fleet: Fleet, scope: str) -> StreamingResponse:
-    """Send the pushes to a scope, and the reports of its workers, as server-sent events from now on."""
+    """Stream new pushes to a scope, and status changes of its workers, as server-sent events."""
     read = partial(_read_events, fleet, scope)
-    return StreamingResponse(_follow(fleet, read, read(), b":\n\n"), media_type="text/event-stream")
+    return StreamingResponse(_watch(fleet, read, read(), b":\n\n"), media_type="text/event-stream")
 
 
 def stream_push(push: Callable[..., PushAnswer]) -> StreamingResponse:
-    """Send JSON lines with the answers that have arrived. The last line is the result of the push, or its error."""
-    return StreamingResponse(_follow_push(push), headers=UNCOMPRESSED, media_type=JSON_LINES)
+    """Stream the progress of a push as JSON lines. The last line is the result or the error."""
+    return StreamingResponse(_push_progress(push), headers=UNCOMPRESSED, media_type=JSON_LINES)
 
 
-async def _follow(
+async def _watch(
     fleet: Fleet,
     read: Callable[[], Mapping[object, bytes]],
     known: Mapping[object, bytes],
     heartbeat: bytes,
     max_s: float = math.inf,
 ) -> AsyncIterator[bytes]:
-    """Yield the messages that changed since they were *known*, each time that the fleet has news, and now and then.
+    """Yield the messages that differ from *known*, after each fleet update and at least every `MAX_AGE_S`.
 
-    *read* returns the present messages by their subjects.
+    *read* returns the current messages by subject. *heartbeat* is yielded while nothing changes.
     """
-    news, read_s, end_s = None, 0.0, time.monotonic() + max_s
-    listeners = _find_listeners()
-    # A server that ends accepts no more connections, and waits for all responses. Some wait without a limit.
+    version, read_s, end_s = None, 0.0, time.monotonic() + max_s
+    listeners = _listening_sockets()
+    # Stop when a listening socket closes: a server that shuts down may wait indefinitely for open responses.
     while time.monotonic() < end_s and all(map(_is_open, listeners)):
-        seen, news = news, await fleet.wait_for_news_async(news, HEARTBEAT_S)
+        seen, version = version, await fleet.wait_for_news_async(version, HEARTBEAT_S)
         start_s, content = time.monotonic(), b""
-        if news != seen or start_s - read_s > MAX_AGE_S:
-            read_s, former, known = start_s, known, await run_in_threadpool(read)
-            content = b"".join(message for subject, message in known.items() if former.get(subject) != message)
+        if version != seen or start_s - read_s > MAX_AGE_S:
+            read_s, previous, known = start_s, known, await run_in_threadpool(read)
+            content = b"".join(message for subject, message in known.items() if previous.get(subject) != message)
         pause_s = (time.monotonic() - start_s) / MAX_LOAD
         yield content or heartbeat
         await asyncio.sleep(min(max(MIN_INTERVAL_S, pause_s), MAX_INTERVAL_S))
 
 
-def _find_listeners() -> list[tuple[int, int]]:
-    """Return descriptors and inodes of the sockets on which this process accepts connections. Windows lists none."""
+def _listening_sockets() -> list[tuple[int, int]]:
+    """Return the file descriptor and inode of each listening socket in this process. Empty on Windows."""
     listeners = []
     for descriptor in map(int, os.listdir("/dev/fd") if os.path.isdir("/dev/fd") else ()):
-        with suppress(OSError):  # This one was only open for the list.
+        with suppress(OSError):  # The descriptor that `listdir` used is already closed.
             status = os.fstat(descriptor)
-            # Servers do not block. With a default timeout, Python would change blocking sockets of other libraries.
+            # Servers use non-blocking sockets. Wrapping another library's blocking socket would change its mode if a
+            # default timeout is set.
             if stat.S_ISSOCK(status.st_mode) and not os.get_blocking(descriptor):
                 with socket.socket(fileno=os.dup(descriptor)) as copy:
                     if copy.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
@@ -103,7 +104,7 @@ def _is_open(listener: tuple[int, int]) -> bool:
 
 
 def _read_events(fleet: Fleet, scope: str) -> dict[object, bytes]:
-    """Return an event for each push and each worker, by its subject."""
+    """Return an encoded event for each push and each worker, by subject."""
     events: dict[object, bytes] = {}
     snapshot = fleet.snapshot(scope)
     for other in snapshot.scopes(scope):
@@ -119,7 +120,7 @@ def _to_event(name: str, data: object) -> bytes:
     return b"event: %s\ndata: %s\n\n" % (name.encode(), msgspec.json.encode(data))
 
 
-def _follow_push(push: Callable[..., PushAnswer]) -> Iterator[bytes]:
+def _push_progress(push: Callable[..., PushAnswer]) -> Iterator[bytes]:
     progress: deque[PushResult] = deque(maxlen=1)
     with ThreadPoolExecutor(1) as executor:
         running = executor.submit(push, on_progress=progress.append)
@@ -130,7 +131,7 @@ def _follow_push(push: Callable[..., PushAnswer]) -> Iterator[bytes]:
 
 
 def _to_line(get_content: Callable[[], object]) -> bytes:
-    """Return a JSON line with the result of a function, or with the message of its error."""
+    """Return the result of *get_content*, or the error that it raises, as a JSON line."""
     try:
         return msgspec.json.encode(get_content()) + b"\n"
     except TarsSettingsError as error:

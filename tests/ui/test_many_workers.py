@@ -93,7 +93,7 @@ def test_workers_have_some_seconds_to_receive_a_push(
     expect(page.get_by_label("Last push")).to_contain_text("1 of 3,001 workers use it")
     health = page.get_by_label("Health")
     expect(health).not_to_contain_text("has not received")
-    monkeypatch.setattr("tars_settings.fleet.snapshot.workers.GRACE_PERIOD_S", 0)
+    monkeypatch.setattr("tars_settings.fleet.snapshot.notes.GRACE_PERIOD_S", 0)
     monkeypatch.setattr(streams, "MAX_AGE_S", 0)
     expect(health).to_contain_text("3,000 workers (pi-0, pi-1, pi-10, and 2,997 more): has not received the newest")
     report()

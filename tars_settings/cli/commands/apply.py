@@ -17,8 +17,8 @@ from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.snapshot.diff import diff_values, keys_to_prune
 from tars_settings.fleet.snapshot.masking import find_masked
+from tars_settings.fleet.snapshot.notes import read_report
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.workers import read_report
 from tars_settings.protocol.names import KeySet, is_scope, overlap
 
 

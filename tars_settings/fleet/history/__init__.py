@@ -1,3 +1,3 @@
-"""Past pushes: the change history, the journals that operators archive for it, and rollback planning."""
+"""The change history: past pushes, the local archive of journals behind it, and rollback planning."""
 
-from tars_settings.fleet.history.log import PastPush as PastPush  # a released import path
+from tars_settings.fleet.history.log import PastPush as PastPush  # Public import path since 0.1.0.

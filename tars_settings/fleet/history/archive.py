@@ -1,7 +1,8 @@
-"""The pushes of a year, on an operator's computer. The broker has only the last ones of each writer.
+"""A local archive of one year of pushes. The broker retains only each writer's most recent pushes.
 
-They are kept as signed journals, so nobody can invent or change a push. Each journal has the last ten pushes of its
-writer complete. So one is kept only if its successor lacks a push that no kept one has: every tenth, or fewer.
+The archive stores signed journals, so a push cannot be forged or altered. A journal contains its writer's last ten
+pushes in full, and is archived only when its successor drops a push that is not yet archived. That is at most every
+tenth journal.
 """
 
 import logging
@@ -19,13 +20,13 @@ from tars_settings.storage.locks import exclusive
 from tars_settings.storage.private_files import move_aside, private_directory, write_private_file
 from tars_settings.storage.replica import Replica
 
-MONTHS_KEPT = 13
+RETENTION_MONTHS = 13
 MAX_FILE_BYTES = 20_000_000
-"""After that, a month gets another file. Release 0.3.0 takes files with 64 MB of content for damaged ones."""
+"""The size at which a month continues in a new file. Version 0.3.0 treats a file with 64 MB of content as corrupt."""
 MAX_FILES = 30
-"""After that, the oldest ones are deleted."""
-JOURNALS_AT_ONCE = 100
-"""How many are written to one file before its size is looked at again."""
+"""The oldest files are deleted beyond this count."""
+BATCH_SIZE = 100
+"""The number of journals written between two checks of the file size."""
 KEY_BYTES = 32
 TIMEOUT_S = 10.0
 
@@ -33,61 +34,61 @@ _log = logging.getLogger("tars_settings")
 
 
 class JournalArchive:
-    """A directory with one file for each month, or more for a month with many pushes. All processes can share it.
+    """A directory of archived journals, with one or more files per month. Safe to share between processes.
 
-    It has a key of its own, so it stays readable when the fleet key is replaced.
+    The archive has its own encryption key, so it stays readable after the fleet key is rotated.
     """
 
     def __init__(self, directory: Path, *, sync: bool = True) -> None:
         self._sync = sync
         self._directory = directory
         self.followed: JournalStore | None = None
-        """The newest store that `follow` has seen. It can still have pushes that a later one will lack."""
+        """The latest store passed to `follow`. It may contain pushes that the next store drops."""
         self._unsaved: dict[str, Journal] = {}
         self._journals: dict[str, Journal] = {}
-        """Those that were read or added, by name."""
+        """The journals parsed or added so far, by name."""
         self._contents: dict[str, bytes] | None = None
-        """What was stored at the first look, by name."""
+        """The decrypted contents of the files, by journal name. Loaded once, on first use."""
 
     @cached_property
     def _names(self) -> set[str]:
-        """The names of all kept journals."""
+        """The names of all archived journals."""
         with suppress(StorageError):
-            self._load_key()  # Without its key, nothing was kept.
+            self._load_key()  # Files without a valid key are unreadable, and must not count as archived.
         return {name for path in self._paths() for name in Replica(path).topics()}
 
     def follow(self, store: JournalStore) -> None:
-        """Keep what a newer store lacks. Both have only pushes that the broker has shown."""
+        """Archive the pushes that *store* has dropped since the last call. Pass only broker-confirmed stores."""
         for topic, journal, epoch in store.find_replaced(self.followed) if self.followed else ():
             if epoch > max((last for name, last in map(_split_name, self._names) if name == topic), default=0):
                 self.add(topic, journal)
-        self.followed = store  # last, because another thread can look at both
+        self.followed = store  # Assigned last: another thread may read this store and the archive together.
 
     def add(self, topic: str, journal: Journal) -> None:
-        """Keep a journal, if none with the same last push is kept."""
+        """Queue a journal for `save`, unless one with the same topic and last revision is already archived."""
         name = f"{topic}/{journal.last_epoch:016}"
         if name not in self._names:
             self._names.add(name)
             self._unsaved[name] = self._journals[name] = journal
 
     def save(self) -> None:
-        """Write what is new to the disk. Raises StorageError."""
+        """Write the queued journals to disk and delete expired files. Raises StorageError."""
         if not self._unsaved:
             return
         key, journals = self._load_key(), list(self._unsaved.items())
-        for start in range(0, len(journals), JOURNALS_AT_ONCE):
-            batch = journals[start : start + JOURNALS_AT_ONCE]
+        for start in range(0, len(journals), BATCH_SIZE):
+            batch = journals[start : start + BATCH_SIZE]
             payloads = {name: encrypt(key, name, journal.line.text) for name, journal in batch}
-            Replica(self._find_file(), sync=self._sync).save(payloads)
+            Replica(self._current_file(), sync=self._sync).save(payloads)
         paths = self._paths()
-        months = sorted({path.name[:7] for path in paths})[-MONTHS_KEPT:]
+        months = sorted({path.name[:7] for path in paths})[-RETENTION_MONTHS:]
         kept = [path for path in paths if path.name[:7] in months][-MAX_FILES:]
         for path in set(paths).difference(kept):
             path.unlink(missing_ok=True)
         self._unsaved = {}
 
     def journals(self, store: JournalStore, scope: str) -> list[Journal]:
-        """Return the journals of a scope that were kept, of writers in a store."""
+        """Return the archived journals of a scope whose writers *store* trusts."""
         if self._contents is None:
             self._contents = self._load()
         start = store.topics.journal(scope, "")
@@ -97,7 +98,7 @@ class JournalArchive:
         return [journal for name, journal in tuple(self._journals.items()) if name.startswith(start)]
 
     def _load(self) -> dict[str, bytes]:
-        """Return the contents of all files, by name. If the disk cannot be used, log a warning and return nothing."""
+        """Return all decrypted journals by name. If the key file is unreadable, log a warning and return none."""
         paths = self._paths()
         try:
             key = self._read_key() if paths else None
@@ -112,17 +113,17 @@ class JournalArchive:
         return self._directory / "log.key"
 
     def _read_key(self) -> bytes | None:
-        """Return the key of the log, or None if there is no valid one. Raises OSError."""
+        """Return the archive key, or None if it is missing or corrupt. Raises OSError."""
         with suppress(FileNotFoundError, ValueError):
             key = bytes.fromhex(self._key_path.read_text("ascii"))
             if len(key) == KEY_BYTES:
-                with suppress(OSError):  # Some disks have no modes, or can only be read.
+                with suppress(OSError):  # The file system may be read-only or lack permission bits.
                     self._key_path.chmod(0o600)
                 return key
         return None
 
     def _load_key(self) -> bytes:
-        """Return the key of the log, to write. If there is no valid one, move all files aside, and begin a new log.
+        """Return the archive key. If it is missing or corrupt, move all files aside and start a new archive.
 
         Raises StorageError.
         """
@@ -131,9 +132,9 @@ class JournalArchive:
             with exclusive(self._directory / "log.lock", TIMEOUT_S):
                 if key := self._read_key():
                     return key
-                # The key comes last. So if this process is killed, the next one moves the other files.
-                for damaged in (*self._paths(), path):
-                    move_aside(damaged)
+                # Move the key last, so that the next process finishes the job if this one is killed.
+                for unreadable in (*self._paths(), path):
+                    move_aside(unreadable)
                 key = os.urandom(KEY_BYTES)
                 private_directory(self._directory)
                 write_private_file(path, key.hex().encode(), sync=self._sync)
@@ -141,15 +142,15 @@ class JournalArchive:
         except OSError as error:
             raise StorageError(f"{path} cannot be used: {error.strerror}") from error
 
-    def _find_file(self) -> Path:
-        """Return the newest file of this month, or the name of another one if it is full."""
+    def _current_file(self) -> Path:
+        """Return the path to write to: this month's latest file, or a new one if that is full."""
         month = time.strftime("%Y-%m")
         path = max(self._directory.glob(f"{month}*.db"), default=self._directory / f"{month}.db")
         is_full = path.exists() and path.stat().st_size > MAX_FILE_BYTES
         return path.with_name(f"{month}_{time.time_ns()}.db") if is_full else path
 
     def _paths(self) -> list[Path]:
-        """Return all files, the oldest first."""
+        """Return the archive's files, oldest first."""
         return sorted(self._directory.glob("????-??*.db"))
 
 

@@ -1,6 +1,7 @@
-"""Older pushes that are in force in place of later ones.
+"""Detection of order inversions, in which an older push overrides a newer one.
 
-That should not happen (PROTOCOL rule W1), but operators of earlier releases only count pushes, and clocks can be wrong.
+PROTOCOL rule W1 normally prevents them, but clocks can be skewed, and earlier versions number pushes with a plain
+counter.
 """
 
 import math
@@ -13,14 +14,14 @@ from tars_settings.protocol.merge import Assignment, effective
 from tars_settings.protocol.names import is_at_or_above
 from tars_settings.protocol.store import JournalStore
 
-MIN_DIFFERENCE_S = 60
-"""Clocks can differ by some seconds."""
+MAX_CLOCK_SKEW_S = 60
+"""Smaller differences are tolerated as clock skew."""
 MAX_PROBLEMS = 5
 
 
 def find_order_problems(store: JournalStore) -> list[str]:
-    """Return a sentence for each later push that an older one has replaced, but not for all of many."""
-    pairs = (pair for scope in sorted(store.scopes) for pair in _find_pairs(store.assignments([scope], ended=())))
+    """Return a message for each order inversion, up to `MAX_PROBLEMS`."""
+    pairs = (pair for scope in sorted(store.scopes) for pair in _find_inversions(store.assignments([scope], ended=())))
     return [
         f"push {winner.epoch} to {winner.scope}, of {_format_time(winner)}, has replaced the later push {loser.epoch}, "
         f"of {_format_time(loser)}: push {loser.key} again to choose its value"
@@ -28,16 +29,16 @@ def find_order_problems(store: JournalStore) -> list[str]:
     ]
 
 
-def _find_pairs(assignments: list[Assignment]) -> Iterator[tuple[Assignment, Assignment]]:
-    """Yield older permanent assignments that apply, each with a later one that it has replaced."""
+def _find_inversions(assignments: list[Assignment]) -> Iterator[tuple[Assignment, Assignment]]:
+    """Yield pairs of an effective permanent assignment and a more recent one that it overrides."""
     permanent = [assignment for assignment in assignments if not assignment.for_s]
-    in_force, earliest_at = effective(permanent), math.inf
-    for later in reversed(permanent):  # So everything in *earliest_at* has a higher number than this one.
-        if later.at > earliest_at + MIN_DIFFERENCE_S:
-            for older in in_force:
-                is_stronger = (older.epoch, older.writer_id) > (later.epoch, later.writer_id)
-                is_older = older.at + MIN_DIFFERENCE_S < later.at
-                if is_stronger and is_older and is_at_or_above(older.key, later.key):
+    current, earliest_at = effective(permanent), math.inf
+    for later in reversed(permanent):  # In reverse, `earliest_at` covers only higher revisions.
+        if later.at > earliest_at + MAX_CLOCK_SKEW_S:
+            for older in current:
+                takes_precedence = (older.epoch, older.writer_id) > (later.epoch, later.writer_id)
+                is_older = older.at + MAX_CLOCK_SKEW_S < later.at
+                if takes_precedence and is_older and is_at_or_above(older.key, later.key):
                     yield older, later
         earliest_at = min(earliest_at, later.at)
 

@@ -1,4 +1,4 @@
-"""The pushes until one moment: the signed journals, and earlier ones that this computer remembers."""
+"""All pushes known at one moment, from the current journals and from this host's archive."""
 
 from collections.abc import Callable, Iterable, Mapping
 from functools import cached_property
@@ -16,39 +16,39 @@ from tars_settings.storage.replica import Replica
 
 
 class LocalHistory(NamedTuple):
-    """The files of this computer with pushes that the journals have no more."""
+    """The local files that preserve pushes which the current journals no longer contain."""
 
     log: JournalArchive
-    record: Roster
+    roster: Roster
     messages: Replica
 
 
 class Journals:
-    """The journals of a fleet. *ended* are the temporary values whose time is over."""
+    """A read-only view of a fleet's journals. *ended* identifies the temporary overrides that have expired."""
 
     def __init__(
-        self, store: JournalStore, ended: frozenset[Period], memory: LocalHistory, now: Callable[[], float]
+        self, store: JournalStore, ended: frozenset[Period], local: LocalHistory, now: Callable[[], float]
     ) -> None:
         self.now = now
         """Returns the operator's wall time as a Unix timestamp."""
         self.store = store
         self.ended = ended
-        self._memory = memory
-        self._followed = memory.log.followed or store
+        self._local = local
+        self._followed = local.log.followed or store
         self._histories: dict[object, list[PastPush]] = {}
 
     def assignments(self, scopes: Iterable[str]) -> list[Assignment]:
-        """Return all assignments that count in some scopes, scope after scope."""
+        """Return the unexpired assignments of the given scopes, in scope order."""
         return self.store.assignments(scopes, self.ended)
 
     def last_epoch(self, scope: str) -> int:
-        """Return the number of the last push to a scope. It is 0 if nothing was pushed."""
+        """Return the latest revision of a scope, or 0 if nothing was pushed to it."""
         return last_epoch(self.store.journals(scope))
 
     def history(self, scope: str, names: Mapping[str, str] | None = None) -> list[PastPush]:
-        """Return the pushes of a year to a scope, as far as this host has seen them, newest first.
+        """Return up to a year of the pushes to a scope that this host has seen, newest first.
 
-        *names* maps the old names of renamed settings to their current ones.
+        *names* maps the old names of renamed settings to their current names.
         """
         key = scope, frozenset((names or {}).items())
         if key not in self._histories:
@@ -58,25 +58,25 @@ class Journals:
         return list(self._histories[key])
 
     def history_keys(self, scope: str) -> set[str]:
-        """Return all keys in the history of a scope, as they were pushed."""
+        """Return every key in a scope's history, under the name that was pushed."""
         return {key for push in self.history(scope) for key in (*push.values, *push.unset)}
 
     def history_gaps(self, scope: str) -> list[str]:
-        """Return which pushes to a scope this computer has not seen."""
+        """Return the ranges of revisions that are missing from this host's history of a scope."""
         return find_gaps(self.store, scope, self.past_journals(scope, self.store))
 
     def past_journals(self, scope: str, store: JournalStore) -> list[Journal]:
-        """Return the journals with earlier pushes to a scope, of writers in a store."""
-        return [*self._followed.journals(scope), *self._memory.log.journals(store, scope)]
+        """Return the journals that hold earlier pushes to a scope by the writers that *store* trusts."""
+        return [*self._followed.journals(scope), *self._local.log.journals(store, scope)]
 
     @cached_property
     def _with_removed(self) -> JournalStore:
-        """The journals with those of removed writers, for people who look at the history."""
+        """The store extended by the journals of removed writers. Used only to display the history."""
         document = self.store.trust.document
-        removed = self._memory.record.writers(document.removed) if document else []
-        return self.store.with_writers(removed, self._memory.messages.load()) if removed else self.store
+        removed = self._local.roster.writers(document.removed) if document else []
+        return self.store.with_writers(removed, self._local.messages.load()) if removed else self.store
 
     @cached_property
     def order_problems(self) -> list[str]:
-        """Which older pushes are in force in place of later ones, as a sentence each."""
+        """A message for each older push that overrides a newer one."""
         return find_order_problems(self.store)

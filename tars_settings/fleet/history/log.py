@@ -29,7 +29,7 @@ CANARY_MARGIN_S = 300
 
 
 class PastPush(Struct, frozen=True, omit_defaults=True):
-    """One push, as the history shows it."""
+    """An entry in the change history."""
 
     scope: str
     epoch: int
@@ -38,36 +38,36 @@ class PastPush(Struct, frozen=True, omit_defaults=True):
     by: str = ""
     reason: str = ""
     for_s: int = 0
-    """After how many seconds the values end, or 0 if they have no end."""
+    """The TTL in seconds, or 0 if the values are permanent."""
     values: dict[str, Any] = {}
     unset: tuple[str, ...] = ()
     is_revoked: bool = False
-    """Whether the push has no effect any more, because its writer was removed."""
+    """Whether the push was revoked by removing its writer."""
     former: dict[str, Any] = {}
-    """The values before the push, by key. A key without one had none in this scope."""
+    """The previous values by key. Keys that had no value in this scope are omitted."""
     secret: tuple[str, ...] = ()
-    """The keys whose new or former value is secret."""
+    """The keys whose new or previous value is secret."""
     signers: tuple[str, ...] = ()
-    """The names of the keys that signed the push again, because the one before was removed. *writer* made it."""
+    """The writer keys that re-signed the push when its previous signer was removed. *writer* is the original author."""
 
     @property
     def is_rollback(self) -> bool:
-        """Whether the push has taken back others."""
+        """Whether the push is a rollback."""
         return rolled_back_since(self.reason) is not None
 
     def contains(self, words: str) -> bool:
-        """Return whether all words are in the scope, the changes, the author or the reason."""
+        """Return whether every search term in *words* occurs in the scope, changes, author or reason."""
         changes = [f"{key}={to_text(value)}" for part in (self.values, self.former) for key, value in part.items()]
         return has_words((self.scope, *changes, *self.unset, self.by, self.writer, self.reason), words)
 
 
 def for_all_at(value: Assignment) -> int:
-    """Return when all workers of the service get a value that a group tries, in seconds since 1970. Or else 0."""
+    """Return the Unix time at which a canary value is promoted to the whole service, or 0 for any other value."""
     return ends_at(value) - CANARY_MARGIN_S if value.for_s and is_canary(value.reason, value.scope) else 0
 
 
 class Changes(Struct, frozen=True):
-    """The content of a push. The fields are arguments of `Fleet.push`."""
+    """The contents of a push, as arguments for `Fleet.push`."""
 
     values: Mapping[str, Any] = {}
     unset: Sequence[str] = ()
@@ -76,7 +76,7 @@ class Changes(Struct, frozen=True):
 
     @property
     def keys(self) -> tuple[str, ...]:
-        """All keys that the push changes."""
+        """The keys that the push sets or unsets."""
         return (*self.values, *self.unset)
 
 
@@ -96,14 +96,14 @@ def list_assignments(store: JournalStore, scope: str, past: Iterable[Journal] = 
 
 
 def rename(assignments: Iterable[Assignment], names: Mapping[str, str]) -> list[Assignment]:
-    """Return assignments with other keys, given the new key for each old one."""
+    """Return the assignments with their keys renamed. *names* maps old keys to new keys."""
     return [replace(a, key=names[a.key]) if a.key in names else a for a in assignments]
 
 
 def list_pushes(
     store: JournalStore, scope: str, past: Iterable[Journal] = (), names: Mapping[str, str] | None = None
 ) -> list[PastPush]:
-    """Return the known pushes to one scope, the newest first. *past* are journals that the store does not have."""
+    """Return the known pushes to a scope, newest first. *past* are journals that the store no longer has."""
     pushes, values = [], dict[str, Any]()
     for _, group in groupby(rename(list_assignments(store, scope, past), names or {}), key=attrgetter("push")):
         push = list(group)
@@ -112,8 +112,10 @@ def list_pushes(
         secret = tuple(assignment.key for assignment in push if assignment.is_secret)
         for assignment in push if not first.for_s else ():
             apply(values, assignment)
-        about = first.scope, first.epoch, first.writer, first.at, first.by, first.reason, first.for_s
-        pushes.append(PastPush(*about, *split_assignments(push), former=former, secret=secret, signers=first.signers))
+        metadata = first.scope, first.epoch, first.writer, first.at, first.by, first.reason, first.for_s
+        pushes.append(
+            PastPush(*metadata, *split_assignments(push), former=former, secret=secret, signers=first.signers)
+        )
     return pushes[::-1]
 
 
@@ -124,7 +126,7 @@ def is_complete_at(store: JournalStore, scope: str, past: Iterable[Journal], epo
 
 
 def find_gaps(store: JournalStore, scope: str, past: Iterable[Journal]) -> list[str]:
-    """Return the numbers of pushes to a scope that are not known, and that its journals may have dropped."""
+    """Return the ranges of unknown revisions that compaction may have dropped, such as `stt 3 to 7`."""
     journals = [*store.journals(scope), *past]
     dropped_until = max((journal.complete_since for journal in journals), default=0)
     deltas = [delta for journal in journals for delta in journal.deltas]
@@ -134,13 +136,13 @@ def find_gaps(store: JournalStore, scope: str, past: Iterable[Journal]) -> list[
         last = min(delta.after or delta.epoch, delta.epoch - 1)
         position = bisect_left(known, last)
         if last != known[position] and known[position - 1] < dropped_until:
-            gaps[last] = last if delta.after else known[position - 1] + 1  # Numbers can be free between two pushes.
+            gaps[last] = last if delta.after else known[position - 1] + 1  # Revisions are not consecutive.
     names = (f"{first}" if first == last else f"{first} to {last}" for last, first in sorted(gaps.items()))
     return [f"{scope} {name}" for name in names]
 
 
 def add_revoked(pushes: list[PastPush], all_pushes: Iterable[PastPush]) -> list[PastPush]:
-    """Add the pushes of removed writers, except those that another writer's journal has taken over (X1)."""
+    """Add the pushes of removed writers, marked as revoked, unless another writer has re-signed them (X1)."""
     known = {(push.epoch, push.at, push.by) for push in pushes}
     revoked = (push for push in all_pushes if (push.epoch, push.at, push.by) not in known)
     return sorted([*pushes, *(replace(push, is_revoked=True) for push in revoked)], key=lambda push: -push.epoch)

@@ -1,7 +1,7 @@
-"""Planning a rollback: the push that restores what workers had (PROTOCOL rules W3 and V2).
+"""Rollback planning: computes the push that restores earlier values (PROTOCOL rules W3 and V2).
 
-A rollback restores the earlier assignments at the keys where they were made, not their merged value. The two differ
-for a dict: pushing it whole replaces its default, and pushing one entry does not.
+A rollback restores the earlier assignments at their original keys, not their merged value. The difference matters for a
+dict: pushing the whole dict replaces its default, whereas pushing one entry does not.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -27,11 +27,11 @@ class RollbackPlanner:
     history: Sequence[PastPush]
     """Newest first."""
     assignments: Sequence[Assignment]
-    """Those of all pushes in the history that still count, oldest first."""
+    """The assignments of all unrevoked pushes in the history, oldest first."""
     aliases: Mapping[str, str]
     """The current key for each old name of a renamed setting. All names of a setting share one history."""
     is_complete_at: Callable[[int], bool]
-    """Returns whether all values that were in effect at an epoch are among the assignments."""
+    """Returns whether `assignments` contains every value that was in effect at a revision."""
     now_unix_s: float
 
     def plan(self, epoch: int | None = None, to: int | None = None) -> Changes:
@@ -46,7 +46,7 @@ class RollbackPlanner:
             return self._restore(to)
         last = pushes[0]
         if last.is_rollback and epoch in (None, undone_epoch(last.reason)):
-            return Changes(last.values, last.unset, last.reason, last.for_s)  # Repeating it changes nothing.
+            return Changes(last.values, last.unset, last.reason, last.for_s)  # Makes a repeated rollback idempotent.
         return self._undo(_first_repetition(pushes).epoch if epoch is None else epoch)
 
     def _undo(self, epoch: int) -> Changes:
@@ -70,7 +70,7 @@ class RollbackPlanner:
         return self._as_pushed(changes, epoch)
 
     def _restore(self, epoch: int) -> Changes:
-        """Restore the state after a push. Epoch 0 is the state before the first one."""
+        """Restore the state after a push. Revision 0 is the state before the first push."""
         if epoch:
             self._require_listed(epoch)
         self._require_complete(epoch, f"after push {epoch}")
@@ -80,7 +80,7 @@ class RollbackPlanner:
         return self._as_pushed(changes_to_restore(earlier, later_keys, restore_marker(epoch)), epoch + 1)
 
     def _as_pushed(self, changes: Changes, since: int) -> Changes:
-        """Return changes under the names that the undone pushes used, so that they reach the same workers."""
+        """Rename the keys to those that the undone pushes used, so that the rollback reaches the same workers."""
         names: dict[str, set[str]] = {}
         for assignment in self.assignments:
             if assignment.epoch >= since:
@@ -105,7 +105,7 @@ class RollbackPlanner:
 
 
 def changes_to_restore(target: Iterable[Assignment], keys: set[str], reason: str) -> Changes:
-    """Return the push that makes a scope equal to the permanent assignments in *target*, at and below some keys."""
+    """Return the changes that restore *keys*, and everything below them, to the permanent assignments in *target*."""
     roots = {key for key in keys if keys.isdisjoint(keys_above(key)[1:])}
     outer, inner = list[Assignment](), list[Assignment]()
     for assignment in effective(assignment for assignment in target if not assignment.for_s):
@@ -118,19 +118,19 @@ def changes_to_restore(target: Iterable[Assignment], keys: set[str], reason: str
 
 
 def _first_repetition(pushes: Sequence[PastPush]) -> PastPush:
-    """Return the latest push, or the first of several identical ones: a command that ran twice is one push."""
+    """Return the latest push, or the first of a run of identical pushes: a repeated command counts once."""
 
     def content(push: PastPush) -> bytes:
         return msgspec.json.encode((push.writer, push.by, push.values, push.unset, push.for_s))
 
     last = content(pushes[0])
-    # Repeating a temporary push restarts its TTL, so it is a push of its own.
+    # Repeating a temporary push restarts its TTL, so it counts as a separate push.
     equal = takewhile(lambda push: content(push) == last and not push.for_s, pushes)
     return [pushes[0], *equal][-1]
 
 
 def _without_repetitions(assignments: Iterable[Assignment], push: Sequence[Assignment]) -> Iterator[Assignment]:
-    """Yield assignments, except those that repeat a value of *push* before another value replaced it."""
+    """Yield the assignments, skipping later ones that only repeat a still unchanged value of *push*."""
     values = {assignment.key: _content(assignment) for assignment in push if not assignment.for_s}
     for assignment in assignments:
         if assignment.epoch > push[0].epoch and values.get(assignment.key) == _content(assignment):

@@ -1,4 +1,4 @@
-"""The memory of an operator's computer for facts that other members could remove or change on the broker."""
+"""A local record of known writers and workers, which other fleet members could delete or alter on the broker."""
 
 from collections.abc import Iterable
 from contextlib import suppress
@@ -14,22 +14,23 @@ from tars_settings.protocol.trust import Writer
 from tars_settings.storage.replica import Replica
 
 MAX_WORKERS = 5_000
-"""Any member of the fleet can invent workers."""
+"""Bounds the file, because any fleet member can forge workers."""
 
 
 class _Content(Struct):
     writers: dict[str, Writer] = {}
-    """All writers that were ever listed, by id."""
+    """Every writer that a trust document has listed, by ID."""
     secret_keys: dict[str, set[str]] = {}
-    """What 0.3.0 remembers here. Since then, each push signs which values are secret."""
+    """Used only by version 0.3.0. Later versions sign the list of secret keys into each push."""
     workers: set[str] = set()
-    """The scopes of single workers, such as `stt-worker@kitchen`, that were ever online and not forgotten."""
+    """The scopes, such as `stt-worker@kitchen`, of all workers that have been online and were not forgotten."""
 
 
 class Roster:
-    """A file of its own, because earlier releases take a changed `operator.db` for a damaged one.
+    """The writers and workers that this host has seen, encrypted like a message on *topic*.
 
-    It is encrypted like a message on *topic*. If it cannot be read or written, this host remembers less.
+    The roster is a separate file because earlier versions treat additions to `operator.db` as corruption. It is
+    best-effort: read and write errors are ignored.
     """
 
     def __init__(self, replica: Replica, topic: str) -> None:
@@ -39,7 +40,7 @@ class Roster:
         self._content = _Content()
 
     def load(self, cipher: Cipher, writers: Iterable[Writer], workers: Iterable[str]) -> None:
-        """Read the file, and remember the present writers and workers."""
+        """Load the roster, add the current writers and workers, and save it."""
         self._cipher = cipher
         self._read()
         self._content.writers |= {writer.id: writer for writer in writers}
@@ -48,16 +49,16 @@ class Roster:
         self._save()
 
     def writers(self, ids: Iterable[str]) -> list[Writer]:
-        """Return the writers with these ids, as far as they are known."""
+        """Return the writers with the given IDs, skipping unknown IDs."""
         return [self._content.writers[writer_id] for writer_id in ids if writer_id in self._content.writers]
 
     def missing_workers(self, present: Iterable[str]) -> list[str]:
-        """Return the workers that are known and not present."""
+        """Return the recorded workers that are not in *present*."""
         return sorted(self._content.workers.difference(present))
 
     def forget_workers(self, present: Iterable[str]) -> None:
-        """Forget all workers that are not present."""
-        self._read()  # Since the start of this process, others can have added writers.
+        """Remove the recorded workers that are not in *present*."""
+        self._read()  # Other processes may have added writers since this one loaded the file.
         self._content.workers.intersection_update(present)
         self._save()
 

@@ -11,7 +11,8 @@ from msgspec.structs import asdict, replace
 from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.history.rollback import changes_to_restore
 from tars_settings.fleet.observer import Observer
-from tars_settings.fleet.snapshot.workers import Note, Worker, has_received, read_report
+from tars_settings.fleet.snapshot.notes import Note, read_report
+from tars_settings.fleet.snapshot.workers import Worker, has_received
 from tars_settings.limits import MAX_JOURNAL_BYTES
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.epochs import next_epoch

@@ -1,4 +1,4 @@
-"""What an operator knows at one moment: values, workers, schemas, masking and diffs.
+"""An operator's immutable view of a fleet: values, workers, notes, schemas, masking and diffs.
 
-Nothing here blocks, sends or writes.
+Nothing in this package blocks, sends messages or writes files.
 """

@@ -1,4 +1,4 @@
-"""The reports of workers until one moment: their last statuses, and the schemas of their classes."""
+"""An index of what workers have published: their latest statuses and the schemas of their settings classes."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
@@ -9,23 +9,23 @@ from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.names import ALL, Topics, service_of
 
 MAX_SCHEMAS_BYTES = 1_000_000
-"""All schemas that a command reads. Reading them can take some seconds if they were made for that."""
+"""The total size of the schemas read for one scope. A malicious schema can take seconds to process."""
 
 
 class WorkerIndex:
-    """Nothing of this is signed: it helps people, and nothing else depends on it."""
+    """Workers and their schemas by scope. This data is unsigned, so it is informational only."""
 
     def __init__(self, topics: Topics, workers: Iterable[Worker], schemas: Mapping[str, bytes]) -> None:
         self._topics = topics
         self._workers = list(workers)
         self._schemas = dict(schemas)
-        """By their topics."""
+        """The schema messages by topic."""
 
     @cached_property
     def _by_scope(self) -> Mapping[str, Sequence[Worker]]:
         """The workers of each scope.
 
-        A process that has ended in order is left out while the service has other processes on its host.
+        A process that shut down gracefully is omitted while another process of its service is online on that host.
         """
         online = {(worker.service, worker.instance) for worker in self._workers if worker.is_online}
         workers = defaultdict[str, list[Worker]](list)
@@ -41,19 +41,19 @@ class WorkerIndex:
         return self._by_scope.get(scope, ())
 
     def schemas(self, scope: str, workers: Iterable[Worker] = ()) -> list[bytes]:
-        """Return the schemas that these workers use, or all of the service if no worker is online."""
+        """Return the schemas that the online *workers* use, or all of the service's schemas if none is online."""
         used, service = self._used_schemas(workers), service_of(scope)
         schemas = [
             content
             for topic, content in self._schemas.items()
             if topic in used or (not used and service in (ALL, self._topics.service(topic)))
         ]
-        schemas.sort(key=len)  # So invented ones that are large cannot take the place of the others.
+        schemas.sort(key=len)  # Smallest first, so that large forged schemas cannot crowd out the real ones.
         sizes = accumulate(map(len, schemas))
         return [schema for schema, size in zip(schemas, sizes, strict=True) if size <= MAX_SCHEMAS_BYTES]
 
     def unused_schemas(self) -> list[str]:
-        """Return the topics of schemas from former releases of services that have workers online."""
+        """Return the topics of schemas that no online worker uses. Services that are entirely offline are skipped."""
         used = self._used_schemas(self._workers)
         services = set(map(self._topics.service, used))
         return [topic for topic in self._schemas if topic not in used and self._topics.service(topic) in services]

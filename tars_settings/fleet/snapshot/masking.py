@@ -1,4 +1,4 @@
-"""Settings and pushes with asterisks in place of secrets, as commands and the page show them."""
+"""Masking of secrets in settings and pushes, for display in the CLI and the web UI."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any
@@ -11,10 +11,11 @@ from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import MASK, mask_value
 from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.query import InUse
+from tars_settings.schema.model import holds_strings
 
 
 def find_masked(snapshot: FleetSnapshot, scope: str, values: Mapping[str, Any]) -> set[str]:
-    """Return the keys whose values do not belong into a file: secrets, and what has a secret in it."""
+    """Return the keys whose values are secret or contain a secret, and so must not be written to a file."""
     masked = snapshot.mask(scope, values)
     return snapshot.secret_keys(scope, values) | {key for key in values if masked[key] != values[key]}
 
@@ -22,38 +23,48 @@ def find_masked(snapshot: FleetSnapshot, scope: str, values: Mapping[str, Any]) 
 def masked_settings(
     snapshot: FleetSnapshot, scope: str, *keys: str, in_use: Mapping[str, InUse] = {}, reveal: bool = False
 ) -> list[Setting]:
-    """Return the settings of a service, or only those at some keys, with asterisks in place of secrets.
+    """Return the settings of a scope, or only those that overlap *keys*, with secrets masked unless *reveal* is set.
 
-    *in_use* is what a worker uses, also from its own environment: a result of `ask_worker`.
+    *in_use* is the result of `ask_worker`: a worker's effective values, including those from its own environment.
     """
     wanted = KeySet(keys)
     settings = [setting for setting in snapshot.settings(scope) if not keys or wanted.overlaps(setting.info.key)]
     values = {setting.info.key: setting.value for setting in settings}
     defaults = {setting.info.key: setting.info.default for setting in settings}
-    # A setting without a value can be secret too: then the page hides what a person types.
-    typed = snapshot.mask(scope, {setting.info.key: "x" for setting in settings if "text" in setting.info.type})
-    secret = snapshot.secret_keys(scope, values) | {key for key, text in typed.items() if text == MASK}
+    # A setting counts as secret even without a value, so that the web UI hides the input.
+    strings = (setting.info.key for setting in settings if holds_strings(setting.info))
+    secret = snapshot.secret_keys(scope, values) | set(filter(snapshot.report(scope).is_secret_by_name, strings))
     if not reveal:
         values, defaults = snapshot.mask(scope, values), snapshot.mask(scope, defaults)
     result = []
     for setting in settings:
         key = setting.info.key
         value, source, used = values[key], "", in_use.get(key)
-        if used and used.value != value and not (reveal and MASK in str(used.value)):
-            value, source = used.value, used.source
-        info = replace(setting.info, default=defaults[key], secret=key in secret or MASK in str(value))
+        has_masked_default = _is_masked_by_worker(setting.info.default) and _is_masked_by_worker(value)
+        is_masked = value != setting.value or has_masked_default
+        if used and used.value != value and not (reveal and _is_masked_by_worker(used.value)):
+            value, source, is_masked = used.value, used.source, _is_masked_by_worker(used.value)
+        info = replace(setting.info, default=defaults[key], secret=key in secret or is_masked)
         result.append(replace(setting, value=value, source=source, info=info))
     return result
 
 
+def _is_masked_by_worker(value: Any) -> bool:
+    """Return whether a worker has masked part of a default or of a value in a query response.
+
+    Workers mask these values before sending them, and the mask itself is the only indication on the wire.
+    """
+    return MASK in str(value)
+
+
 def masked_history(snapshot: FleetSnapshot, scope: str, reveal: bool = False) -> list[PastPush]:
-    """Return the pushes to a scope, the newest first, with asterisks in place of secrets."""
+    """Return the pushes to a scope, newest first, with secrets masked unless *reveal* is set."""
     pushes = snapshot.history(scope)
     return pushes if reveal else mask_pushes(snapshot, scope, pushes)
 
 
 def mask_pushes(snapshot: FleetSnapshot, scope: str, pushes: Iterable[PastPush]) -> list[PastPush]:
-    """Return pushes to a scope with asterisks in place of secrets."""
+    """Return the pushes with secrets masked in their new and previous values."""
 
     def mask(values: Mapping[str, Any], push: PastPush) -> dict[str, Any]:
         return {key: mask_value(value, key in push.secret) for key, value in snapshot.mask(scope, values).items()}

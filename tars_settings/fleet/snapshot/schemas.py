@@ -1,4 +1,4 @@
-"""The workers of a scope at one moment: which settings they have, what these take, and which of them are secret."""
+"""The combined schema of a scope's workers: which settings exist, which values are valid, and which are secret."""
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -15,31 +15,35 @@ from tars_settings.mask import MASK, mask_value, sounds_secret
 from tars_settings.protocol.names import ALL, KeySet, service_of
 from tars_settings.protocol.status import hash_schema
 from tars_settings.schema.lookup import find_keys, suggest
-from tars_settings.schema.model import Schema, SettingInfo, describe_message, mask_defaults, parse_schema
+from tars_settings.schema.model import Schema, SettingInfo, mask_defaults, parse_schema, parse_setting_infos
 from tars_settings.schema.validation import validation_error
 
 MAX_ERRORS = 10
 
 
 class ScopeSchema:
-    """The workers of a scope, and what they say about its settings. Releases and services can differ."""
+    """The workers of a scope and their schemas, which can differ between services and application versions."""
 
     def __init__(
-        self, scope: str, workers: Sequence[Worker], messages: Sequence[bytes], find_secrets: Callable[[str], set[str]]
+        self,
+        scope: str,
+        workers: Sequence[Worker],
+        messages: Sequence[bytes],
+        get_secret_keys: Callable[[str], set[str]],
     ) -> None:
         self.workers = workers
         self._service = service_of(scope)
         self._messages = messages
-        self._find_secrets = find_secrets
+        self._get_secret_keys = get_secret_keys
 
     @cached_property
     def schemas(self) -> list[Schema]:
-        """The different schemas of the workers."""
+        """The distinct schemas that the workers publish."""
         return list(map(parse_schema, self._messages))
 
     @cached_property
     def schema(self) -> Schema:
-        """One schema with all settings."""
+        """The union of all schemas."""
         properties = {key: part for schema in self.schemas for key, part in schema.properties.items()}
         is_closed = bool(self.schemas) and all(schema.additional_properties is False for schema in self.schemas)
         env = next((schema.env for schema in self.schemas), None)
@@ -47,54 +51,59 @@ class ScopeSchema:
 
     @cached_property
     def masked_schema(self) -> Schema:
-        """The same schema with masked defaults. Workers before 0.5.0 publish some secrets as defaults."""
-        secret = KeySet(self._find_secrets(self._service))
+        """The union of all schemas, with defaults masked. Workers before 0.5.0 publish some secrets as defaults."""
+        secret = KeySet(self._get_secret_keys(self._service))
         return mask_defaults(self.schema, {key for key, _ in self.schema.settings() if secret.overlaps(key)})
 
     @cached_property
     def settings(self) -> dict[str, SettingInfo]:
-        """The settings by key. Those in `_all` have what the services have in common."""
+        """The settings by key. In `_all`, each has only the attributes on which the services agree."""
         infos = defaultdict[str, list[SettingInfo]](list)
-        for info in chain.from_iterable(map(describe_message, self._messages)):
+        for info in chain.from_iterable(map(parse_setting_infos, self._messages)):
             infos[info.key].append(info)
         return {key: merge_infos(same) if self._service == ALL else same[-1] for key, same in infos.items()}
 
     def secret_keys(self, keys: Iterable[str]) -> set[str]:
         """Return the keys to mask, of those given: they are secret, contain a secret, or are unknown."""
-        secret = KeySet(self._find_secrets(self._service))
+        secret = KeySet(self._get_secret_keys(self._service))
         return {key for key in keys if secret.overlaps(key) or not self._known_keys.overlaps(key)}
 
     def mask(self, values: Mapping[str, Any]) -> dict[str, Any]:
-        """Return values by key as people see them."""
+        """Return the values with secrets masked."""
         secret = self.secret_keys(values)
         return {key: mask_value(value, key in secret, self.schema.secret_name(key)) for key, value in values.items()}
 
     def find_undeclared(self, values: Mapping[str, Any]) -> tuple[str, ...]:
-        """Return which values are masked only because of their names, so that their class should say what they are."""
+        """Return the keys that are masked only because of their name. Their class should declare them explicitly."""
         secret = self.secret_keys(values)
-        return tuple(key for key, value in self.mask(values).items() if value == MASK and key not in secret)
+        strings = (key for key, value in values.items() if isinstance(value, str) and value)
+        return tuple(key for key in strings if key not in secret and self.is_secret_by_name(key))
+
+    def is_secret_by_name(self, key: str) -> bool:
+        """Return whether strings at a key are masked because the key sounds like a secret."""
+        return sounds_secret(self.schema.secret_name(key))
 
     def find_secrets_to_sign(self, keys: Collection[str]) -> tuple[str, ...]:
-        """Return which settings a push calls secret, if the scope has values at these keys.
+        """Return the keys that a push must sign as secret, given the keys that have values in the scope.
 
-        As long as no worker has described a setting, its name decides.
+        A setting that no worker has described yet is classified by its name.
         """
         unknown = {key for key in keys if sounds_secret(key) and not self._known_keys.overlaps(key)}
-        return KeySet(keys).overlapping(self._find_secrets(self._service) | unknown)
+        return KeySet(keys).overlapping(self._get_secret_keys(self._service) | unknown)
 
     @cached_property
     def _known_keys(self) -> KeySet:
         return KeySet(self.settings)
 
     def check_masks(self, values: Mapping[str, Any]) -> None:
-        """Raise PushError if a value has the asterisks that hide a secret or a password. *values* are JSON."""
+        """Raise PushError if one of the JSON *values* contains the mask where a secret or password belongs."""
         for key, value in values.items():
             text = msgspec.json.encode(value).decode()
             if MASK in text and (other := msgspec.json.decode(text.replace(MASK, "x"))) != self.mask({key: other})[key]:
                 raise PushError(f"the asterisks only hide the value of {key}: write the value itself")
 
     def find_ambiguous(self, keys: Iterable[str]) -> Iterator[str]:
-        """Yield which keys are different settings in two classes of one program, as a sentence each."""
+        """Yield a warning for each key that refers to different settings in two classes of one application."""
         for key, hashes in product(keys, {worker.status.schemas for worker in self.workers}):
             names = {part.variable for part in self._find_parts(hashes, key)} - {""}
             for schema in (self._classes[hash_] for hash_ in hashes if hash_ in self._classes):
@@ -102,13 +111,13 @@ class ScopeSchema:
             if len(names) > 1:
                 yield f"{key} is {' and '.join(sorted(names))} in two classes of {self._service}, and sets both."
 
-    def find_new_names(self, keys: Iterable[str]) -> dict[str, str]:
-        """Return the present names of settings that the workers have renamed, by those of these keys that are old."""
+    def current_names(self, keys: Iterable[str]) -> dict[str, str]:
+        """Return the current name of each of *keys* that the workers have renamed."""
         unknown = [key for key in keys if key not in self.settings]
         return {old: new for old, new in find_keys(self.schemas, unknown).items() if old != new} if unknown else {}
 
     def find_aliases(self, keys: Iterable[str]) -> dict[str, str]:
-        """Like `find_new_names`, but also for settings that only some workers have renamed so far."""
+        """Like `current_names`, but include settings that only some workers have renamed so far."""
         keys, found = list(keys), defaultdict[str, set[str]](set)
         for schema in self.schemas:
             for old, new in find_keys([schema], keys).items():
@@ -121,29 +130,29 @@ class ScopeSchema:
         }
 
     def find_workers(self, keys: Collection[str]) -> list[Worker]:
-        """Return the workers that have one of these settings."""
-        programs = {worker.status.schemas for worker in self.workers}
-        with_keys = {hashes for hashes in programs if any(any(self._find_parts(hashes, key)) for key in keys)}
+        """Return the workers that define at least one of these settings."""
+        applications = {worker.status.schemas for worker in self.workers}
+        with_keys = {hashes for hashes in applications if any(any(self._find_parts(hashes, key)) for key in keys)}
         return [worker for worker in self.workers if worker.status.schemas in with_keys]
 
-    def find_variables(self, worker: Worker, key: str) -> str:
-        """Return which variables of a worker's environment set a key. The text is empty if nobody knows them."""
+    def variable_names(self, worker: Worker, key: str) -> str:
+        """Return the environment variables that set a key on a worker, joined by `or`. Empty if they are unknown."""
         parts = list(self._find_parts(worker.status.schemas, key))
         return " or ".join(dict.fromkeys(name for part in parts for name in part.variables or (part.variable,) if name))
 
     def _find_parts(self, hashes: Iterable[str], key: str) -> Iterator[Schema]:
-        """Yield the schemas of a setting in the classes of one program."""
+        """Yield a setting's schema from each of one application's classes that defines it."""
         return (part for hash_ in hashes if hash_ in self._classes for part in self._classes[hash_].find(key))
 
     @cached_property
     def _classes(self) -> dict[str, Schema]:
-        """The schemas by their hashes."""
+        """The schemas by hash."""
         return {hash_schema(message): schema for message, schema in zip(self._messages, self.schemas, strict=True)}
 
     def check_keys(self, keys: Iterable[str]) -> None:
-        """Raise ObjectionError if no worker has one of these settings."""
+        """Raise ObjectionError if one of the keys is unknown to every worker."""
         if not any(schema.properties for schema in self.schemas):
-            return  # No worker has said which settings there are.
+            return  # No worker has published its settings, so there is nothing to check against.
         for key in keys:
             if not any(schema.find(key) for schema in self.schemas):
                 right_key = find_keys(self.schemas, [key])[key]
@@ -151,7 +160,7 @@ class ScopeSchema:
                 raise ObjectionError(f"{self._service} has no setting {key}.{advice}", is_mistake=bool(advice))
 
     def check_values(self, values: Mapping[str, Any]) -> None:
-        """Raise ObjectionError if Python values do not fit their settings, or if the fleet cannot set them."""
+        """Raise ObjectionError if one of the Python *values* is invalid, or if its setting is local-only."""
         for key in values:
             if any(part.local for schema in self.schemas for part in schema.find(key)):
                 text = f"{key} never comes from the fleet: set it in the environment of each worker"
@@ -165,7 +174,7 @@ class ScopeSchema:
 
 
 def merge_infos(infos: Sequence[SettingInfo]) -> SettingInfo:
-    """Return what settings of several services with the same key have in common, such as their limits."""
+    """Merge several services' descriptions of one key, keeping only the attributes on which they agree."""
     last = infos[-1]
     different = {
         name for name in last.__struct_fields__ if any(getattr(info, name) != getattr(last, name) for info in infos)

@@ -1,4 +1,4 @@
-"""A setting as operators see it: what the class of the workers says about it, and the fleet's value."""
+"""Settings as operators see them: the workers' description of each setting, combined with its effective value."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from operator import attrgetter
@@ -23,53 +23,53 @@ from tars_settings.schema.model import Schema, SettingInfo
 
 
 class Setting(Struct, frozen=True):
-    """A setting of a service with its value."""
+    """A setting of a service and its effective value."""
 
     info: SettingInfo
     value: Any
-    """The fleet's value, or the default in the settings class."""
+    """The pushed value, or else the default from the settings class."""
     assignment: Assignment | None = None
-    """The push that set the value. None if it is the default."""
+    """The assignment that set the value, or None for the default."""
     services: tuple[str, ...] = ()
-    """The services that have the setting."""
+    """The services that define the setting."""
     source: str = ""
-    """Where a worker has the value from, if it does not use the fleet's: see `ask`."""
+    """The source of a worker's value if it differs from the fleet's value. See `Fleet.ask`."""
 
 
-def find_settings(
+def build_settings(
     service: str,
     infos: Mapping[str, SettingInfo],
-    in_force: Sequence[Assignment],
+    current: Sequence[Assignment],
     schemas: Mapping[str, Iterable[Schema]],
 ) -> list[Setting]:
-    """Return the settings in the classes of a service, and others that have a value.
+    """Return the settings that a service's classes define, plus any unknown keys that have a value.
 
-    *in_force* are the effective assignments of all scopes that apply. *schemas* are those of each service, by name.
+    *current* are the effective assignments of all applicable scopes. *schemas* maps service names to their schemas.
     """
     parts = [(key, part) for some in schemas.values() for schema in some for key, part in schema.properties.items()]
     common = {key: part.common for key, part in parts if part.common}
-    # Several classes of a program share a name. It is listed only if it has a value.
-    without_value = {key for key in common.values() if not any(overlap(a.key, key) for a in in_force if not a.is_unset)}
+    # A name that several classes of an application share is listed only if it has a value.
+    without_value = {key for key in common.values() if not any(overlap(a.key, key) for a in current if not a.is_unset)}
     known = {key: info for key, info in infos.items() if key.partition(".")[0] not in without_value}
-    in_force = _separate_classes(in_force, {key: name for key, name in common.items() if key != name})
-    values, origins = merge(in_force), find_origins(in_force)
+    current = _expand_shared_names(current, {key: name for key, name in common.items() if key != name})
+    values, origins = merge(current), find_origins(current)
     known_keys = KeySet(known)
-    for assignment in in_force:  # A value for all services applies to those that have the setting.
+    for assignment in current:  # A value in `_all` applies only to services that define the setting.
         is_own = service_of(assignment.scope) == service and not assignment.is_unset
         if is_own and not known_keys.overlaps(assignment.key):
             known[assignment.key] = SettingInfo(assignment.key, "unknown")
-    whole_keys = find_whole_keys(effective(in_force))
+    whole_keys = find_whole_keys(effective(current))
 
-    def find_value(key: str, default: Any) -> Any:
+    def effective_value(key: str, default: Any) -> Any:
         value = look_up(values, key)
         if isinstance(value, dict) and isinstance(default, dict) and key not in whole_keys:
-            return overlay(default, value)  # Single entries are added to the default.
+            return overlay(default, value)  # Individually pushed entries are merged into the default.
         return default if value is UNSET else value
 
     return [
         Setting(
             info,
-            find_value(key, info.default),
+            effective_value(key, info.default),
             max(origins_at(origins, key).values(), key=attrgetter("push"), default=None),
             tuple(name for name in schemas if any(schema.find(key) for schema in schemas[name])),
         )
@@ -77,15 +77,15 @@ def find_settings(
     ]
 
 
-def _separate_classes(in_force: Sequence[Assignment], common: Mapping[str, str]) -> Sequence[Assignment]:
-    """Return the assignments in which a value for several classes is also one of the setting of each class.
+def _expand_shared_names(current: Sequence[Assignment], common: Mapping[str, str]) -> Sequence[Assignment]:
+    """Expand each assignment to a shared name into an additional assignment to each class's own setting.
 
-    *common* has the shared names of these settings.
+    *common* maps the key of each class's setting to the shared name.
     """
     if not common:
-        return in_force
+        return current
     result = []
-    for assignment in put_own_last(in_force, common):
+    for assignment in put_own_last(current, common):
         name, dot, rest = assignment.key.partition(".")
         own = [key for key, shared in common.items() if shared == name]
         result += [assignment, *(replace(assignment, key=key + dot + rest) for key in own)]

@@ -1,7 +1,7 @@
-"""`FleetSnapshot`: what an operator's computer knows at one moment.
+"""`FleetSnapshot`: an immutable view of a fleet at one moment.
 
-A worker has `live.current`, an object that never changes and that a push replaces. Operators have a view. All answers
-of a view belong together. None of them sends anything, waits for the network, or writes a file.
+It is the operator's counterpart of a worker's `live.current`. All reads from one snapshot are consistent with each
+other, and none of them sends a message, waits for the network or writes a file.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -16,31 +16,32 @@ from tars_settings.fleet.history.journals import Journals
 from tars_settings.fleet.history.log import Changes, PastPush, is_complete_at, list_assignments, rename
 from tars_settings.fleet.history.rollback import RollbackPlanner
 from tars_settings.fleet.snapshot.index import WorkerIndex
+from tars_settings.fleet.snapshot.notes import Note, describe_problems, find_notes
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
-from tars_settings.fleet.snapshot.settings import Setting, find_settings
-from tars_settings.fleet.snapshot.workers import Note, Worker, describe_problems, find_notes, has_received
+from tars_settings.fleet.snapshot.settings import Setting, build_settings
+from tars_settings.fleet.snapshot.workers import Worker, has_received
 from tars_settings.protocol.entries import as_ordinary_keys
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment, effective, merge
 from tars_settings.protocol.names import ALL, KeySet, scopes_above, service_of
 from tars_settings.schema.encoding import encode_value
 from tars_settings.schema.lookup import find_keys, suggest
-from tars_settings.schema.model import Schema, describe_message
+from tars_settings.schema.model import Schema, parse_setting_infos
 from tars_settings.schema.parsing import parse_texts
 from tars_settings.text import list_names
 
 MAX_NAMES = 10
-"""The number of services that an error lists."""
+"""The maximum number of services listed in an error message."""
 MAX_REFUSALS = 10_000
 
 
 class FleetSnapshot:
-    """What was pushed is signed. What workers report is not: it helps people, and nothing else depends on it."""
+    """A fleet's values and workers at one moment. Pushes are signed; worker reports are unsigned and informational."""
 
     def __init__(self, pushes: Journals, reports: WorkerIndex) -> None:
         self.pushes = pushes
         self.reports = reports
-        self._scope_reports: dict[str, ScopeSchema] = {}
+        self._scope_schemas: dict[str, ScopeSchema] = {}
         self._secrets: dict[str, set[str]] = {}
 
     # Scopes
@@ -51,7 +52,7 @@ class FleetSnapshot:
         return sorted({*map(service_of, with_values), *(worker.service for worker in self.workers())})
 
     def scopes(self, scope: str = ALL) -> list[str]:
-        """Return the scopes that had a push and apply to the workers of a scope. The strongest ones come last."""
+        """Return the scopes that have pushes and apply to a scope's workers, in ascending precedence."""
         store = self.pushes.store
         related = self.scopes_over(scope).union(
             self.scopes_above(scope), *(worker.scopes for worker in self.workers(scope))
@@ -59,30 +60,30 @@ class FleetSnapshot:
         return self.sort_scopes((other for other in store.scopes & related if store.journals(other)), scope)
 
     def sort_scopes(self, scopes: Iterable[str], scope: str = ALL) -> list[str]:
-        """Return scopes in the order in which they apply to the workers of one scope. The strongest ones come last."""
+        """Sort scopes in ascending precedence, as the workers of *scope* apply them."""
         above = self.scopes_above(scope)
         groups = {group for worker in self.workers(scope) for group in worker.group_scopes}
 
-        def strength(other: str) -> tuple[object, ...]:
+        def precedence(other: str) -> tuple[object, ...]:
             place = above.index(other) if other in above else len(above)
             return place, service_of(other), "@" in other, other not in groups, other
 
-        return sorted(scopes, key=strength)
+        return sorted(scopes, key=precedence)
 
     def scopes_above(self, scope: str) -> tuple[str, ...]:
-        """Return the scopes that apply in this one. For a worker, these include its groups."""
+        """Return a scope and the scopes that it inherits from. For a worker, these include its groups."""
         known = (worker.scopes for worker in self.workers(scope) if worker.scopes[-1] == scope)
         return next(known, scopes_above(scope))
 
     def scopes_over(self, scope: str) -> set[str]:
-        """Return the scopes that had a push and override the values of a scope, for some of its workers."""
+        """Return the scopes that have pushes and take precedence over *scope* for at least some of its workers."""
         store = self.pushes.store
         by_name = {other for other in store.scopes if scope in (ALL, service_of(other)) and other != scope}
         of_workers = {other for worker in self.workers(scope) for other in worker.scopes_over(scope)}
         return {other for other in by_name | (of_workers & store.scopes) if store.journals(other)}
 
     def require(self, scope: str, *keys: str) -> None:
-        """Raise ObjectionError if no worker knows the scope, or one of these settings that the scope does not set."""
+        """Raise ObjectionError if the scope is unknown, or if a key is neither defined by a worker nor set there."""
         if not (self.workers(scope) or self.pushes.store.journals(scope) or scope == ALL):
             services = self.services()
             advice = suggest(scope, [*services, *(other for worker in self.workers() for other in worker.scopes)])
@@ -93,7 +94,7 @@ class FleetSnapshot:
         self.report(scope).check_keys(key for key in keys if key not in own)
 
     def check(self, scope: str, values: Mapping[str, Any], unset: Iterable[str] = ()) -> dict[str, Any]:
-        """Return the values in JSON. Raises ObjectionError if they do not fit what workers say about their settings."""
+        """Validate values against the workers' schemas and return them as JSON values. Raises ObjectionError."""
         report, json = self.report(scope), {key: encode_value(key, value) for key, value in values.items()}
         report.check_masks(json)
         report.check_keys(values)
@@ -104,65 +105,65 @@ class FleetSnapshot:
     # Values
 
     def values(self, scope: str) -> dict[str, Any]:
-        """Return what the fleet sets for a scope, as nested objects."""
+        """Return the effective pushed values of a scope, including inherited ones, as nested dicts."""
         return merge(self._assignments(self.scopes_above(scope)))
 
     def inherited(self, scope: str) -> dict[str, Any]:
-        """Return what would apply in a scope if it set nothing itself, as nested objects."""
+        """Return the values that would apply if the scope set none itself, as nested dicts."""
         return merge(self._assignments(self.scopes_above(scope)[:-1]))
 
     def settings(self, scope: str) -> list[Setting]:
-        """Return all settings of a scope: those of its classes, and others that have a value."""
+        """Return the settings that the scope's classes define, plus any unknown keys that have a value."""
         service = service_of(scope)
         schemas = {name: self.report(name).schemas for name in (self.services() if service == ALL else [service])}
-        in_force = effective(self._assignments(self.scopes_above(scope)))
-        return find_settings(service, self.report(service).settings, in_force, schemas)
+        current = effective(self._assignments(self.scopes_above(scope)))
+        return build_settings(service, self.report(service).settings, current, schemas)
 
     def assignments(self, scope: str, *, with_replaced: bool = False) -> list[Assignment]:
-        """Return the values that one scope sets, with the pushes that set them. The strongest one comes last.
+        """Return the effective assignments made in the scope itself, in ascending precedence.
 
-        A worker that refuses a value uses the one before it. *with_replaced* also returns these.
+        *with_replaced* includes superseded assignments. A worker falls back to those when it rejects a value.
         """
         assignments = self._assignments([scope])
         return assignments if with_replaced else effective(assignments)
 
     def _assignments(self, scopes: Collection[str]) -> list[Assignment]:
-        """Return all assignments that count. If the workers have renamed a setting, they have its new name."""
+        """Return the unexpired assignments of the scopes, with renamed settings under their current names."""
         return self.with_current_names(self.pushes.assignments(scopes), [ALL, *scopes][-1])
 
     def current_names(self, scope: str, keys: Iterable[str]) -> dict[str, str]:
-        """Return the current name of each of these keys that the workers of a scope's service have renamed."""
-        return self.report(service_of(scope)).find_new_names(keys)
+        """Return the current name of each of *keys* that the service's workers have renamed."""
+        return self.report(service_of(scope)).current_names(keys)
 
     def with_current_names(self, assignments: Sequence[Assignment], scope: str) -> list[Assignment]:
-        """Return assignments in which renamed settings have their current names."""
+        """Return the assignments with renamed settings under their current names."""
         return rename(assignments, self.current_names(scope, {assignment.key for assignment in assignments}))
 
     def has_values(self, scope: str) -> bool:
-        """Return whether a scope sets anything now."""
+        """Return whether the scope itself currently sets any value."""
         return not all(assignment.is_unset for assignment in self.assignments(scope))
 
     def overrides(self, scope: str) -> list[Assignment]:
-        """Return the values of other scopes that are stronger than those of a scope, the strongest ones last."""
+        """Return the assignments of the scopes that take precedence over *scope*, in ascending precedence."""
         stronger = self.sort_scopes(self.scopes_over(scope), scope)
         return [a for other in stronger for a in self.assignments(other) if not a.is_unset]
 
-    # Past pushes
+    # History
 
     def last_epoch(self, scope: str) -> int:
-        """Return the number of the last push to a scope, for `seen_epoch`. It is 0 if nothing was pushed."""
+        """Return the latest revision of a scope, for use as `seen_epoch`, or 0 if nothing was pushed to it."""
         return self.pushes.last_epoch(scope)
 
     def history(self, scope: str) -> list[PastPush]:
-        """Return the pushes of a year to a scope, as far as this computer has seen them, the newest first."""
+        """Return up to a year of the pushes to a scope that this host has seen, newest first."""
         return self.pushes.history(scope, self.current_names(scope, self.pushes.history_keys(scope)))
 
     def history_gaps(self, scope: str) -> list[str]:
-        """Return which pushes to a scope this computer has not seen."""
+        """Return the ranges of revisions that are missing from this host's history of a scope."""
         return self.pushes.history_gaps(scope)
 
     def plan_rollback(self, scope: str, epoch: int | None = None, to: int | None = None) -> Changes:
-        """Return what `Fleet.roll_back` would push. Raises PushError if there is nothing to take back."""
+        """Return the changes that `Fleet.roll_back` would push. Raises PushError if there is nothing to roll back."""
         store = self.pushes.store
         past = self.pushes.past_journals(scope, store)
         assignments = as_ordinary_keys(list_assignments(store, scope, past))
@@ -171,14 +172,14 @@ class FleetSnapshot:
         history, now = self.pushes.history(scope), self.pushes.now()
         return RollbackPlanner(scope, history, assignments, aliases, is_complete, now).plan(epoch, to)
 
-    # Workers, and what they say
+    # Workers
 
     def workers(self, service: str = ALL) -> list[Worker]:
         """Return the workers of a service, or of all services."""
         return list(self.reports.workers(service))
 
     def worker_scopes(self) -> set[str]:
-        """Return the scope of each worker that has a report on the broker, such as `stt-worker@kitchen`."""
+        """Return the scope, such as `stt-worker@kitchen`, of each worker that has a status on the broker."""
         return {worker.scopes[-1] for worker in self.workers()}
 
     def is_up_to_date(self, worker: Worker) -> bool:
@@ -187,55 +188,55 @@ class FleetSnapshot:
         return has_received(worker, (journal for scope in worker.scopes for journal in store.journals(scope)))
 
     def notes(self, worker: Worker) -> list[Note]:
-        """Return what there is to know about a worker: first its problems, then which pushed values it does not use.
+        """Return the notes on a worker: its problems first, then the pushed values that it does not apply.
 
-        A worker without problems is fine: it uses the newest values, refuses none of them, and reports no problem. One
-        that has ended in order has no problem either. A push has ten seconds to reach all workers.
+        A worker without problems is healthy: it has the latest values, rejects none of them and reports no problem
+        itself. A graceful shutdown is not a problem. A push has a grace period of ten seconds to reach each worker.
         """
         report, notes = self.report(worker.service), list(find_notes(worker, self.pushes.store, self.pushes.now()))
         names = {
-            note: "the application" if note.key in worker.status.assigned else report.find_variables(worker, note.key)
+            note: "the application" if note.key in worker.status.assigned else report.variable_names(worker, note.key)
             for note in notes
             if note.kind == "hidden"
         }
         return [replace(note, variable=names[note]) if names.get(note) else note for note in notes]
 
     def find_problems(self, worker: Worker) -> list[str]:
-        """Return why a worker is not fine, one sentence for each different problem of `notes`."""
+        """Return one message for each distinct problem in `notes`. Empty if the worker is healthy."""
         return describe_problems(self.notes(worker))
 
     def refusals(self, scope: str) -> set[tuple[int, str]]:
-        """Return the pushed values of a scope that workers refuse, each as an epoch and a key."""
+        """Return the revision and key of each value in a scope that a worker rejects."""
         refusals = (refusal for worker in self.workers(scope) for refusal in worker.status.refused)
         return set(islice(((other.epoch, other.key) for other in refusals if other.scope == scope), MAX_REFUSALS))
 
     def is_worth_repeating(self, scope: str, push: Delta) -> bool:
-        """Return whether publishing a push again can change a worker.
+        """Return whether republishing a push could have an effect on any worker.
 
-        Workers retry a rejected value with each new push, and a new push replaces what an application has assigned.
+        Workers retry a rejected value on each new push, and a new push replaces a value that the application assigned.
         """
         keys = KeySet(push.keys)
         assigned = (key for worker in self.workers(scope) for key in worker.status.assigned)
         return any(epoch == push.epoch for epoch, _ in self.refusals(scope)) or any(map(keys.overlaps, assigned))
 
-    # Settings, as the workers describe them
+    # Schemas
 
     def report(self, scope: str) -> ScopeSchema:
-        """Return what the workers of a scope say about its settings."""
-        if scope not in self._scope_reports:
+        """Return the combined schema of a scope's workers."""
+        if scope not in self._scope_schemas:
             workers = self.workers(scope)
             schemas = self.reports.schemas(scope, workers)
-            self._scope_reports[scope] = ScopeSchema(scope, workers, schemas, self._find_secrets)
-        return self._scope_reports[scope]
+            self._scope_schemas[scope] = ScopeSchema(scope, workers, schemas, self._get_secret_keys)
+        return self._scope_schemas[scope]
 
-    def _find_secrets(self, service: str) -> set[str]:
-        """Return all secret settings of a service: those of a secret type, and those that a push has signed as secret.
+    def _get_secret_keys(self, service: str) -> set[str]:
+        """Return the keys of a service that have a secret type or that a push has signed as secret.
 
-        Classes of different releases can differ, and any member of the fleet can invent a schema. So one is enough.
+        One source is enough to make a key secret: schemas differ between versions, and any fleet member can forge one.
         """
         if service not in self._secrets:
             schemas = self.reports.schemas(service)
-            described = {info.key for schema in schemas for info in describe_message(schema) if info.secret}
+            described = {info.key for schema in schemas for info in parse_setting_infos(schema) if info.secret}
             self._secrets[service] = described | self.pushes.store.secret_keys(service)
         return self._secrets[service]
 
@@ -248,23 +249,23 @@ class FleetSnapshot:
         return self.report(service).secret_keys(keys)
 
     def mask(self, service: str, values: Mapping[str, Any]) -> dict[str, Any]:
-        """Return values by key as commands show them, with asterisks in place of secrets and passwords."""
+        """Return the values with secrets and embedded passwords masked, as the CLI displays them."""
         return self.report(service).mask(values)
 
     def find_keys(self, scope: str, names: Iterable[str]) -> dict[str, str]:
-        """Return the keys of settings that a person named in any usual form, such as `VAD_THRESHOLD`, by these names.
+        """Map user-supplied names, in any common spelling such as `VAD_THRESHOLD`, to setting keys.
 
-        If no single setting has a name, its key is the name itself.
+        An unknown or ambiguous name maps to itself.
         """
         return find_keys(self.report(scope).schemas, names)
 
     def find_ambiguous(self, scope: str, keys: Iterable[str]) -> list[str]:
-        """Return which keys are different settings in two classes of one program, as a sentence each."""
+        """Return a warning for each key that refers to different settings in two classes of one application."""
         return list(dict.fromkeys(self.report(scope).find_ambiguous(keys)))
 
     def parse(self, scope: str, texts: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the values to push for texts that a person wrote, such as `10m` for a duration.
+        """Parse user-supplied strings, such as `10m` for a duration, into the values to push.
 
-        A text means what it means in the environment of the workers. Other values are returned as they are.
+        A string is interpreted as it would be in a worker's environment. Other values are returned unchanged.
         """
         return parse_texts(self.report(scope).schemas, texts)

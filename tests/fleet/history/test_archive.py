@@ -110,7 +110,7 @@ def test_a_month_with_many_pushes_has_several_files_that_0_3_0_does_not_take_for
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, at_once: bool
 ) -> None:
     monkeypatch.setattr(change_log, "MAX_FILE_BYTES", 50_000)
-    monkeypatch.setattr(change_log, "JOURNALS_AT_ONCE", 2)
+    monkeypatch.setattr(change_log, "BATCH_SIZE", 2)
     for epochs in [range(1, 31)] if at_once else [[epoch] for epoch in range(1, 31)]:
         save(tmp_path, epochs)
     assert read(tmp_path) == list(range(1, 31))

@@ -1,0 +1,119 @@
+"""Notes on workers: their problems, and the reasons why they do not apply a pushed value.
+
+The CLI, the metrics and the web UI count and group notes by kind. To add a kind, add its message to `PROBLEMS` or
+`REMARKS`, and yield it from `read_report` if it comes from a field of `Status`.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from msgspec import Struct
+
+from tars_settings.fleet.snapshot.workers import Worker, has_received
+from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.status import Status
+from tars_settings.protocol.store import JournalStore
+
+GRACE_PERIOD_S = 10
+"""How long a push may take to reach a worker before the delay counts as a problem."""
+
+PROBLEMS = {
+    "silent": "has not reported for more than 25 minutes, as if it had lost its power, or as if a clock was wrong",
+    "refused": "refuses {key}: {message}",
+    "reported": "{message}",
+    "new": "needs a value for {key}, which is new and has no default",
+    "old key": "has an old fleet key: set TARS_SETTINGS_FLEET_KEY to the new one, and restart it",
+    "catching up": "is still comparing its values with those on the broker",
+    "late": "has not received the newest values yet",
+    "left": "was online before the push, and is offline now",
+    "restarted": "has restarted",
+}
+"""Message templates, by kind, for notes that need an operator's attention."""
+REMARKS = {
+    "hidden": "keeps its own {key}, which {variable} sets{message}",
+    "stronger": "keeps {key} = {message}",
+    "own value": "has a value of its own for {key}, which stays in force there",
+    "own entries": "has entries of its own in {key}: of two with the same name, these apply there",
+    "still refused": "refuses {key} also now: {message}",
+    "forged": "has received {message} or more forged or damaged messages: find out who can write to the broker",
+    "unknown": "has no setting {key}",
+    "restart": "uses the new {key} after a restart",
+    "waiting": "has not answered yet",
+    "offline": "is offline, and gets it later",
+}
+"""Message templates, by kind, for informational notes, such as why a healthy worker does not apply a value."""
+
+
+class Note(Struct, frozen=True):
+    """A problem or remark about a worker. `str()` returns the message to display after the worker's name."""
+
+    worker: str
+    kind: str
+    """A key of `PROBLEMS` or `REMARKS`."""
+    key: str = ""
+    """The key of the setting. Empty in a rejection that applies to the whole push."""
+    message: str = ""
+    """The error message, or the problem that the worker reports."""
+    scope: str = ""
+    """The scope of the rejected push."""
+    epoch: int = 0
+    """The revision of the rejected push."""
+    variable: str = "its environment"
+    """What overrides the value on the worker. The variable's name is known only if the worker published a schema."""
+
+    @property
+    def is_problem(self) -> bool:
+        """Whether the note needs an operator's attention."""
+        return self.kind in PROBLEMS
+
+    def __str__(self) -> str:
+        sentence = PROBLEMS.get(self.kind) or REMARKS[self.kind]
+        message = f" to {self.message}" if self.kind == "hidden" and self.message else self.message
+        return sentence.format(key=self.key or "the whole push", message=message, variable=self.variable)
+
+
+def to_note(value: Assignment) -> Note:
+    """Return a note that an assignment to a group or worker overrides the service's value."""
+    return Note(value.scope, "own entries" if isinstance(value.value, dict) else "own value", value.key)
+
+
+def read_report(worker: Worker) -> Iterator[Note]:
+    """Yield the notes that follow directly from a worker's status."""
+    name, status = worker.name, worker.status
+    if worker.is_silent:
+        yield Note(name, "silent")
+    yield from (Note(name, "refused", r.key, r.message, r.scope, r.epoch) for r in status.refused)
+    yield from (Note(name, "reported", message=text) for text in status.problems)
+    for kind in ("hidden", "unknown", "restart"):
+        yield from (Note(name, kind, key) for key in getattr(status, kind))
+    if status.forged:
+        yield Note(name, "forged", message=str(status.forged))
+
+
+def find_notes(worker: Worker, store: JournalStore, now_unix_s: float) -> Iterator[Note]:
+    """Yield all notes on a worker, problems first. See `Fleet.notes`."""
+    journals = [journal for scope in worker.scopes for journal in store.journals(scope)]
+    late = [journal for journal in journals if not 0 <= now_unix_s - journal.changed_at < GRACE_PERIOD_S]
+    report = list(read_report(worker))
+    yield from (note for note in report if note.is_problem)
+    if worker.is_online and store.cipher.read_key_id not in worker.status.read_keys:
+        if not _reports_key_problem(worker.status):  # Avoid a duplicate.
+            yield Note(worker.name, "old key")
+    elif worker.status.state == "catching up":
+        yield Note(worker.name, "catching up")
+    elif worker.is_online and not has_received(worker, late):
+        yield Note(worker.name, "late")
+    # Unknown keys are normal: a push to `_all` can set a key that only some services define.
+    yield from (note for note in report if not note.is_problem and note.kind != "unknown")
+
+
+def describe_problems(notes: Iterable[Note]) -> list[str]:
+    """Return one message for each distinct problem."""
+    return list(dict.fromkeys(str(note) for note in notes if note.is_problem))
+
+
+def _reports_key_problem(status: Status) -> bool:
+    """Return whether a worker itself reports that its fleet key is outdated.
+
+    A status carries problems only as messages, so this looks for the variable that `Peer.key_problem` mentions.
+    """
+    return any("FLEET_KEY" in problem for problem in status.problems)
