@@ -1,4 +1,4 @@
-/** Changes: those that the user prepares, the answers to a push, and the history. */
+/** The side panel: pending edits, the result of a push, and the change history. */
 
 import { button, focusAfter, h, isPhone, paragraphs, quietButton, quote, time } from "./dom.js";
 import { linkTo, noteOnWorkers } from "./links.js";
@@ -11,12 +11,12 @@ import { author, count, digits, lasting, overlap, toCommand, toLabel } from "./t
 
 const DURATIONS = { "For good": 0, "For 10 minutes": 600, "For 1 hour": 3600, "For 1 day": 86_400 };
 const SHORT_HISTORY = 6;
-/** A text with so many words is long. */
+/** The number of words from which a diff elides the unchanged start and end of a string. */
 const LONG_TEXT = 12;
 const UNANSWERED = "Nobody knows yet whether the server has received this. If the history does not show it soon, do it again.";
 const FOUND = "The answer of the server was lost. The history shows that it has received this.";
 
-/** Describe the edits that are not pushed yet, and the way to push them. */
+/** Render the pending edits and the form that pushes them. */
 export function pushForm(state) {
   const { edits, intent, push: last } = here();
   const edited = state.settings.filter(({ info }) => edits[info.key] && !isPushed(info.key));
@@ -27,7 +27,7 @@ export function pushForm(state) {
     event.preventDefault();
     push(false);
   };
-  // Workers sign nothing, so anybody in the fleet can invent an error.
+  // Worker reports are unsigned, so any fleet member can forge an error. The user must be able to override it.
   const canForce = problems.length
     ? problems.every((setting) => !isConflict(setting) && edits[setting.info.key].can_force)
     : last?.can_force;
@@ -67,7 +67,7 @@ export function pushForm(state) {
       h("summary", {}, "As a command"), h("code", {}, toCommand(state.scope, edited, edits, intent))));
 }
 
-/** Close the result of the last push, and the question before an undo. */
+/** Close the result of the last push and the rollback confirmation. */
 export function closePanels() {
   const own = here();
   own.plan = null;
@@ -75,7 +75,7 @@ export function closePanels() {
   model.update();
 }
 
-/** Describe the way back after `Discard`. */
+/** Render the offer to restore discarded edits. */
 export function discardedEdits(edits) {
   const bringBack = () => {
     Object.assign(here().edits, edits);
@@ -93,7 +93,7 @@ function problemOf(setting, { error }) {
 
 const RESET = Symbol("the value of a weaker scope");
 
-/** Return two texts without the words at the beginning and at the end that they have in common, if they are long. */
+/** Elide the common leading and trailing words of two long strings. */
 function shortenEqualWords(from, to) {
   const [old, now] = [from, to].map((text) => text.split(" "));
   if (Math.min(old.length, now.length) < LONG_TEXT) return [from, to];
@@ -105,10 +105,10 @@ function shortenEqualWords(from, to) {
     [before, ...words.slice(Math.max(0, start - 1), words.length - Math.max(0, end - 1)), after].filter(Boolean).join(" "));
 }
 
-/** Return what is known about a setting. It can be one of another service. */
+/** Return a setting's description, or only its key if it belongs to another service. */
 const infoOf = (key) => model.state.settings.find(({ info }) => info.key === key)?.info ?? { key };
 
-/** Describe how a value changes. The former one can be unknown. Of long texts, only the lines or words that differ are shown. */
+/** Render the diff of one value. `from` may be unknown. Long strings show only the lines or words that differ. */
 function difference(info, from, to) {
   if (typeof from === "string" && typeof to === "string" && !info.secret) [from, to] = shortenEqualWords(from, to);
   const label = (text) => {
@@ -126,7 +126,7 @@ function difference(info, from, to) {
       : h("p", {}, from !== undefined && [h("del", {}, label(from)), " → "], h("ins", {}, label(to))));
 }
 
-/** Describe what a push has changed. One second takes a temporary value back: see `changes_to_undo` in history.py. */
+/** Render a push's changes. A TTL of 1 s cancels a temporary override: see `CANCEL_TTL_S` in protocol/temporary.py. */
 function changes({ values = {}, former = {}, unset = [], for_s: forS }) {
   return h("ul", {},
     Object.entries(values).map(([key, text]) => (forS === 1
@@ -135,17 +135,17 @@ function changes({ values = {}, former = {}, unset = [], for_s: forS }) {
     unset.map((key) => difference(infoOf(key), former[key], RESET)));
 }
 
-/** Return what has become of a push in a few words. */
+/** Return a short summary of a push's result. */
 export function resultTitle({ scope, epoch, error, isUnanswered, is_stored: isStored, summary }) {
   const title = () => {
     if (isUnanswered && !isStored) return "No answer";
-    if (error) return epoch ? `Push ${epoch} has a problem` : "Nothing was changed"; // It can still be in force.
+    if (error) return epoch ? `Push ${epoch} has a problem` : "Nothing was changed"; // It may still be in effect.
     return isStored ? summary ?? `Push ${epoch} was made` : "Pushing…";
   };
   return scope === model.state.scope ? title() : `In ${scope}: ${title()}`;
 }
 
-/** Describe the way to unsaved changes of other services. */
+/** Render links to the other scopes that have pending edits. */
 export function otherEdits(scope) {
   const others = editedPlaces().filter(([name]) => name !== scope);
   if (!others.length) return null;
@@ -155,7 +155,7 @@ export function otherEdits(scope) {
       h("a", { href: `#${other}` }, other), `: ${count(Object.keys(edits).length, "change")}`))));
 }
 
-/** Describe what has become of the last push of this page: what changed, and who does not use it. */
+/** Render the result of this tab's last push: the changes, and the workers that did not apply them. */
 export function pushResult(push) {
   const { scope, epoch, error, isUnanswered, is_stored: isStored, isRunning, applied = [], waiting = [], answers: notes = [], warnings = [] } = push;
   const entry = model.state.history.find((other) => other.scope === scope && other.epoch === epoch);
@@ -173,7 +173,7 @@ export function pushResult(push) {
       quietButton("Close", () => focusAfter("main", closePanels))));
 }
 
-/** Describe what an undo would change. */
+/** Render the preview and confirmation of a rollback. */
 export function undoForm({ scope, epoch, values, plan }) {
   const confirm = () => focusAfter("result", () => {
     closePanels();
@@ -187,8 +187,8 @@ export function undoForm({ scope, epoch, values, plan }) {
       quietButton("Cancel", () => focusAfter("main", closePanels))));
 }
 
-/** Describe values that groups and workers have for a time: somebody may try the next value there. */
-export function trials({ scope: shown, temporary }) {
+/** Render the temporary overrides of groups and workers, including canaries. */
+export function temporaryOverrides({ scope: shown, temporary }) {
   return temporary.map((value) => {
     const { scope, key, text, epoch, at, for_s: forS, for_all_at: forAllAt } = value;
     const end = forAllAt ? ["If no worker has a problem, all get it ", time(forAllAt)] : ["It ends ", time(at + forS)];
@@ -201,7 +201,7 @@ export function trials({ scope: shown, temporary }) {
   });
 }
 
-/** Describe past pushes. A push can be undone while at least one of its values applies. */
+/** Render the change history. A push can be rolled back while at least one of its values is in effect. */
 export function historyList({ scope, history, older_pushes: older }) {
   const { shown, more } = shorten("pushes", history.map((push) => pastPush(push, scope)), SHORT_HISTORY);
   return h("section", { key: "history", class: "history" },
@@ -216,7 +216,7 @@ export function historyList({ scope, history, older_pushes: older }) {
     !history.length && h("p", { class: "empty" }, here().selection.words ? "No push matches." : "Nothing was pushed here yet."));
 }
 
-/** Describe one of them. */
+/** Render one history entry. */
 export function pastPush(push, currentScope) {
   const { scope, epoch, by, writer, at, reason, for_s: forS, is_in_force: isInForce } = push;
   return h("li", { key: `${scope} ${epoch} ${writer} ${at}`, class: !isInForce && "past" },

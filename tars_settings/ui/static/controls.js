@@ -1,15 +1,15 @@
-/** A control for each type of setting. */
+/** The input controls for each type of setting. */
 
 import { h } from "./dom.js";
 import { toLabel } from "./text.js";
 
-/** With more steps, a slider cannot reach each integer. */
+/** The most steps that a slider may have. Beyond that, it cannot select every value. */
 const MAX_SLIDER_STEPS = { integer: 100, number: 1000 };
 const MAX_LINES = 10;
-/** Phones change names and tokens otherwise. */
+/** Stops phones from autocorrecting names and tokens. */
 const PLAIN = { autocapitalize: "off", autocorrect: "off", spellcheck: "false" };
 
-/** Describe the control of a setting that shows a text, or null for no value. `edit` is called with each new text. */
+/** Render a setting's control. `text` is the value as a string, or null. `edit` is called with each new input. */
 export function control(info, text, edit, props) {
   const { type, nullable, differs, secret } = info;
   if (secret || /text|list|object|any|unknown| or /.test(type)) return textArea(info, text, edit, props);
@@ -19,9 +19,9 @@ export function control(info, text, edit, props) {
     const oninput = ({ target }) => edit(String(target.checked));
     return h("input", { ...props, type: "checkbox", role: "switch", oninput, checked: text === "true" });
   }
-  // These types have no empty text, so an empty field stands for no value.
+  // An empty string is invalid for the remaining types, so an empty field means null.
   const isNumber = type === "number" || type === "integer";
-  // Keyboards for numbers have no minus on some phones.
+  // The numeric keyboard of some phones has no minus key.
   const field = { ...props, ...PLAIN, inputmode: isNumber && info.minimum >= 0 && "decimal", oninput: ({ target }) => edit(target.value || null), value: text ?? "" };
   if (isNumber) return number(info, field);
   return h("input", { ...field, type: type === "date" && /^([\d-]{10})?$/.test(field.value) ? "date" : "text" });
@@ -37,7 +37,7 @@ function choice(info, choices, text, edit, props) {
 function number({ type, unit, minimum: min, maximum: max, differs }, field) {
   const step = type === "integer" ? 1 : 10 ** (Math.floor(Math.log10(max - min)) - 2);
   const hasSlider = !differs && (max - min) / step <= MAX_SLIDER_STEPS[type];
-  // Between 1 and 3600, it has the values 1, 10, 20, 30...
+  // Align the steps to round numbers: a range of 1 to 3600 gives 1, 10, 20, 30...
   const start = Number((Math.floor(min / step) * step).toFixed(12));
   const slide = ({ target }) => field.oninput({ target: { value: String(Math.max(min, target.value)) } });
   const slider = { type: "range", "aria-label": `${field["aria-label"]}, slider`, min: start, max, step };
@@ -49,13 +49,13 @@ function number({ type, unit, minimum: min, maximum: max, differs }, field) {
 
 function textArea({ type, secret }, text, edit, props) {
   const value = text ?? "";
-  // In a text of one line, Enter is a slip. Shift+Enter begins the second line.
+  // Ignore Enter in a single-line string, where it is probably accidental. Shift+Enter adds a line.
   const isLine = !value.includes("\n") && (secret || !/list|object|any|unknown/.test(type));
   const onkeydown = (event) => {
     if (event.key === "Enter" && !event.shiftKey && isLine) event.preventDefault();
   };
   const rows = Math.min(MAX_LINES, value.split("\n").length);
-  // Tokens from a terminal end with a line break, which nobody sees here.
+  // A token copied from a terminal ends with a newline, which would be invisible here.
   const oninput = ({ target }) => edit(secret ? target.value.replace(/^(.+)\n$/, "$1") : target.value);
   return h("textarea", { ...props, ...PLAIN, rows, dir: "auto", onkeydown, oninput, value });
 }

@@ -1,45 +1,45 @@
-/** Elements as plain objects, and a function that makes the document equal to them. */
+/** A minimal virtual DOM: elements are plain objects, and `render` patches the document to match them. */
 
 import { fromNow } from "./text.js";
 
-/** Whether the window is narrow: see the end of page.css. */
+/** The media query for the phone layout. It must match the one at the end of page.css. */
 export const isPhone = matchMedia("(width < 60rem)");
 
-/** Describe an element. Children are elements, texts, or lists of them; false and null are left out. */
+/** Create a virtual element. Children are elements, strings or nested arrays of them. False and null are skipped. */
 export function h(tag, props, ...children) {
   return { tag, props, children: children.flat(Infinity).filter((child) => child != null && child !== false) };
 }
 
-/** Describe a button. It needs a label if its text says too little without its surroundings. */
+/** Render a button. Pass an accessible `label` if the text is unclear out of context. */
 export const button = (text, onclick, label) => h("button", { type: "button", onclick, "aria-label": label }, text);
 
-/** Describe a button that is not the usual way on. */
+/** Render a button for a secondary action. */
 export const quietButton = (text, onclick) => h("button", { type: "button", onclick, class: "quiet" }, text);
 
-/** Describe a text that somebody has written. Its line breaks stay, and its direction does not move other texts. */
+/** Render user-supplied text, preserving its line breaks and isolating its writing direction. */
 export const quote = (text) => h("bdi", { translate: "no" }, text);
 
-/** Describe how far a time is away. Its date appears under the mouse. */
+/** Render a relative time, with the full date as a tooltip. */
 export const time = (unixS) => h("time", { title: new Date(1000 * unixS).toLocaleString() }, fromNow(unixS));
 
-/** Describe a paragraph for each text. Missing texts are left out. */
+/** Render a paragraph for each non-empty item. */
 export const paragraphs = (texts, class_) => texts.filter(Boolean).map((text) => h("p", { class: class_ }, text));
 
-/** Run an action whose button disappears, and move the focus to an element that stays. */
+/** Run an action that removes its own button, then move the focus to the element with this ID. */
 export function focusAfter(id, action) {
   action();
   document.getElementById(id)?.focus();
 }
 
 /**
- * Make the children of a node equal to a description.
+ * Patch a node's children to match the virtual elements.
  *
- * Elements stay if they have the same tag and the same `key`. So they keep their focus, selection and scroll position.
- * Text only ever becomes a text node, so no text from others can become markup.
+ * An element with the same tag and `key` is reused, so it keeps its focus, selection and scroll position. Strings
+ * always become text nodes, so untrusted text cannot inject markup.
  */
 export function render(parent, children) {
   let next = parent.firstChild;
-  let keys, nodes; // Most often nothing has moved, and they are not needed.
+  let keys, nodes; // Built lazily, because usually nothing has moved.
   for (const child of children) {
     if (!isSame(next, child)) {
       keys ??= new Set(children.map((child) => child.props?.key));

@@ -1,11 +1,11 @@
-/** What the user has typed, for a tab that comes back: phones drop tabs. The browser forgets it with the tab. */
+/** Saves pending edits in session storage, because phones unload background tabs. Closing the tab discards them. */
 
 import { getDrafts, setDrafts } from "./places.js";
 import { storage } from "./storage.js";
 
-/** The application that has this page can store more. */
+/** The storage key. It is prefixed because the host application shares the storage. */
 const STORED = "tars-settings drafts";
-/** The password in a text such as `mqtt://ann:secret@host` or `host=db password=secret`, as in `mask.py`. */
+/** Matches the password in `mqtt://ann:secret@host` or `host=db password=secret`. Mirrors `mask.py`. */
 const PASSWORD = /\/\/[^/:\s]*:.*@|(password|passwd|pwd|secret|token|(access|account|api|private)_?key)=[^\s&;]/i;
 /** `user:password` in a DSN without a scheme. */
 const BARE_LOGIN = /(^:|(^|["'=,(])(sips?:)?(?!git@|(mailto|sips?|xmpp):|\w:\\)\w[\w.+%@-]*:)./;
@@ -22,13 +22,13 @@ function hasBareLogin(word) {
 export const hasPassword = (text) =>
   PASSWORD.test(text) || HEADER_LINE.test(text) || String(text).split(/\s+/).some(hasBareLogin);
 
-/** Bring back the edits and intents that this tab had for a fleet. */
+/** Restore this tab's pending edits and push options for a fleet. */
 export function loadDrafts(fleet) {
   last = storage("sessionStorage")[STORED] ?? last;
   setDrafts(JSON.parse(last)[fleet]);
 }
 
-/** Store the edits and intents of a fleet, without secrets. */
+/** Save the pending edits and push options for a fleet, omitting secrets. */
 export function saveDrafts(fleet) {
   const isHidden = (edit) => edit?.isSecret || hasPassword(edit?.text);
   const drafts = JSON.stringify({ ...JSON.parse(last), [fleet]: getDrafts() }, (_, value) =>

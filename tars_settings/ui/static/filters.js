@@ -1,4 +1,4 @@
-/** Which settings are shown, and in which sections. */
+/** Searching, filtering and grouping of the settings list. */
 
 import { h } from "./dom.js";
 import { linkTo } from "./links.js";
@@ -9,7 +9,7 @@ import { digits, shortName } from "./text.js";
 const LONG_LIST = 15;
 const MIN_SECTION = 3;
 const SHOW = { all: "All settings", changed: "Changed", problems: "With problems" };
-/** The settings of all services, since the user began to search. */
+/** The settings of all services, fetched when a search starts. */
 let everything = [];
 
 function change(values) {
@@ -17,9 +17,9 @@ function change(values) {
   model.update();
 }
 
-/** Follow a link to a setting, whatever the user has chosen there before. */
+/** Reset a scope's filters so that a linked setting is visible. */
 export function showSetting(scope, key) {
-  const { filter, selection } = Object.assign(at(scope), { view: "settings" }); // On a phone, another view would hide it.
+  const { filter, selection } = Object.assign(at(scope), { view: "settings" }); // Phones show only one view.
   Object.assign(filter, { query: "", show: "all", linked: key });
   selection.other = "";
 }
@@ -32,13 +32,13 @@ async function searchSettings({ target }) {
   model.update();
 }
 
-/** Select settings, or a worker or service to compare with. */
+/** Handle the "Show" menu, which selects either a filter or a scope to compare with. */
 function choose({ target: { value } }) {
   here().filter.show = value in SHOW ? value : "all";
   search("other", value in SHOW ? "" : value);
 }
 
-/** Return the setting of the compared worker or service if its value differs. */
+/** Return the same setting in the compared scope if its value differs, or else null. */
 export function differentSetting({ info, text }) {
   const { other: scope } = here().selection;
   const { compared } = model.state;
@@ -46,7 +46,7 @@ export function differentSetting({ info, text }) {
   return other && other.text !== text ? { ...other, scope } : null;
 }
 
-/** Describe links to settings of other services that match the search. */
+/** Render links to the matching settings of other services. */
 export function otherMatches({ scope }) {
   if (!here().filter.query || scope === "_all") return null;
   const links = everything.filter(isMatch).flatMap(({ info, services }) =>
@@ -56,7 +56,7 @@ export function otherMatches({ scope }) {
     "In other services:", h("ul", {}, links.slice(0, LONG_LIST)));
 }
 
-/** Describe the fields that select settings. */
+/** Render the search and filter controls. */
 export function filterFields({ scope, settings, instances }) {
   const { filter, selection: { other: compared } } = here();
   const others = [scope.split("@")[0], ...instances].filter((other) => other !== scope);
@@ -78,7 +78,7 @@ export function filterFields({ scope, settings, instances }) {
       `Advanced (${advanced})`));
 }
 
-/** Return the settings that match the fields. */
+/** Return the settings that pass the search and filters. */
 export function selectSettings({ scope, settings }, hasProblem) {
   const { edits, filter: { query, show, advanced, linked }, selection: { other } } = here();
   const isLinked = ({ info }) => `${info.key}.`.startsWith(`${linked}.`);
@@ -90,24 +90,25 @@ export function selectSettings({ scope, settings }, hasProblem) {
   return settings.filter((setting) => isMatch(setting) && (other ? differentSetting(setting) : isWanted(setting)));
 }
 
-/** Return whether a setting has all words of the search. */
+/** Return whether a setting contains every search term. */
 function isMatch({ info }) {
   const text = `${info.key} ${info.description ?? ""} ${info.help ?? ""}`.toLowerCase();
   return here().filter.query.toLowerCase().split(/\s+/).every((word) => text.includes(word));
 }
 
 /**
- * Return the shown settings of a long list as pairs of a title and settings. Those whose names begin alike belong together:
- * `mqtt_host` and `mqtt_port`, or `audio.gain` and `audio.device`.
+ * Group a long list into [title, settings] pairs by key prefix.
+ *
+ * For example, `mqtt_host` goes with `mqtt_port`, and `audio.gain` with `audio.device`.
  */
 export function toSections(all, shown = all) {
   if (all.length <= LONG_LIST) return [["", shown]];
   const nameOf = ({ info }) => info.key.split(/[._]/)[0];
-  const sizes = Map.groupBy(all, nameOf); // Hidden settings count too, so none moves when they appear.
+  const sizes = Map.groupBy(all, nameOf); // Count hidden settings too, so that filtering keeps the sections stable.
   const sections = Map.groupBy(shown, (setting) => (sizes.get(nameOf(setting)).length < MIN_SECTION ? "" : nameOf(setting)));
   return [...sections].sort(([name], [other]) => Boolean(name) - Boolean(other));
 }
 
-/** Describe links to the sections of a long list. */
+/** Render links to the sections of a long list. */
 export const sectionLinks = ({ scope, settings }) => toSections(settings).filter(([title]) => title).map(([title, group]) =>
   h("a", { key: `section ${title}`, class: "section", href: `#${scope}/${title}` }, title, h("span", {}, digits(group.length))));

@@ -1,12 +1,12 @@
-/** Long lists, which begin with a few entries. */
+/** Collapsible lists, which initially show only their first entries. */
 
 import { button } from "./dom.js";
 import { here, model } from "./model.js";
 
-/** Return whether the user wants to see all entries of a list. */
+/** Return whether the user has expanded a list. */
 export const isOpen = (name) => here().openLists.has(name);
 
-/** Describe a button that shows all entries of a list, or only the first ones again. */
+/** Render the button that expands or collapses a list. */
 export function toggle(name, total) {
   const onclick = () => {
     const { openLists } = here();
@@ -16,7 +16,7 @@ export function toggle(name, total) {
   return button(isOpen(name) ? "Show fewer" : `Show all ${total} ${name}`, onclick);
 }
 
-/** Return the first entries of a list, and a button if there are more. */
+/** Return the visible entries of a list, and a toggle button if it exceeds the limit. */
 export const shorten = (name, entries, limit) => ({
   shown: isOpen(name) ? entries : entries.slice(0, limit),
   more: entries.length > limit && toggle(name, entries.length),

@@ -1,4 +1,4 @@
-/** "What changed?": the pushes to all services, day by day. The address has the search, so a colleague can open it. */
+/** The "What changed?" view: the fleet's pushes, grouped by day. The search is in the URL, so it can be shared. */
 
 import { pastPush } from "./activity.js";
 import { button, h } from "./dom.js";
@@ -9,13 +9,13 @@ import { digits } from "./text.js";
 
 const day = new Intl.DateTimeFormat("en", { dateStyle: "full" });
 
-/** Search for what the address names. */
+/** Apply the search in the URL fragment. */
 export function followLog() {
   const [, words = "", date = ""] = place();
   Object.assign(at(LOG).selection, { words, before: endOf(date) });
 }
 
-/** Return when a day ends on the clock of this computer, in seconds since 1970, or 0 without a date such as 2026-01-31. */
+/** Return the Unix time at which a date such as 2026-01-31 ends in the local time zone, or 0 without a date. */
 function endOf(date) {
   const [year, month, dayOfMonth] = date.split("-").map(Number);
   return date ? new Date(year, month - 1, dayOfMonth + 1) / 1000 : 0;
@@ -28,7 +28,7 @@ function change(name, text) {
   search(name, name === "words" ? text : endOf(text));
 }
 
-/** Describe the pushes to all services. */
+/** Render the change history of all services. */
 export function changeLog({ history: pushes, services, older_pushes: older }) {
   const [, words = "", date = ""] = place();
   const names = new Set([...services.map(({ name }) => name), ...pushes.map(({ by, writer }) => by || writer)]);

@@ -1,38 +1,45 @@
-/** What the page knows, and what its user can do. */
+/** The client-side state, and the actions that change it. */
 
 import { loadDrafts } from "./drafts.js";
 import { LOG, place, scopeOfPlace } from "./links.js";
 import { at, everywhere } from "./places.js";
-import { Disconnected, receive, request, Unanswered } from "./server.js";
+import { Disconnected, LoggedOut, receive, request, Unanswered } from "./server.js";
 
 export const model = {
-  /** What the server sent last: see `describe_page` in page_state.py. */
+  /** The latest state from the server. See `describe_page` in page_state.py. */
   state: null,
-  /** Why the page receives no news, or an empty text. */
+  /** The current connection or request error, or an empty string. */
   problem: "",
-  /** Secrets that the user wanted to see, by `version`. */
+  /** Whether `problem` is an expired login. */
+  isLoggedOut: false,
+  /** The revealed secrets, by `versionOf`. */
   secrets: {},
   /** Called after each change. */
   update() {},
 };
 
-/** Return what the user does at the place that is shown. */
+/** Return the UI state of the current route. */
 export const here = () => at(place()[0] === LOG ? LOG : model.state.scope);
+
+function setProblem(message, error = null) {
+  model.problem = message;
+  model.isLoggedOut = error instanceof LoggedOut;
+}
 
 const RECONNECT_MS = 2000;
 const PAUSE_MS = 150;
-/** The server sends something twice a second. */
+/** The timeout of the state stream. The server sends a heartbeat twice a second. */
 const MAX_SILENCE_MS = 10_000;
 
-/** Receive the state of the scope that the address names, until the page is closed. */
+/** Stream the state of the current route's scope, reconnecting as needed. Never returns. */
 export async function follow() {
   for (;;) {
-    // A hidden page has no connection: browsers allow only six to one server.
+    // A hidden tab stays disconnected, because browsers allow only six connections per server.
     if (document.hidden) await new Promise((show) => addEventListener("visibilitychange", show, { once: true }));
     const name = place()[0] || (model.state?.scope ?? "");
     const { selection, push } = at(name);
     const query = new URLSearchParams({ scope: scopeOfPlace(), ...selection });
-    // Late workers can still answer. Until a push has ended, `send` has the answers.
+    // Keep collecting late acknowledgements. While the push is running, `send` receives them.
     if (push?.is_stored && !push.isRunning && push.scope === name) query.set("push", push.epoch);
     const controller = new AbortController();
     for (const name of ["hashchange", "refresh", "visibilitychange"]) {
@@ -41,24 +48,24 @@ export async function follow() {
     try {
       const options = { signal: controller.signal, silenceMs: MAX_SILENCE_MS };
       for await (const state of receive(`api/state?${query}`, options)) take(state);
-      // The server ends each stream after a while, and the next one begins with the whole state. So times such as
-      // "5 minutes ago" stay right. If the server has ended too, the next request fails.
+      // The server closes each stream after a while, and the next one starts with the full state. That refreshes
+      // relative times such as "5 minutes ago". If the server has stopped, the next request fails.
       controller.abort();
       await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
     } catch (error) {
       if (controller.signal.aborted) continue;
       controller.abort();
-      model.problem = error.message;
+      setProblem(error.message, error);
       model.update();
       await new Promise((resolve) => setTimeout(resolve, RECONNECT_MS));
     }
   }
 }
 
-/** Show what the server has sent, and drop what is over. */
+/** Apply a state from the server, and drop the edits and errors that it makes obsolete. */
 function take(state) {
   const { state: former } = model;
-  model.problem = state.error ?? "";
+  setProblem(state.error ?? "");
   if (!state.error) {
     if (!former) loadDrafts(state.fleet);
     model.state = state;
@@ -67,26 +74,26 @@ function take(state) {
     if (isBrokerBack && push?.error && !push.epoch) here().push = null;
     if (push?.isUnanswered && !push.is_stored) findUnansweredPush(state, push);
     if (state.push && state.push.epoch === push?.epoch) Object.assign(push, state.push);
-    everywhere().forEach(forgetPushedEdits); // The user can leave a place before its push is in the state.
+    everywhere().forEach(forgetPushedEdits); // The user may have navigated away before the push arrived.
     forgetEqualEdits();
   }
   model.update();
 }
 
-/** Look for a push whose answer was lost: the history can have it all the same. */
+/** Search the history for a push whose response was lost, since it may have succeeded. */
 function findUnansweredPush(state, push) {
   const keys = Object.keys(push.sent);
   const found = state.history.find(({ scope, epoch, by, values, unset }) => scope === push.scope && epoch > push.seenEpoch
     && by === state.by && keys.every((key) => key in values || unset.includes(key)));
   if (!found) return;
   Object.assign(push, { epoch: found.epoch, is_stored: true, edits: push.sent });
-  refresh(); // The next state has the answers of the workers.
+  refresh(); // The next state includes the workers' acknowledgements.
 }
 
-/** Receive the present state at once. With thousands of workers, the server sends news only every few seconds. */
+/** Reconnect to get the current state immediately. For thousands of workers, updates come only every few seconds. */
 const refresh = () => dispatchEvent(new Event("refresh"));
 
-/** Change what the server selects, such as only the workers or pushes that contain some words. */
+/** Set a server-side filter, such as the search terms for workers or pushes. Debounced. */
 export async function search(name, value) {
   const { selection } = here();
   selection[name] = value;
@@ -95,24 +102,24 @@ export async function search(name, value) {
   if (selection[name] === value) refresh();
 }
 
-/** Return what changes when somebody sets a setting to another value. The page does not know the values of secrets. */
+/** Return a token that changes with the setting's value. A secret is masked, so its revision stands in for the value. */
 const versionOf = ({ info, text, assignment }) =>
   JSON.stringify([info.key, info.secret ? [assignment?.scope, assignment?.epoch] : text]);
 
-/** Return whether somebody else changed a setting after the user began to edit it. */
+/** Return whether another operator has changed a setting since the user started editing it. */
 export function isConflict(setting) {
   const { edits, push } = here();
   const edit = edits[setting.info.key];
   return Boolean(edit) && edit.version !== versionOf(setting) && !push?.edits[setting.info.key];
 }
 
-/** Return whether the edit of a setting was pushed, although the state may not contain it yet. */
+/** Return whether a setting's edit has been pushed, even if the state does not reflect it yet. */
 export function isPushed(key) {
   const { edits, push } = here();
   return Boolean(edits[key]) && push?.edits[key] === edits[key];
 }
 
-/** Take a new text for a setting, or null for no value. */
+/** Record an edit. `text` is the new input, or null to set the value to null. */
 export function edit(setting, text) {
   const { edits } = here();
   const { key } = setting.info;
@@ -123,7 +130,7 @@ export function edit(setting, text) {
   model.update();
 }
 
-/** Ask the server what a text means when its user pauses. By then, a newer text has an edit of its own. */
+/** Validate an edit on the server once the user pauses typing. Skipped if a newer edit has replaced it. */
 async function check(key, edit) {
   const { edits } = here();
   const { scope } = model.state;
@@ -133,38 +140,38 @@ async function check(key, edit) {
   model.update();
 }
 
-/** Return the answer to a request. If it fails, the page says why until the next one succeeds. */
+/** Send a request and return its JSON response. On failure, show the error until a later request succeeds. */
 export async function ask(path, body) {
   try {
     const response = await request(path, { body });
-    model.problem = "";
+    setProblem("");
     return await response.json();
   } catch (error) {
-    model.problem = error.message;
-    if (error instanceof Disconnected) refresh(); // This tries again until the server answers.
+    setProblem(error.message, error);
+    if (error instanceof Disconnected) refresh(); // The state stream retries until the server responds.
   }
 }
 
-/** Return to the value that applies without this scope. */
+/** Record an edit that unsets the value in this scope, so that the inherited value applies. */
 export function reset(setting) {
   const text = setting.info.differs ? undefined : setting.inherited;
   here().edits[setting.info.key] = { text, isReset: true, version: versionOf(setting) };
   model.update();
 }
 
-/** Drop the edit of a setting. */
+/** Discard a setting's pending edit. */
 export function discard({ info }) {
   delete here().edits[info.key];
   model.update();
 }
 
-/** Keep an edit although somebody else has changed the setting. */
+/** Resolve a conflict in favour of the user's edit. */
 export function keepEdit(setting) {
   here().edits[setting.info.key].version = versionOf(setting);
   model.update();
 }
 
-/** Push all edits of the scope that is shown. With `force`, also what workers would refuse. */
+/** Push the pending edits of the current scope. `force` skips validation. */
 export function pushEdits(reason, forS, force = false) {
   const { scope, epoch, settings } = model.state;
   const edits = { __proto__: null, ...here().edits };
@@ -177,7 +184,7 @@ export function pushEdits(reason, forS, force = false) {
   return send("api/push", body, edits);
 }
 
-/** Show what taking back a push would change. */
+/** Fetch and show the preview of a rollback. */
 export async function planUndo(push) {
   const own = here();
   const plan = await ask(`api/plan?${new URLSearchParams({ scope: push.scope, epoch: push.epoch })}`);
@@ -186,7 +193,7 @@ export async function planUndo(push) {
   document.getElementById("undo")?.focus();
 }
 
-/** Take back a push. `seenEpoch` is the last push to the scope that the user knows. */
+/** Roll back a push. `seenEpoch` is the latest revision of the scope that the user has seen. */
 export const undo = (scope, epoch, seenEpoch) => send("api/undo", { scope, epoch, seen_epoch: seenEpoch }, {});
 
 async function send(path, body, edits) {
@@ -212,13 +219,13 @@ async function send(path, body, edits) {
   refresh();
 }
 
-/** Return whether the broker has a push, and the state contains it. */
+/** Return whether the broker has stored a push and the state reflects it. */
 export function isPushStored(push) {
   const { state } = model;
   return Boolean(push?.is_stored) && (state.scope !== push.scope || state.epoch >= push.epoch);
 }
 
-/** Drop the edits that were pushed, as soon as the state contains them. */
+/** Drop pushed edits once the state reflects them. */
 function forgetPushedEdits({ push, edits, intent }) {
   const { state } = model;
   if (!isPushStored(push)) return;
@@ -226,13 +233,13 @@ function forgetPushedEdits({ push, edits, intent }) {
   for (const [key, edit] of Object.entries(push.edits)) {
     const setting = state.scope === push.scope && state.settings.find(({ info }) => info.key === key);
     if (edits[key] === edit) delete edits[key];
-    // The user went on editing this setting. The push itself is no conflict.
+    // The user has edited the setting again. Their own push is not a conflict.
     else if (edits[key] && setting) keepEdit(setting);
   }
   push.edits = {};
 }
 
-/** Drop edits that are in force: somebody else has pushed the same, or this page did before it was loaded again. */
+/** Drop edits that are already in effect, pushed by another operator or by this tab before a reload. */
 function forgetEqualEdits() {
   const { edits } = here();
   for (const setting of model.state.settings) {
@@ -241,14 +248,14 @@ function forgetEqualEdits() {
   }
 }
 
-/** Return the text of a secret if it was revealed. */
+/** Return a secret's value if the user has revealed it. */
 export const revealed = (setting) => model.secrets[versionOf(setting)];
 
-/** Return the text of the value that applies now. That of a hidden secret is empty, and services can have several. */
+/** Return the effective value as a string: empty for a masked secret, undefined if it differs between services. */
 export const currentText = (setting) =>
   revealed(setting) ?? (setting.info.differs && !setting.assignment ? undefined : setting.text);
 
-/** Show a secret, or hide it again. */
+/** Toggle between revealing and masking a secret. */
 export async function reveal(setting) {
   const version = versionOf(setting);
   if (revealed(setting) !== undefined) delete model.secrets[version];

@@ -1,6 +1,6 @@
-/** The page: a function of the model. */
+/** The entry point: renders the page from the model and installs the global event handlers. */
 
-import { closePanels, discardedEdits, historyList, otherEdits, pushForm, pushResult, resultTitle, trials, undoForm } from "./activity.js";
+import { closePanels, discardedEdits, historyList, otherEdits, pushForm, pushResult, resultTitle, temporaryOverrides, undoForm } from "./activity.js";
 import { h, paragraphs, render } from "./dom.js";
 import { saveDrafts } from "./drafts.js";
 import { sectionLinks, showSetting } from "./filters.js";
@@ -9,13 +9,12 @@ import { changeLog, followLog } from "./log.js";
 import { follow, here, model } from "./model.js";
 import { editedPlaces } from "./places.js";
 import { settingList } from "./settings.js";
-import { LOGGED_OUT } from "./server.js";
 import { count, digits, shortName } from "./text.js";
 import { health, workerList } from "./workers.js";
 
 const VIEWS = ["settings", "workers", "history"];
 
-function page({ state, problem }) {
+function page({ state, problem, isLoggedOut }) {
   const shown = place()[0] === LOG ? LOG : state?.scope;
   const { push, plan, discarded, view } = state ? here() : {};
   const logIn = h("a", { href: location.pathname, target: "_blank" }, "Log in");
@@ -28,12 +27,13 @@ function page({ state, problem }) {
       state?.services.length > 1 && scopeLink("_all", shown, ["All services", h("span", { "aria-hidden": "true" })]),
       state && scopeLink(LOG, shown, ["What changed?"])),
     h("main", { key: "main", id: "main", tabindex: -1, "data-view": view },
-      // A screen reader reads this aloud. With many workers, the numbers of a running push change all the time.
+      // A live region for screen readers. It omits the counts of a running push, which change constantly in a large
+      // fleet.
       h("p", { key: "status", role: "status", class: "spoken" },
         push && (push.isRunning ? "Pushing…" : resultTitle(push))),
-      // Only what stops the page itself stays in view.
+      // Only errors that stop the UI itself from working are pinned in view.
       h("div", { key: "problem", class: "problems", role: "alert" },
-        paragraphs([problem === LOGGED_OUT ? [problem, " ", logIn] : problem], "problem")),
+        paragraphs([isLoggedOut ? [problem, " ", logIn] : problem], "problem")),
       state && health(state),
       state && shown === LOG && [
         h("div", { key: "result", class: "side" }, plan && undoForm(plan), push && pushResult(push)),
@@ -41,7 +41,7 @@ function page({ state, problem }) {
       ],
       state && shown !== LOG && state.services.length > 0 && [
         title(state),
-        h("div", { key: "trials", class: "trials" }, trials(state)),
+        h("div", { key: "trials", class: "trials" }, temporaryOverrides(state)),
         h("nav", { key: "views", class: "views", "aria-label": "Views" }, VIEWS.map(viewButton)),
         h("div", { key: "settings", class: "settings" }, settingList(state)),
         h("div", { key: "side", class: "side" },
@@ -53,20 +53,20 @@ function page({ state, problem }) {
   ];
 }
 
-/** Return the host of the fleet's broker. A fleet for tests has none. */
+/** Return the broker's host name, or an empty string for an in-memory fleet. */
 function hostOf({ broker }) {
   const { protocol, host, pathname } = new URL(broker);
   return protocol === "memory:" ? "" : host || pathname;
 }
 
 function serviceLink({ name, online, problems }, scope, { disconnected_at: isCutOff }) {
-  if (isCutOff) return scopeLink(name, scope, [name]); // Nobody knows how its workers are.
+  if (isCutOff) return scopeLink(name, scope, [name]); // Worker health is unknown while disconnected.
   const warning = problems > 0 && `, ${count(problems, "worker")} with problems`;
   const number = h("span", { class: warning && "error", "aria-hidden": "true" }, warning ? `! ${digits(problems)}` : digits(online));
   return scopeLink(name, scope, [name, number], `${count(online, "worker")} online${warning || ""}`);
 }
 
-/** Describe a link to a service, with a mark if it has changes that are not pushed yet. */
+/** Render a navigation link, marked if the service has pending edits. */
 function scopeLink(name, scope, content, details) {
   const isEdited = editedPlaces().some(([other]) => other.split("@")[0] === name);
   const isCurrent = name === scope.split("@")[0];
@@ -110,7 +110,7 @@ model.update = () => {
   if (state) saveDrafts(state.fleet);
 };
 
-/** Show the place that the address names. The focus follows when the server has sent it. */
+/** Navigate to the route in the URL. The focus moves once the server has sent that route's state. */
 function followLink() {
   const [name, key] = place();
   if (name === LOG) followLog();
@@ -119,9 +119,9 @@ function followLink() {
 followLink();
 addEventListener("hashchange", followLink);
 
-/** How far down the user was when the address was shown before, until the server has sent its settings. */
+/** The scroll position to restore once the route's state has arrived, or null. */
 let distance = null;
-history.scrollRestoration = "manual"; // The browser would do it too early.
+history.scrollRestoration = "manual"; // The browser would restore it before the content has loaded.
 addEventListener("scrollend", () => history.replaceState({ ...history.state, distance: scrollY }, ""));
 addEventListener("popstate", ({ state }) => (distance = state?.distance ?? 0));
 addEventListener("beforeunload", (event) => {
@@ -135,7 +135,7 @@ addEventListener("keydown", (event) => {
   }
   if (event.key !== "s" || !(event.ctrlKey || event.metaKey)) return;
   event.preventDefault();
-  document.getElementById("reason")?.focus(); // From there, Enter pushes.
+  document.getElementById("reason")?.focus(); // Enter in this field submits the push.
 });
 model.update();
 follow();

@@ -1,58 +1,59 @@
-/** What the user does at each place of the page: a scope, or "What changed?". */
+/** The UI state of each route ("place"), which is either a scope or the "What changed?" view. */
 
-/** The history has so many pushes, until the user wants to see more. */
+/** The page size of the history. */
 export const SHOWN_PUSHES = 50;
 
 const places = { __proto__: null };
 
 const create = () => ({
   /**
-   * Edits by key: the typed `text`, what it means to the server or its `error`, `isReset`, and the `version` of the value
-   * that was edited. The text is null for no value. If `can_force` is true, the error comes from workers, and the user may
-   * push the text in any case.
+   * The pending edits by key.
+   *
+   * Each has the input `text` (null for a null value), the server's normalised `meaning` or its `error`, `isReset`, and
+   * the `version` of the value that was edited. `can_force` means that the error comes from the workers and can be
+   * overridden.
    */
-  edits: { __proto__: null }, // `constructor` is a possible key.
-  /** The reason and the duration of the next push. */
+  edits: { __proto__: null }, // No prototype, because `constructor` is a valid key.
+  /** The reason and TTL of the next push. */
   intent: { reason: "", duration: "0" },
-  /** The edits that the user has discarded last. The next edit forgets them. */
+  /** The most recently discarded edits, kept until the next edit. */
   discarded: null,
-  /**
-   * The last push: its `edits` while they are on their way, and what the server said about it. If `isUnanswered`, the answer
-   * was lost.
-   */
+  /** The last push: its in-flight `edits` and the server's response. `isUnanswered` means that the response was lost. */
   push: null,
-  /** A push that the user may take back, and the `plan` of that. */
+  /** The push whose rollback awaits confirmation, with the rollback's `plan`. */
   plan: null,
-  /** Which settings are shown. `linked` is the key of a link that the user has followed. */
+  /** The client-side filters for settings. `linked` is the key that the user navigated to. */
   filter: { query: "", show: "all", advanced: false, linked: "" },
   /**
-   * What the server selects: words that select workers (`search`) and pushes of the whole fleet, the time `before` which these
-   * were made and how many of them are wanted, and a worker or service to compare with.
+   * The server-side filters.
+   *
+   * `search` filters workers, and `words` the fleet's pushes. The history lists up to `pushes` entries older than
+   * `before`. `other` is a scope to compare with.
    */
   selection: { search: "", words: "", before: 0, pushes: SHOWN_PUSHES, other: "" },
-  /** The names of lists that show all entries. */
+  /** The names of the expanded lists. */
   openLists: new Set(),
-  /** What a phone shows: it has no space for more. */
+  /** The selected view on a phone, which has room for only one. */
   view: "settings",
 });
 
-/** Return what the user does at a place. */
+/** Return the UI state of a route, creating it on first use. */
 export const at = (name) => (places[name] ??= create());
 
-/** Return what the user does at all places. */
+/** Return the UI states of all routes. */
 export const everywhere = () => Object.values(places);
 
-/** Return the names and edits of all places with changes that are not pushed yet. */
+/** Return a [name, edits] pair for each route with pending edits. */
 export const editedPlaces = () =>
   Object.entries(places).map(([name, { edits }]) => [name, edits]).filter(([, edits]) => Object.keys(edits).length);
 
-/** Return the edits and intents of all places, by name. */
+/** Return the pending edits and push options of all routes, by name. */
 export const getDrafts = () => ({
   edits: Object.fromEntries(editedPlaces()),
   intents: Object.fromEntries(Object.entries(places).map(([name, { intent }]) => [name, intent])),
 });
 
-/** Take edits and intents that the browser has stored. */
+/** Restore pending edits and push options from the result of `getDrafts`. */
 export function setDrafts({ edits = {}, intents = {} } = {}) {
   for (const [name, some] of Object.entries(edits)) Object.assign(at(name).edits, some);
   for (const [name, intent] of Object.entries(intents)) Object.assign(at(name).intent, intent);

@@ -1,58 +1,61 @@
-/** Requests to the process that serves this page. */
+/** The client for the HTTP API. */
 
 import { storage } from "./storage.js";
 
-/** The name under which the browser keeps the token. The application that has this page can have a `token` too. */
+/** The storage key of the token. It is prefixed because the host application may store its own `token`. */
 const TOKEN = "tars-settings token";
 
-// The address that the terminal shows contains the token. It must not stay in the browser's history.
+// The URL printed in the terminal contains the token, which must not stay in the browser's history.
 function takeToken() {
   if (!location.hash.startsWith("#token=")) return;
   storage("localStorage")[TOKEN] = location.hash.slice("#token=".length);
   history.replaceState(null, "", location.pathname);
 }
 takeToken();
-addEventListener("hashchange", takeToken); // Somebody opens the new address in the tab of the old one.
+addEventListener("hashchange", takeToken); // The user may open a new URL in the existing tab.
 
-/** The page does not reach its server any more. */
+/** The server is unreachable or no longer accepts this session. */
 export class Disconnected extends Error {}
 
-/** The server may have received the request, or not. */
+/** No response arrived, so the server may or may not have processed the request. */
 export class Unanswered extends Disconnected {}
 
-export const LOGGED_OUT = "You are not logged in any more. Your changes stay here.";
+/** The user must log in again. */
+export class LoggedOut extends Disconnected {}
 
-/** Return what to do if the server does not answer. */
+const LOGGED_OUT = "You are not logged in any more. Your changes stay here.";
+
+/** Return the message to show when the server does not respond. */
 const lostServer = () => storage("localStorage")[TOKEN]
   ? "This page has lost its server. Start `tars-settings ui` again."
   : "This page has lost its server, and tries again. You can go on when this line disappears.";
 
 /**
- * Send a request and return the response. Throws an Error with a message for the user.
+ * Send a request and return the response. Throws an Error with a user-facing message.
  *
- * The path is relative, because an application can have this page below any path.
+ * The path is relative, because the UI can be mounted under any prefix.
  */
 export async function request(path, { body, signal, type = "application/json" } = {}) {
   const token = storage("localStorage")[TOKEN];
   const response = await fetch(path, {
     method: body ? "POST" : "GET",
-    // The token belongs to `tars-settings ui`. In another application, cookies say who the user is.
+    // Only `tars-settings ui` uses the token. A host application authenticates with cookies.
     headers: {
       Accept: type, "X-Requested-With": "tars-settings",
       ...(token && { Authorization: `Bearer ${token}` }),
     },
     body: body && JSON.stringify(body),
-    redirect: "manual", // A login page can be on another host, which this page may not read.
+    redirect: "manual", // The login page may be on another origin, which this page cannot read.
     signal,
   }).catch((error) => {
     throw signal?.aborted ? error : new Unanswered(lostServer());
   });
   if (response.status === 401 && token) {
-    delete storage("localStorage")[TOKEN]; // It belongs to a server that has used this address before.
+    delete storage("localStorage")[TOKEN]; // The token is left over from an earlier server at this origin.
     return request(path, { body, signal, type });
   }
   const isPage = response.ok && typeOf(response).startsWith("text/html");
-  if (response.status === 401 || response.type === "opaqueredirect" || isPage) throw new Disconnected(LOGGED_OUT);
+  if (response.status === 401 || response.type === "opaqueredirect" || isPage) throw new LoggedOut(LOGGED_OUT);
   if (!response.ok) throw await readError(response);
   return response;
 }
@@ -61,15 +64,15 @@ const typeOf = (response) => response.headers.get("Content-Type") ?? "";
 
 async function readError(response) {
   if (typeOf(response).startsWith("application/json")) {
-    const { error, detail } = await response.json(); // FastAPI calls it detail.
+    const { error, detail } = await response.json(); // FastAPI uses `detail`.
     return new Error(error ?? String(detail));
   }
   if (typeOf(response).startsWith("text/plain") && response.status < 500) return new Error(await response.text());
-  // A proxy answers like this too, if it does not want to wait any longer for the server.
+  // This may be a proxy's timeout, in which case the request can still have succeeded.
   return new Unanswered("The server could not do this. Its log shows why.");
 }
 
-/** Yield the objects of a response as they arrive. Throws an Error if nothing arrives for `silenceMs`. */
+/** Yield the objects of a JSON Lines response as they arrive. Throws if nothing arrives for `silenceMs`. */
 export async function* receive(path, { silenceMs, ...options }) {
   const response = await request(path, { ...options, type: "application/x-ndjson" });
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();

@@ -1,4 +1,4 @@
-/** The settings of the scope that is shown. */
+/** The settings list of the current scope. */
 
 import { control } from "./controls.js";
 import { button, focusAfter, h, paragraphs, quote, time } from "./dom.js";
@@ -9,7 +9,7 @@ import { differentSetting, filterFields, otherMatches, selectSettings, toSection
 import { linkTo, noteOnWorkers } from "./links.js";
 import { author, listNames, overlap, shortName, toLabel } from "./text.js";
 
-/** Describe the fields that select settings, and the settings. */
+/** Render the filter controls and the matching settings. */
 export function settingList(state) {
   const hasProblem = (setting) => notesOn(setting, state, true).length > 0;
   const settings = selectSettings(state, hasProblem);
@@ -36,10 +36,10 @@ function settingRow(setting, state) {
   };
   const onEdit = (newText) => {
     edit(setting, newText);
-    document.activeElement.scrollIntoView({ block: "nearest" }); // On a phone, the list of changes can cover it.
+    document.activeElement.scrollIntoView({ block: "nearest" }); // On a phone, the pending edits can cover the field.
   };
   const isSetHere = assignment?.scope === state.scope;
-  // If no value is what a reset or `Discard` leads to, it needs no button of its own.
+  // Omit the "No value" button if a reset or `Discard` already results in null.
   const canClear = info.nullable && text != null && setting.inherited !== null
     && !["choice", "boolean"].includes(info.type);
   const names = info.key.split(".");
@@ -86,7 +86,7 @@ function secret(setting, text, onEdit, props) {
       && button(action, () => reveal(setting), `${action} ${setting.info.key}`));
 }
 
-/** Describe a button whose name begins with its text, so people can say it. */
+/** Render the reset button. Its accessible name starts with its visible text, for voice control. */
 function resetButton({ info, inherited }, onclick) {
   const label = toLabel(info, inherited);
   return info.secret || info.differs || !/^.{1,20}$/.test(label)
@@ -94,7 +94,7 @@ function resetButton({ info, inherited }, onclick) {
     : button(["Reset to ", quote(label)], onclick, `Reset to ${label}, ${info.key}`);
 }
 
-/** Return where the value of a setting comes from. */
+/** Render the source of a setting's value. */
 const origin = ({ source, assignment }, scope) => (source ? `From its ${source}` : assignment && describePush(assignment, scope));
 
 function describePush({ scope, by, writer, at, for_s: forS, reason }, currentScope) {
@@ -103,17 +103,17 @@ function describePush({ scope, by, writer, at, for_s: forS, reason }, currentSco
   return [end, `${place} by `, quote(author({ by, writer })), " ", time(at), reason && [": ", quote(reason)]];
 }
 
-/** Return what somebody else did to a setting that the user edits. */
+/** Render the message that another operator has changed a setting that the user is editing. */
 function conflict({ info, text, assignment }) {
   return [assignment ? quote(author(assignment)) : "Somebody", " changed this", !info.secret && [" to ", quote(toLabel(info, text))], " while you were editing."];
 }
 
-/** Beside the setting, this needs fewer words than elsewhere. */
+/** Shorter messages, by kind, for notes that appear next to their setting. */
 const SHORT_NOTES = { "own value": "has its own value", hidden: "has its own value" };
 
-/** Return what workers say about a setting: those with problems, or the others. */
+/** Render the workers' notes on a setting: either the problems or the remarks. */
 function notesOn({ info, source }, { scope, setting_notes: notes }, isProblem) {
-  const isKnown = ({ kind }) => kind === "hidden" && source; // The value of the chosen worker already says it.
+  const isKnown = ({ kind }) => kind === "hidden" && source; // Already shown as the value's source.
   return notes.filter((note) => note.is_problem === isProblem && overlap(note.key, info.key) && !isKnown(note)).map((note) => [
     noteOnWorkers({ ...note, text: SHORT_NOTES[note.kind] ?? note.text }, scope),
     note.kind === "hidden" && info.variable && `, from ${info.variable}`,

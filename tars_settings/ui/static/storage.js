@@ -1,8 +1,8 @@
-/** What the browser keeps for this page. */
+/** Access to browser storage, with an in-memory fallback. */
 
 const memory = {};
 
-/** Return `localStorage` or `sessionStorage`. A browser can refuse both, for example in a frame of another website. */
+/** Return `localStorage` or `sessionStorage`. Browsers can block both, for example in a cross-site frame. */
 export function storage(name) {
   try {
     return window[name];

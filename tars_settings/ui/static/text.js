@@ -1,11 +1,11 @@
-/** Values, times and names as people read them in a sentence. */
+/** Formatting of values, times and names for display. */
 
 const UNITS = [["second", 1], ["minute", 60], ["hour", 3600], ["day", 86400]];
 const relative = new Intl.RelativeTimeFormat("en", { numeric: "auto" });
 const list = new Intl.ListFormat("en");
 const number = new Intl.NumberFormat("en");
 
-/** Return the text of a value as people read it. It is null for no value, and undefined if services have different ones. */
+/** Format a value for display. `text` is null for a null value, and undefined if it differs between services. */
 export function toLabel({ type, unit }, text) {
   if (text === undefined) return "different";
   if (text === null) return "no value";
@@ -14,36 +14,36 @@ export function toLabel({ type, unit }, text) {
   return unit ? `${text} ${unit}` : text;
 }
 
-/** Return how far a time is away: `5 minutes ago` or `in 8 minutes`. */
+/** Format a Unix time relative to now: `5 minutes ago` or `in 8 minutes`. */
 export function fromNow(unixS) {
   const seconds = unixS - Date.now() / 1000;
-  // 59 minutes and 50 seconds are an hour, and not 60 minutes.
+  // Round up to the next unit, so that 59:50 reads as "1 hour" and not "60 minutes".
   const [name, size] = UNITS.findLast(([, size]) => Math.abs(seconds) >= 0.975 * size) ?? UNITS[0];
   return name === "second" && seconds < 1 ? "just now" : relative.format(Math.round(seconds / size), name);
 }
 
-/** Return a duration as `10 minutes`. */
+/** Format a duration: `10 minutes`. */
 export function lasting(seconds) {
   const [name, size] = UNITS.findLast(([, size]) => seconds % size === 0);
   return count(seconds / size, name);
 }
 
-/** Return `3,000`. */
+/** Format a number with thousands separators: `3,000`. */
 export const digits = (total) => number.format(total);
 
-/** Return `1 worker`, `3,000 workers`. */
+/** Format a count with its noun: `1 worker`, `3,000 workers`. */
 export const count = (total, noun) => `${digits(total)} ${noun}${total === 1 ? "" : "s"}`;
 
-/** Return who pushed: the person, and the name of the writer's key if it differs. */
+/** Format the author of a push: the user, plus the name of the writer key if it differs. */
 export const author = ({ by, writer }) => (!by || by === writer ? writer : `${by} (${writer})`);
 
-/** Return the name of a worker beside a scope that is shown: without the service, unless that is `_all`. */
+/** Return a worker's name without the service prefix, if that is the service of `scope`. */
 export const shortName = (worker, scope) => worker.replace(`${scope.split("@")[0]}@`, "");
 
-/** Return whether two keys have settings in common, as `audio` and `audio.gain` do. */
+/** Return whether two keys are equal or one contains the other, like `audio` and `audio.gain`. */
 export const overlap = (key, other) => `${key}.`.startsWith(`${other}.`) || `${other}.`.startsWith(`${key}.`);
 
-/** Return the command that pushes the same edits. It asks for secrets, which do not belong into the history of a shell. */
+/** Return the CLI commands equivalent to the edits. They prompt for secrets, to keep them out of the shell history. */
 export function toCommand(scope, settings, edits, { reason, duration }) {
   const quoteText = (text) => (/^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
   const options = `${duration > 0 ? ` --for ${duration}s` : ""}${reason && ` --reason ${quoteText(reason)}`}`;
@@ -59,10 +59,10 @@ export function toCommand(scope, settings, edits, { reason, duration }) {
   ].filter(Boolean).join("\n");
 }
 
-/** A sentence names so many workers, and counts the others. */
+/** The maximum number of workers listed by name in one message. The rest are counted. */
 export const MAX_NAMES = 4;
 
-/** Return names as a part of a sentence. Only the first few of many are named, and `total` can be higher. */
+/** Join names into a phrase, truncating a long list. `total` may exceed the number of names given. */
 export function listNames(names, total = names.length) {
   const some = total > MAX_NAMES ? names.slice(0, MAX_NAMES - 1) : names;
   return list.format(total > some.length ? [...some, `${digits(total - some.length)} more`] : some);

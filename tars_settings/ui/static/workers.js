@@ -1,4 +1,4 @@
-/** The workers: the problems of all, and a list of those in the scope that is shown. */
+/** The fleet's health summary, and the worker list of the current scope. */
 
 import { h, isPhone, paragraphs, time } from "./dom.js";
 import { linkTo, linkWorkers } from "./links.js";
@@ -9,11 +9,11 @@ import { MAX_NAMES, count, digits, fromNow, listNames, shortName } from "./text.
 const SHORT_LIST = 5;
 const SHORT_PROBLEMS = 4;
 
-/** Describe the workers. Those with problems come first, and those with the same state share a row. */
+/** Render the worker list, unhealthy workers first. Workers with the same state share a row. */
 export function workerList({ scope, workers: { total, workers }, disconnected_at: isCutOff }) {
   if (isCutOff) return null;
   const words = here().selection.search;
-  const equal = [...Map.groupBy(workers, describe).values()];
+  const equal = [...Map.groupBy(workers, rowKey).values()];
   const rows = isOpen("workers") ? workers.map((worker) => [worker]) : equal.slice(0, SHORT_LIST);
   return h("section", { key: "workers", class: "workers" },
     h("h2", {}, "Workers"),
@@ -27,9 +27,10 @@ export function workerList({ scope, workers: { total, workers }, disconnected_at
     !total && h("p", { class: "empty" }, words ? "No worker matches." : "No worker of this service is known."));
 }
 
-/** Return what a row says about a worker besides its name. */
-const describe = ({ state, release, problems }) =>
-  [state === "offline" ? state : `${state}, ${release}`, ...problems].join("\n");
+/** Return the key by which workers are grouped into rows. */
+const rowKey = (worker) => [stateLabel(worker), ...worker.problems].join("\n");
+
+const stateLabel = ({ state, release }) => (state === "offline" ? state : `${state}, ${release}`);
 
 function workerRow(workers, scope) {
   const [{ name, state, at, groups, problems }] = workers;
@@ -39,12 +40,12 @@ function workerRow(workers, scope) {
     h("div", { class: "line" },
       h("span", { class: `worker ${problems.length && state !== "offline" ? "refused" : state}` },
         linkWorkers(workers.map((worker) => worker.name), scope)),
-      h("span", { class: "soft" }, describe(workers[0]).split("\n")[0], since)),
+      h("span", { class: "soft" }, stateLabel(workers[0]), since)),
     isSingle && groups.length > 0 && h("p", { class: "soft" }, groups.join(", ")),
     paragraphs(problems, "error"));
 }
 
-/** Describe the problems of the fleet and of all workers. */
+/** Render the problems of the fleet and of all workers. */
 export function health({ services, problems: own, worker_problems: problems, lost_workers: lost, disconnected_at: cutOffAt }) {
   const ownProblems = own.length > 0 && h("div", { key: "own", role: "alert" }, paragraphs(own, "problem"));
   if (cutOffAt) {
@@ -77,7 +78,7 @@ function problemRow({ service, text, key, scope, count: total, workers }) {
     scope ? linkWord(text, scope, key) : text);
 }
 
-/** Describe a sentence in which the name of a setting is a link to it. */
+/** Render a message, turning the setting's key in it into a link. */
 function linkWord(text, scope, key) {
   const [before, ...after] = key ? text.split(key) : [];
   return after.length ? [before, linkTo(scope, key), after.join(key)] : linkTo(scope, key, text);
