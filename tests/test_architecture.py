@@ -83,7 +83,7 @@ class SttSettings(Settings):
     vad_threshold: float = 0.5
 
 """
-    libraries = {"diskcache", "msgspec", "nacl", "paho", "rich", "sqlite3", "starlette", "typer", "uvicorn"}
+    libraries = {"click", "diskcache", "msgspec", "nacl", "paho", "rich", "sqlite3", "starlette", "uvicorn"}
     assert libraries.isdisjoint(libraries_after(program))
 
 

@@ -1,4 +1,8 @@
-"""The command line: `tars-settings`, or `python -m tars_settings`."""
+"""The command line: `tars-settings`, or `python -m tars_settings`.
+
+This package holds the click application and the code that commands share. The commands are in `commands`, and the
+text formats that they read and write are in `formats`.
+"""
 
 import os
 import sys
@@ -7,30 +11,30 @@ from typing import NoReturn
 
 
 def main() -> NoReturn:
-    """Run the command that `sys.argv` contains. Raises SystemExit."""
+    """Run the command in `sys.argv`, and raise SystemExit with its exit code."""
+    for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
+        if getattr(sys, name) is None:  # The process was started with this descriptor closed.
+            setattr(sys, name, open(os.devnull, mode, encoding="utf-8"))  # noqa: SIM115
     if isinstance(sys.stdout, TextIOWrapper):
-        sys.stdout.reconfigure(errors="backslashreplace")  # Not every terminal has all characters.
+        sys.stdout.reconfigure(errors="backslashreplace")  # The terminal's encoding may not cover all of Unicode.
     try:
-        if shell := os.environ.get("_TARS_SETTINGS_COMPLETE"):
+        if instruction := os.environ.get("_TARS_SETTINGS_COMPLETE"):
             from tars_settings.cli.completion import complete
 
-            sys.exit(complete(shell))
+            sys.exit(complete(instruction))
         from tars_settings.cli.app import run
 
         sys.exit(run(sys.argv[1:]))
-    except KeyboardInterrupt:  # before a command runs
+    except KeyboardInterrupt:  # Ctrl-C during the imports, before `run` can handle it.
         sys.exit(130)
-    except BrokenPipeError:  # The reader has seen enough.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Otherwise Python tries again when it ends.
+    except BrokenPipeError:  # The reader closed the pipe, as `head` does.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # The flush at exit would fail again.
         sys.exit(1)
 
 
 def start() -> NoReturn:
-    """Run a command in a process of its own, and end it at once.
-
-    Otherwise Python takes all modules apart, which needs a tenth of the time between the key and the prompt.
-    """
+    """Run `main` as the console script, and skip interpreter shutdown, which is a noticeable part of a short run."""
     try:
         main()
-    except SystemExit as end:
-        os._exit(int(end.code or 0))
+    except SystemExit as exit_:
+        os._exit(int(exit_.code or 0))

@@ -3,13 +3,18 @@
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Any
 
 import tars_settings
-from tars_settings.cli.arguments import Argument, Option
-from tars_settings.cli.display import Reason, Timeout, Yes, list_notes
+from tars_settings.cli.command import argument, command, option
+from tars_settings.cli.display import list_notes
 from tars_settings.cli.formats.key_value import read_duration
 from tars_settings.cli.formats.load import SUFFIXES, read_object_file, read_values
+from tars_settings.cli.options import (
+    reason_option,
+    timeout_option,
+    yes_option,
+)
 from tars_settings.cli.output import DIFFERENT, Result, Table
 from tars_settings.cli.pushing import check, list_changes, push_and_wait, to_rows
 from tars_settings.errors import PushError, StorageError
@@ -22,18 +27,15 @@ from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import KeySet, is_scope, overlap
 
 
-def apply(
-    path: Annotated[str, Argument("PATH", "A YAML, TOML or JSON file, or a directory with such files.")],
-    dry_run: Annotated[bool, Option("--dry-run", "Only show the differences. If there are any, exit with 4.")] = False,
-    prune: Annotated[bool, Option("--prune", "Remove values that the files do not have, except secrets.")] = False,
-    reason: Reason = "",
-    timeout: Timeout = "10s",
-    yes: Yes = False,
-) -> Iterator[Result]:
-    """Push what differs from files with the wanted values.
-
-    Example: tars-settings apply settings/ --dry-run
-    """
+@command("apply", example="tars-settings apply settings/ --dry-run")
+@argument("path", metavar="PATH", help="A YAML, TOML or JSON file, or a directory with such files.")
+@option("--dry-run", is_flag=True, help="Only show the differences. If there are any, exit with 4.")
+@option("--prune", is_flag=True, help="Remove values that the files do not have, except secrets.")
+@reason_option
+@timeout_option
+@yes_option
+def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, yes: bool) -> Iterator[Result]:
+    """Push the diff between the desired state and the fleet, one scope at a time."""
     timeout_s = read_duration("--timeout", timeout)
     with tars_settings.Fleet() as fleet:
         wanted = _read_scopes(fleet.snapshot(), path)

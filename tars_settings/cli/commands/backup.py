@@ -2,23 +2,21 @@
 
 import json
 from pathlib import Path
-from typing import Annotated
 
 import tars_settings
-from tars_settings.cli.arguments import Argument
+from tars_settings.cli.command import argument, command
 from tars_settings.cli.output import Result, is_standard_output
 from tars_settings.errors import StorageError
 from tars_settings.storage.private_files import write_private_file
 from tars_settings.storage.text_file import read_text_file
 
-File = Annotated[str, Argument("FILE", "The name of a file, or - for standard output or input.")]
+_file_argument = argument("file", metavar="FILE", help="The name of a file, or - for standard output or input.")
 
 
-def export(file: File) -> Result:
-    """Save all settings, with their signatures and secrets.
-
-    Example: tars-settings export fleet.jsonl
-    """
+@command("export", example="tars-settings export fleet.jsonl")
+@_file_argument
+def export(file: str) -> Result:
+    """Write a backup to a file or to stdout."""
     with tars_settings.Fleet() as fleet:
         lines = fleet.export()
     if is_standard_output(file):
@@ -28,13 +26,14 @@ def export(file: File) -> Result:
     return Result({"file": file, "lines": len(lines)}, [text])
 
 
-def import_(file: File) -> Result:
-    """Give the broker back what it has lost.
-
-    Settings that were pushed after the export stay as they are.
-
-    Example: tars-settings import fleet.jsonl
-    """
+@command(
+    "import",
+    details="Settings that were pushed after the export stay as they are.",
+    example="tars-settings import fleet.jsonl",
+)
+@_file_argument
+def import_(file: str) -> Result:
+    """Restore a backup to the broker."""
     content = read_text_file(file, errors="replace").encode()  # In another encoding, some lines can be readable.
     if not content.strip():
         raise StorageError(f"{file} is empty, so nothing was imported: use another backup")

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from tars_settings.cli.command import command
 from tars_settings.cli.output import Result
 from tars_settings.config import NAMES, PREFIX, FleetConfig
 from tars_settings.connection.address import BrokerAddress
@@ -38,11 +39,9 @@ class Finding(Struct, frozen=True):
     """For a problem: what is wrong, and what to do."""
 
 
+@command("doctor", example="tars-settings doctor")
 def doctor() -> Iterator[Result]:
-    """Find out what is wrong, and what to do about it.
-
-    Example: tars-settings doctor
-    """
+    """Yield one result per diagnostic check. A failed check exits with 3."""
     for finding in _diagnose():
         mark = "ok     " if finding.is_ok else "PROBLEM"
         yield Result(finding, [f"{mark}  {finding.subject}: {finding.text}"], exit_code=0 if finding.is_ok else 3)

@@ -13,7 +13,12 @@ from tempfile import mkdtemp
 from typing import Any
 
 import tars_settings
-from tars_settings.cli.display import Reason, Service, describe_type
+from tars_settings.cli.command import command
+from tars_settings.cli.display import describe_type
+from tars_settings.cli.options import (
+    reason_option,
+    service_argument,
+)
 from tars_settings.cli.output import UNCHANGED, Result, confirm, warn
 from tars_settings.cli.pushing import check, push_and_wait
 from tars_settings.errors import PushError, TarsSettingsError
@@ -35,11 +40,11 @@ HELP = """\
 """
 
 
-def edit(service: Service, reason: Reason = "") -> Iterator[Result]:
-    """Change settings in your editor, which $EDITOR names.
-
-    Example: tars-settings edit stt-worker
-    """
+@command("edit", example="tars-settings edit stt-worker")
+@service_argument()
+@reason_option
+def edit(service: str, reason: str) -> Iterator[Result]:
+    """Open the settings in an editor and push the diff. A rejected edit can be retried."""
     with tars_settings.Fleet() as fleet:
         snapshot = require_snapshot(fleet, service)
         seen_epoch = snapshot.last_epoch(service)

@@ -4,15 +4,18 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
-from typing import Annotated
 
 from msgspec.structs import replace
 
 import tars_settings
-from tars_settings.cli.arguments import Option, UsageError
-from tars_settings.cli.commands.status import describe_temporary_values, show_temporary_values
-from tars_settings.cli.display import Reveal, Service, changes_of
+from tars_settings.cli.command import command, option
+from tars_settings.cli.display import changes_of, describe_temporary_values, show_temporary_values
+from tars_settings.cli.options import (
+    reveal_option,
+    service_argument,
+)
 from tars_settings.cli.output import Result, Table, format_time
+from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.fleet import require_snapshot
 from tars_settings.fleet.history.log import PastPush
 from tars_settings.fleet.snapshot.masking import masked_history
@@ -25,19 +28,19 @@ MIN_INTERVAL_S = 0.1
 """Many workers that answer at the same time are read together."""
 
 
-def history(
-    service: Service = "",
-    since: Annotated[
-        str, Option("--since", "Only later pushes: yesterday, 2026-01-31, or 3d for the last three days.", "TIME")
-    ] = "",
-    by: Annotated[str, Option("--by", "Only the pushes of a person or a writer key.", "PERSON", allow_empty=True)] = "",
-    search: Annotated[str, Option("--search", "Only pushes that contain these words.", "WORDS", allow_empty=True)] = "",
-    reveal: Reveal = False,
-) -> Result:
-    """Show the pushes to a service, or to all of them, the newest first.
-
-    Example: tars-settings history stt-worker --since 3d
-    """
+@command("history", example="tars-settings history stt-worker --since 3d")
+@service_argument(default="")
+@option(
+    "--since",
+    metavar="TIME",
+    default="",
+    help="Only later pushes: yesterday, 2026-01-31, or 3d for the last three days.",
+)
+@option("--by", metavar="PERSON", default="", allow_empty=True, help="Only the pushes of a person or a writer key.")
+@option("--search", metavar="WORDS", default="", allow_empty=True, help="Only pushes that contain these words.")
+@reveal_option
+def history(service: str, since: str, by: str, search: str, reveal: bool) -> Result:
+    """Return the pushes that match the filters, latest first."""
     since_s = _read_since(since) if since else 0
 
     def is_wanted(push: PastPush) -> bool:
@@ -88,11 +91,10 @@ def _describe_gaps(gaps: Sequence[str]) -> str:
     )
 
 
-def watch(service: Service = "_all") -> Iterator[Result]:
-    """Show pushes and the answers of workers live, until Ctrl-C.
-
-    Example: tars-settings watch stt-worker
-    """
+@command("watch", example="tars-settings watch stt-worker")
+@service_argument(default="_all")
+def watch(service: str) -> Iterator[Result]:
+    """Yield pushes and worker status changes as they happen, until interrupted."""
     with tars_settings.Fleet() as fleet:
         snapshot = require_snapshot(fleet, service)
         news, seen = None, {subject: state for subject, state, _ in _read_events(snapshot, service)}

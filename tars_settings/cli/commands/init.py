@@ -1,23 +1,22 @@
 """`init`: a new fleet."""
 
-from typing import Annotated
-
-from tars_settings.cli.arguments import Argument, Option
-from tars_settings.cli.commands.keys import LOGIN_NOTE
+from tars_settings.cli.command import argument, command, option
+from tars_settings.cli.display import LOGIN_NOTE
 from tars_settings.cli.output import Result
 from tars_settings.fleet.create import create_fleet
 
 
-def init(
-    broker: Annotated[str, Argument("URL", "The MQTT broker.")] = "mqtt://localhost:1883",
-    worker_broker: Annotated[
-        str, Option("--worker-broker", "The URL for workers, if they log in as another user.", "URL", allow_empty=True)
-    ] = "",
-) -> Result:
-    """Create a fleet, and show the variables that its workers need.
-
-    Example: tars-settings init mqtt://localhost
-    """
+@command("init", example="tars-settings init mqtt://localhost")
+@argument("broker", metavar="URL", default="mqtt://localhost:1883", help="The MQTT broker.")
+@option(
+    "--worker-broker",
+    metavar="URL",
+    default="",
+    allow_empty=True,
+    help="The URL for workers, if they log in as another user.",
+)
+def init(broker: str, worker_broker: str) -> Result:
+    """Create a fleet, and return the environment variables for its workers."""
     fleet = create_fleet(broker, worker_broker or None)
     return Result(
         fleet,

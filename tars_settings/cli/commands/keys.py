@@ -4,12 +4,15 @@ from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from datetime import date
 from itertools import groupby
 from operator import attrgetter
-from typing import Annotated, Any, Literal
+from typing import Any
+
+import click
 
 import tars_settings
-from tars_settings.cli.arguments import Argument, Option, UsageError
-from tars_settings.cli.display import describe_push
+from tars_settings.cli.command import argument, command, option
+from tars_settings.cli.display import LOGIN_NOTE, describe_push
 from tars_settings.cli.output import UNCHANGED, Result, Table, confirm, is_interactive, warn
+from tars_settings.cli.usage import UsageError
 from tars_settings.errors import PushError
 from tars_settings.fleet.credentials import login_name
 from tars_settings.fleet.fleet import Fleet
@@ -27,33 +30,25 @@ ROOT_STEPS = (
     "Until then, a thief of the old key can mislead new members. Release 0.1.0 ignores the variable.",
     "Then make a new backup: new computers do not accept older ones.",
 )
-LOGIN_NOTE = (
-    "The broker's address is shown without your login. "
-    "Add the user and password of the workers to it: mqtt://USER:PASSWORD@HOST"
-)
 UNSIGNED_NOTE = "The root key is not on this computer, so workers encrypt with the old key until you restart them."
 MISSING_WORKERS = "These workers have not been online since the broker lost their last reports"
 MAX_NAMES = 20
 
-Name = Annotated[str, Argument("NAME", "A name that `keys list` shows.")]
+_name_argument = argument("name", metavar="NAME", help="A name that `keys list` shows.")
 
 
+@command("keys list", example="tars-settings keys list")
 def list_keys() -> Result:
-    """Show who may change settings.
-
-    Example: tars-settings keys list
-    """
+    """List the operators and their permissions."""
     with tars_settings.Fleet() as fleet:
         writers = fleet.keys.writers
     rows = [(writer.name, " ".join(writer.grants), writer.key) for writer in writers]
     return Result(writers, [Table(("NAME", "MAY CHANGE", "PUBLIC KEY"), rows)])
 
 
+@command("keys new", example="tars-settings keys new")
 def new() -> Result:
-    """Create a key of your own, so that you can change settings.
-
-    Example: tars-settings keys new
-    """
+    """Create a writer key on this host, and return its public key."""
     with tars_settings.Fleet() as fleet:
         key = fleet.keys.create()
         names = [writer.name for writer in fleet.keys.writers if writer.key == key]
@@ -64,35 +59,30 @@ def new() -> Result:
     return Result({"public_key": key}, [f"You can change settings already: your key is {names[0]}."] if names else text)
 
 
-def add(
-    name: Annotated[str, Argument("NAME", "A name for the person or program.")],
-    public_key: Annotated[str, Argument("PUBLIC_KEY", "What `keys new` shows on the other computer.")],
-    grants: Annotated[
-        list[str] | None,
-        Argument("SERVICE", "What may be changed: services, or SERVICE.KEY. By default everything."),
-    ] = None,
-) -> Result:
-    """Allow another person or program to change settings. Repeat it to replace what they may change.
-
-    Example: tars-settings keys add ben PUBLIC_KEY
-    """
+@command("keys add", example="tars-settings keys add ben PUBLIC_KEY")
+@argument("name", metavar="NAME", help="A name for the person or program.")
+@argument("public_key", metavar="PUBLIC_KEY", help="What `keys new` shows on the other computer.")
+@argument(
+    "grants", metavar="SERVICE", nargs=-1, help="What may be changed: services, or SERVICE.KEY. By default everything."
+)
+def add(name: str, public_key: str, grants: Sequence[str]) -> Result:
+    """Authorise a writer key, and warn about grants that match no known service or key."""
     notes = []
     with tars_settings.Fleet() as fleet:
         fleet.keys.add(name, public_key, grants or ["*"])
-        for scope, _, key in (grant.partition(".") for grant in grants or () if grant != "*"):
+        for scope, _, key in (grant.partition(".") for grant in grants if grant != "*"):
             try:
                 fleet.check(scope, {}, filter(None, [key]))
             except PushError as error:
                 notes.append(f"Check the name: {error}")
-    grants = grants or ["*"]
+    grants = list(grants or ["*"])
     return Result({"name": name, "grants": grants}, [f"{name} may change: {', '.join(grants)}"], notes)
 
 
-def remove(name: Name) -> Result:
-    """Remove a colleague who leaves. All settings keep their values.
-
-    Example: tars-settings keys remove ben
-    """
+@command("keys remove", example="tars-settings keys remove ben")
+@_name_argument
+def remove(name: str) -> Result:
+    """Remove an operator, and keep the values that they pushed."""
     with tars_settings.Fleet() as fleet:
         if is_interactive() and (missing := fleet.keys.missing_workers()):
             warn(f"{MISSING_WORKERS}: {list_names(missing, MAX_NAMES)}")
@@ -109,17 +99,18 @@ def remove(name: Name) -> Result:
     return Result({"name": name, "changed": changed}, [text], [*notes, *fleet.keys.problems, _can_read(name)])
 
 
-def revoke(
-    name: Name,
-    since: Annotated[
-        date | None,
-        Option("--since", "When it was stolen. Values from before that day stay.", "DAY"),
-    ] = None,
-) -> Iterator[Result]:
-    """Remove a stolen key at once, with all values that it has set.
+def _parse_day(_ctx: click.Context, _param: click.Parameter, text: str | None) -> date | None:
+    try:
+        return None if text is None else date.fromisoformat(text)
+    except ValueError:
+        raise UsageError(f"--since must be a day such as 2026-01-31, not {text!r}") from None
 
-    Example: tars-settings keys revoke ben --since 2026-01-31
-    """
+
+@command("keys revoke", example="tars-settings keys revoke ben --since 2026-01-31")
+@_name_argument
+@option("--since", metavar="DAY", callback=_parse_day, help="When it was stolen. Values from before that day stay.")
+def revoke(name: str, since: date | None) -> Iterator[Result]:
+    """Revoke a compromised key, and drop the values that it signed."""
     with tars_settings.Fleet() as fleet:
         if is_interactive() and not (yield from _keep_values(fleet, name, since)):
             yield Result(None, [UNCHANGED])
@@ -164,17 +155,16 @@ def _can_read(name: str) -> str:
     return f"{name} can still read all settings, new ones too. `tars-settings keys rotate read` replaces the fleet key."
 
 
-def rotate(
-    kind: Annotated[
-        Literal["root", "read"],
-        Argument("root|read", "root: the key that adds writers. read: the key that decrypts messages."),
-    ],
-    finish: Annotated[bool, Option("--finish", "The second step for `read`, when all members have both keys.")] = False,
-) -> Result:
-    """Replace the root key, or the key that decrypts messages.
-
-    Example: tars-settings keys rotate read
-    """
+@command("keys rotate", example="tars-settings keys rotate read")
+@argument(
+    "kind",
+    metavar="root|read",
+    type=click.Choice(["root", "read"]),
+    help="root: the key that adds writers. read: the key that decrypts messages.",
+)
+@option("--finish", is_flag=True, help="The second step for `read`, when all members have both keys.")
+def rotate(kind: str, finish: bool) -> Result:
+    """Rotate the root key, or run one of the two steps that rotate the fleet key."""
     if finish and kind == "root":
         raise UsageError("the root key has no second step. Did you mean `keys rotate read --finish`?")
     with tars_settings.Fleet() as fleet:
@@ -237,13 +227,10 @@ def _show(environment: Mapping[str, str]) -> list[str]:
     return ["", *(f"{name}={value}" for name, value in environment.items())]
 
 
-def worker(
-    service: Annotated[str, Argument("SERVICE", "The service that can be read, or _all.")],
-) -> Result:
-    """Show the variables for workers of one service. Their key reads only this service, and the values for _all.
-
-    Example: tars-settings keys worker stt-worker
-    """
+@command("keys worker", example="tars-settings keys worker stt-worker")
+@argument("service", metavar="SERVICE", help="The service that can be read, or _all.")
+def worker(service: str) -> Result:
+    """Return the environment variables for the workers of one service."""
     fleet = tars_settings.Fleet()
     environment = fleet.worker_environment(service)
     notes = [] if fleet.config.broker in environment.values() else [LOGIN_NOTE]

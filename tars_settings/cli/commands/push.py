@@ -1,69 +1,79 @@
 """`push`, `unset` and `rollback`: changing settings."""
 
-from collections.abc import Iterator
-from typing import Annotated, Any
+from collections.abc import Iterator, Sequence
+from typing import Any
 
 import tars_settings
-from tars_settings.cli.arguments import Argument, Option, UsageError
-from tars_settings.cli.display import Reason, Service, Timeout, Yes
+from tars_settings.cli.command import argument, command, option
 from tars_settings.cli.formats.key_value import check_names, check_order, read_changes, read_duration, split_change
+from tars_settings.cli.options import (
+    complete_changes,
+    complete_keys,
+    reason_option,
+    service_argument,
+    timeout_option,
+    yes_option,
+)
 from tars_settings.cli.output import UNCHANGED, Result, confirm, is_interactive, warn
 from tars_settings.cli.pushing import check, preview, push_and_wait
-from tars_settings.cli.stored_names import diff_values as find_stored_changes
-from tars_settings.cli.stored_names import find_keys
+from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.snapshot.diff import diff_values
 from tars_settings.protocol.names import ALL, KeySet
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 
 
+@command("push", example='tars-settings push stt-worker threshold=0.6 --reason "noisy kitchen"')
+@service_argument()
+@argument(
+    "changes",
+    metavar="KEY=VALUE",
+    nargs=-1,
+    shell_complete=complete_changes,
+    help="New values. KEY@FILE reads a text from a file, KEY:=JSON takes JSON, and KEY asks for a secret.",
+)
+@option(
+    "--file",
+    metavar="PATH",
+    multiple=True,
+    help="Read values from a .env, JSON, YAML or TOML file, or - (stdin). If repeated, later files win.",
+)
+@reason_option
+@option("--for", "for_", metavar="TIME", default="", help="End the values by themselves after 10m, 2h...")
+@option(
+    "--first", metavar="GROUPS", multiple=True, help="Roll out to these groups first, in order. Repeat to add stages."
+)
+@option("--after", metavar="TIME", help="How long each group tries them. Without it, 10m.")
+@option("--dry-run", is_flag=True, help="Only show the present and the new values.")
+@option("--expect-epoch", metavar="PUSH", type=int, help="Refuse unless the last push has this number.")
+@timeout_option
+@yes_option
 def push(
-    service: Service,
-    changes: Annotated[
-        list[str] | None,
-        Argument(
-            "KEY=VALUE",
-            "New values. KEY@FILE reads a text from a file, KEY:=JSON takes JSON, and KEY asks for a secret.",
-            find_stored_changes,
-        ),
-    ] = None,
-    file: Annotated[
-        list[str] | None,
-        Option(
-            "--file",
-            "Read values from a .env, JSON, YAML or TOML file, or - (stdin). If repeated, later files win.",
-            "PATH",
-        ),
-    ] = None,
-    reason: Reason = "",
-    for_: Annotated[str, Option("--for", "End the values by themselves after 10m, 2h...", "TIME")] = "",
-    first: Annotated[
-        list[str] | None, Option("--first", "Roll out to these groups first, in order. Repeat to add stages.", "GROUPS")
-    ] = None,
-    after: Annotated[str | None, Option("--after", "How long each group tries them. Without it, 10m.", "TIME")] = None,
-    dry_run: Annotated[bool, Option("--dry-run", "Only show the present and the new values.")] = False,
-    expect_epoch: Annotated[
-        int | None, Option("--expect-epoch", "Refuse unless the last push has this number.", "PUSH")
-    ] = None,
-    timeout: Timeout = "10s",
-    yes: Yes = False,
+    service: str,
+    changes: Sequence[str],
+    file: Sequence[str],
+    reason: str,
+    for_: str,
+    first: Sequence[str],
+    after: str | None,
+    dry_run: bool,
+    expect_epoch: int | None,
+    timeout: str,
+    yes: bool,
 ) -> Iterator[Result]:
-    """Change settings, and wait until the workers use them.
-
-    Example: tars-settings push stt-worker threshold=0.6 --reason "noisy kitchen"
-    """
-    check_order(service, changes or ())
+    """Validate and publish changes, directly or as a canary rollout."""
+    check_order(service, changes)
     timeout_s = read_duration("--timeout", timeout)
     for_s = _read_end(for_)
     after_s = read_duration("--after", "10m" if after is None else after)
-    names = [name for option in first or () for name in option.split(",")]
+    names = [name for option in first for name in option.split(",")]
     groups = list(dict.fromkeys(name.strip().removeprefix(f"{service}@") for name in names))
     if "" in groups or (after is not None and not groups):  # It must not become a push to all workers at once.
         raise UsageError("name the groups that try the values: --first canary,berlin")
     if groups and (for_s or expect_epoch is not None or "@" in service or service == ALL):
         raise UsageError("--first needs a service, and cannot be combined with --for or --expect-epoch")
     with tars_settings.Fleet() as fleet:
-        parts = [split_change(change) for change in changes or []]
+        parts = [split_change(change) for change in changes]
         if is_interactive() and not yes:  # before `read_changes` asks for values
             check(fleet, service, Changes(unset=[name for name, sign, _ in parts if not sign]))
         snapshot, values = fleet.snapshot(), dict[str, Any]()
@@ -75,7 +85,7 @@ def push(
         if not values and not file:
             raise UsageError("there is nothing to change: write KEY=VALUE, or name a --file")
         if not values:
-            yield Result(None, [f"Nothing to do: {name} has no value for {service}." for name in file or ()])
+            yield Result(None, [f"Nothing to do: {name} has no value for {service}." for name in file])
             return
         new = Changes(values, reason=reason, for_s=for_s)
         is_rollout = bool(groups and diff_values(fleet.assignments(service), values))
@@ -98,28 +108,22 @@ def _read_end(text: str) -> int:
     return max(CANCEL_TTL_S + 1, read_duration("--for", text)) if text else 0
 
 
-def unset(
-    service: Service,
-    keys: Annotated[
-        list[str] | None,
-        Argument("KEY", "Settings, as `list` shows them.", find_keys),
-    ] = None,
-    all_: Annotated[bool, Option("--all", "Remove all values that were pushed to this service or group.")] = False,
-    for_: Annotated[str, Option("--for", "Bring the values back by themselves after 10m, 2h...", "TIME")] = "",
-    reason: Reason = "",
-    yes: Yes = False,
-) -> Iterator[Result]:
-    """Remove values, so that those of _all or the defaults apply again.
-
-    Example: tars-settings unset stt-worker threshold
-    """
-    check_names(service, keys or ())
+@command("unset", example="tars-settings unset stt-worker threshold")
+@service_argument()
+@argument("keys", metavar="KEY", nargs=-1, shell_complete=complete_keys, help="Settings, as `list` shows them.")
+@option("--all", "all_", is_flag=True, help="Remove all values that were pushed to this service or group.")
+@option("--for", "for_", metavar="TIME", default="", help="Bring the values back by themselves after 10m, 2h...")
+@reason_option
+@yes_option
+def unset(service: str, keys: Sequence[str], all_: bool, for_: str, reason: str, yes: bool) -> Iterator[Result]:
+    """Remove pushed values from a scope."""
+    check_names(service, keys)
     if bool(keys) == all_:
         raise UsageError("write the KEY of each setting to remove, or --all")
     with tars_settings.Fleet() as fleet:
         snapshot = fleet.snapshot(service)
         present = [assignment.key for assignment in snapshot.assignments(service) if not assignment.is_unset]
-        keys = present if all_ else list(snapshot.find_keys(service, keys or ()).values())
+        keys = present if all_ else list(snapshot.find_keys(service, keys).values())
         changes = Changes({}, keys, reason, _read_end(for_))
         notes = check(fleet, service, changes, force=yes)
         if not any(map(KeySet(present).overlaps, keys)):
@@ -133,16 +137,15 @@ def unset(
         yield from push_and_wait(fleet, service, changes, notes)
 
 
-def rollback(
-    service: Service,
-    epoch: Annotated[int | None, Argument("PUSH", "A number that `history` shows. By default the last push.")] = None,
-    to: Annotated[int | None, Option("--to", "Return to all values as they were after this push.", "PUSH")] = None,
-    yes: Annotated[bool, Option("--yes", "Do not ask.")] = False,
-) -> Iterator[Result]:
-    """Take back a push, or return to former values.
-
-    Example: tars-settings rollback stt-worker
-    """
+@command("rollback", example="tars-settings rollback stt-worker")
+@service_argument()
+@argument(
+    "epoch", metavar="PUSH", required=False, type=int, help="A number that `history` shows. By default the last push."
+)
+@option("--to", metavar="PUSH", type=int, help="Return to all values as they were after this push.")
+@option("--yes", is_flag=True, help="Do not ask.")
+def rollback(service: str, epoch: int | None, to: int | None, yes: bool) -> Iterator[Result]:
+    """Roll back one push, or restore the values of an earlier revision."""
     if epoch is not None and to is not None:
         raise UsageError(f"{epoch} and --to {to} cannot be combined: write one of them")
     with tars_settings.Fleet() as fleet:

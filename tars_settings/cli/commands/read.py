@@ -1,23 +1,27 @@
 """`list`, `get` and `explain`: the settings of a service."""
 
 from collections import Counter
-from typing import Annotated, Any
+from collections.abc import Sequence
+from typing import Any
 
 from msgspec.structs import asdict, replace
 
 import tars_settings
-from tars_settings.cli.arguments import Argument, Option, UsageError
+from tars_settings.cli.command import argument, command, option
 from tars_settings.cli.display import (
-    Key,
-    Reveal,
-    Service,
     describe_push,
     describe_setting,
     describe_type,
     list_notes,
     origin,
 )
+from tars_settings.cli.options import (
+    key_argument,
+    reveal_option,
+    service_argument,
+)
 from tars_settings.cli.output import Result, Table, format_time
+from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.fleet import require_snapshot
 from tars_settings.fleet.in_use import ask_worker
 from tars_settings.fleet.snapshot.masking import masked_settings
@@ -25,22 +29,21 @@ from tars_settings.protocol.names import ALL, overlap
 from tars_settings.text import author, to_text
 
 
-def list_settings(
-    service: Service = "",
-    words: Annotated[list[str] | None, Argument("WORD", "Show only settings that contain these words.")] = None,
-    show_all: Annotated[bool, Option("--all", "Show also the settings that few people need.")] = False,
-    reveal: Reveal = False,
-    save: Annotated[
-        str,
-        Option("--save", "Write the fleet's values to a YAML, TOML, JSON or .env file, or to - (stdout).", "FILE"),
-    ] = "",
-) -> Result:
-    """Show the settings of a service: values, types, and who set them.
-
-    Without a SERVICE, show all services and their groups.
-
-    Example: tars-settings list stt-worker
-    """
+@command(
+    "list", details="Without a SERVICE, show all services and their groups.", example="tars-settings list stt-worker"
+)
+@service_argument(default="")
+@argument("terms", metavar="WORD", nargs=-1, help="Show only settings that contain these words.")
+@option("--all", "show_all", is_flag=True, help="Show also the settings that few people need.")
+@reveal_option
+@option(
+    "--save",
+    metavar="FILE",
+    default="",
+    help="Write the fleet's values to a YAML, TOML, JSON or .env file, or to - (stdout).",
+)
+def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bool, save: str) -> Result:
+    """List the settings of a service, or all services, or save the values to a file."""
     with tars_settings.Fleet() as fleet:
         if save:
             from tars_settings.cli.formats.dump import save_values  # few lists need it
@@ -57,11 +60,11 @@ def list_settings(
             return Result(services, [table if services else "There are no services yet."])
         snapshot = require_snapshot(fleet, service)
         settings = masked_settings(snapshot, service, in_use=ask_worker(fleet, service), reveal=reveal)
-    for word in words or ():
-        settings = [s for s in settings if word.lower() in f"{s.info.key} {describe_setting(s.info)}".lower()]
-    if words and not settings:
-        return Result([], [f"No setting of {service} has the words {' '.join(words)}."])
-    simple = [s for s in settings if show_all or words or s.assignment or not s.info.advanced]
+    for term in terms:
+        settings = [s for s in settings if term.lower() in f"{s.info.key} {describe_setting(s.info)}".lower()]
+    if terms and not settings:
+        return Result([], [f"No setting of {service} has the words {' '.join(terms)}."])
+    simple = [s for s in settings if show_all or terms or s.assignment or not s.info.advanced]
     columns: tuple[str, ...] = ("KEY", "VALUE", "TYPE", "SET BY", "DESCRIPTION")
     rows: list[tuple[Any, ...]] = [
         (
@@ -94,11 +97,12 @@ def list_settings(
     )
 
 
-def get(service: Service, key: Key, reveal: Reveal = False) -> Result:
-    """Show the value of a setting.
-
-    Example: tars-settings get stt-worker threshold
-    """
+@command("get", example="tars-settings get stt-worker threshold")
+@service_argument()
+@key_argument()
+@reveal_option
+def get(service: str, key: str, reveal: bool) -> Result:
+    """Return one value, or a table of the fields of a nested model."""
     with tars_settings.Fleet() as fleet:
         (key,) = fleet.find_keys(service, [key]).values()
         snapshot = require_snapshot(fleet, service, key)
@@ -109,13 +113,16 @@ def get(service: Service, key: Key, reveal: Reveal = False) -> Result:
     return Result(values, [Table(("KEY", "VALUE"), list(values.items()))])
 
 
-def explain(service: Service, key: Key = "", reveal: Reveal = False) -> Result:
-    """Show who set a value, and which workers use another one.
-
-    For SERVICE@WORKER, ask that worker what it uses. Without a KEY, it shows all settings that it has.
-
-    Example: tars-settings explain stt-worker threshold
-    """
+@command(
+    "explain",
+    details="For SERVICE@WORKER, ask that worker what it uses. Without a KEY, it shows all settings that it has.",
+    example="tars-settings explain stt-worker threshold",
+)
+@service_argument()
+@key_argument(default="")
+@reveal_option
+def explain(service: str, key: str, reveal: bool) -> Result:
+    """Return the provenance of a value, from the journals or from a live worker."""
     with tars_settings.Fleet() as fleet:
         keys = list(fleet.find_keys(service, [key] if key else []).values())
         snapshot = require_snapshot(fleet, service, *keys)

@@ -1,15 +1,19 @@
 """`schema`: the settings of a service for editors and other programs."""
 
 import json
-from typing import Annotated, Any
+from typing import Any
 
 from msgspec import structs, to_builtins
 
 import tars_settings
-from tars_settings.cli.arguments import Option, UsageError
-from tars_settings.cli.display import Service, describe_type
+from tars_settings.cli.command import command, option
+from tars_settings.cli.display import describe_type
 from tars_settings.cli.formats.dump import write_variable
+from tars_settings.cli.options import (
+    service_argument,
+)
 from tars_settings.cli.output import Result
+from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.fleet import require_snapshot
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import MASK
@@ -21,16 +25,15 @@ _EASIER_FORMATS = ("duration", "time", "date-time")
 """Formats of which `apply` accepts other texts too, such as `10m` and `12:30`."""
 
 
-def schema(
-    service: Service = "",
-    env: Annotated[bool, Option("--env", "Print a .env.example with the variables of the workers.")] = False,
-) -> Result:
-    """Show the JSON Schema of a service, for editors and other programs.
-
-    Without a SERVICE, show the one of files for `apply`.
-
-    Example: tars-settings schema stt-worker --env
-    """
+@command(
+    "schema",
+    details="Without a SERVICE, show the one of files for `apply`.",
+    example="tars-settings schema stt-worker --env",
+)
+@service_argument(default="")
+@option("--env", is_flag=True, help="Print a .env.example with the variables of the workers.")
+def schema(service: str, env: bool) -> Result:
+    """Return a JSON Schema, or a `.env.example` with `--env`."""
     with tars_settings.Fleet() as fleet:
         snapshot = require_snapshot(fleet, service or ALL)
         if env and service == ALL:

@@ -1,35 +1,31 @@
 """`status`: the workers of a fleet."""
 
-import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Any
+from typing import Any
 
 import tars_settings
-from tars_settings.cli.arguments import Option
-from tars_settings.cli.display import Service, describe_push, group_notes
+from tars_settings.cli.command import command, option
+from tars_settings.cli.display import describe_temporary_values, group_notes, show_temporary_values
 from tars_settings.cli.formats.prometheus import show_metrics
-from tars_settings.cli.output import Result, Table, format_duration, format_time
+from tars_settings.cli.options import (
+    service_argument,
+)
+from tars_settings.cli.output import Result, Table, format_time
 from tars_settings.fleet.fleet import require_snapshot
-from tars_settings.fleet.history.log import for_all_at
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import service_of
-from tars_settings.protocol.temporary import ends_at
-from tars_settings.text import author
 
 MANY = 20
 """With more workers than that, only those with problems are listed."""
 
 
-def status(
-    service: Service = "_all",
-    forget: Annotated[bool, Option("--forget", "Forget the workers that are offline.")] = False,
-    prometheus: Annotated[bool, Option("--prometheus", "Print metrics for Prometheus.")] = False,
-) -> Result:
-    """Show workers, their problems, and values that will end.
-
-    Example: tars-settings status
-    """
+@command("status", example="tars-settings status")
+@service_argument(default="_all")
+@option("--forget", is_flag=True, help="Forget the workers that are offline.")
+@option("--prometheus", is_flag=True, help="Print metrics for Prometheus.")
+def status(service: str, forget: bool, prometheus: bool) -> Result:
+    """Report worker health and temporary overrides. Exits with 1 if there is a problem."""
     with tars_settings.Fleet() as fleet:
         snapshot = require_snapshot(fleet, service)
         if forget:
@@ -88,37 +84,6 @@ def _describe_workers(snapshot: FleetSnapshot, service: str) -> list[dict[str, A
             }
         )
     return workers
-
-
-def describe_temporary_values(snapshot: FleetSnapshot, service: str) -> list[dict[str, Any]]:
-    """Return the values that will end, of a service and of its groups and workers."""
-    return [
-        {
-            "key": assignment.key,
-            "value": snapshot.mask(scope, {assignment.key: assignment.value})[assignment.key],
-            "seconds_left": max(0, ends_at(assignment) - int(snapshot.pushes.now())),
-            "for_all_at": for_all_at(assignment),
-            **describe_push(assignment),
-            "by": author(assignment),
-        }
-        for scope in snapshot.scopes(service)
-        for assignment in snapshot.assignments(scope)
-        if assignment.for_s
-    ]
-
-
-def show_temporary_values(values: Sequence[Mapping[str, Any]]) -> list[Table | str]:
-    """Return a table of values that will end, and how to end them now."""
-
-    def describe_end(value: Mapping[str, Any]) -> str:
-        if value["for_all_at"]:
-            return f"{format_duration(max(0, value['for_all_at'] - int(time.time())))}, then all workers get it"
-        return format_duration(value["seconds_left"])
-
-    rows = [(v["scope"], v["key"], v["value"], describe_end(v), v["by"], v["reason"]) for v in values]
-    table = Table(("TEMPORARY VALUE OF", "KEY", "VALUE", "ENDS IN", "BY", "REASON"), rows)
-    commands = dict.fromkeys(f"tars-settings rollback {value['scope']} {value['epoch']}" for value in values)
-    return [table, f"To end them now: {'; '.join(commands)}"] if values else []
 
 
 def _state(worker: Mapping[str, Any]) -> str:

@@ -1,20 +1,16 @@
 """`ui`: the local page."""
 
-from typing import Annotated
-
 import tars_settings
-from tars_settings.cli.arguments import Option, UsageError
+from tars_settings.cli.command import command, option
 from tars_settings.cli.output import Result
+from tars_settings.cli.usage import UsageError
 
 
-def ui(
-    port: Annotated[int, Option("--port", "The port of the page. 0 chooses a free one.", "PORT")] = 0,
-    browser: Annotated[bool, Option("--browser/--no-browser", "Open the page in a browser.")] = True,
-) -> Result:
-    """Open a page with all settings and workers in your browser.
-
-    Example: tars-settings ui
-    """
+@command("ui", example="tars-settings ui")
+@option("--port", metavar="PORT", type=int, default=0, help="The port of the page. 0 chooses a free one.")
+@option("--browser/--no-browser", default=True, help="Open the page in a browser.")
+def ui(port: int, browser: bool) -> Result:
+    """Serve the web UI until interrupted."""
     from tars_settings.ui.server import serve  # its libraries are an extra
 
     if port not in range(65536):

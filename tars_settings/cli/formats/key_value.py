@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from tars_settings.cli.arguments import UsageError
 from tars_settings.cli.output import is_interactive, read_hidden, warn
+from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_FILE_BYTES
 from tars_settings.protocol.names import is_at_or_above
@@ -38,14 +38,15 @@ def check_order(service: str, changes: Iterable[str]) -> None:
     if "=" in sign:
         services = [other for other, other_sign, _ in map(split_change, changes) if not other_sign]
         place = next(iter(services), "SERVICE")
-        raise UsageError(f"the service comes first. Type: tars-settings push {place} {name}=VALUE")
+        raise UsageError(f"the service comes first. Type: tars-settings push {place} {name}=VALUE", hint="")
 
 
 def check_names(service: str, keys: Iterable[str]) -> None:
     """Raise UsageError if one of the keys for `unset` has a value, as in `push`."""
     for name, sign, _ in map(split_change, keys):
         if sign.endswith("="):
-            raise UsageError(f"{name} needs no value here. Write only the name: tars-settings unset {service} {name}")
+            message = f"{name} needs no value here. Write only the name: tars-settings unset {service} {name}"
+            raise UsageError(message, hint="")
 
 
 def read_changes(snapshot: FleetSnapshot, scope: str, changes: Iterable[tuple[str, str, str]]) -> dict[str, Any]:
@@ -96,8 +97,8 @@ def _read_json(name: str, text: str) -> Any:
 def _ask_for_secret(snapshot: FleetSnapshot, scope: str, name: str) -> str:
     """Read a value without showing it. On the command line, other users and the shell's history could see it."""
     if not is_interactive():
-        error = UsageError(f"{name} has no value")
-        if any(snapshot.schema(scope).find(key := name.rstrip(":"))):
-            error.add_note(f"Write {key}=VALUE, or {key}@FILE for a text in a file.")
-        raise error
+        key = name.rstrip(":")
+        is_known = any(snapshot.schema(scope).find(key))
+        hint = f"Write {key}=VALUE, or {key}@FILE for a text in a file." if is_known else None
+        raise UsageError(f"{name} has no value", hint=hint, positional=name)
     return read_hidden(f"Value of {name} for {scope} (hidden): ")

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from pydantic import AliasChoices, Field, create_model
 
 from tars_settings import Settings, join
-from tars_settings.cli.compat_check import rehearse_release
+from tars_settings.cli.commands.check import simulate_release
 from tars_settings.settings.model import read_local_values
 from tars_settings.testing import InMemoryFleet
 from tests.support.command_line import Person, TtsSettings, Workers
@@ -182,7 +182,7 @@ def test_the_answer_is_what_status_says_after_the_release(
             wait_for_worker(fleet, "app")
             for values in pushes:
                 fleet.push("app", values)
-            notes, missing = rehearse_release(fleet, "app", {future: read_local_values(future)})
+            notes, missing = simulate_release(fleet, "app", {future: read_local_values(future)})
         refused = sorted((note.scope, note.epoch, note.key, note.message) for note in notes if note.kind == "refused")
         unknown = sorted(note.key for note in notes if note.kind == "unknown")
 

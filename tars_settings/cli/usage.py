@@ -1,0 +1,59 @@
+"""Usage errors, and the hints that point from a common mistake to the right command line."""
+
+from collections.abc import Collection
+
+import click
+
+from tars_settings.cli.registry import COMMANDS
+from tars_settings.schema.lookup import suggest
+
+OPTION_HINTS = {"--force": "--yes", "-y": "--yes", "-m": "--reason", "--message": "--reason"}
+"""Options that users know from other tools, and their equivalents here."""
+COMMAND_HINTS = {
+    "set": "push SERVICE KEY=VALUE",
+    "log": "history",
+    "undo": "rollback SERVICE",
+    "revert": "rollback SERVICE",
+    "show": "list SERVICE",
+    "delete": "unset SERVICE KEY",
+    "remove": "unset SERVICE KEY",
+    "reset": "unset SERVICE KEY",
+    "diff": "push SERVICE KEY=VALUE --dry-run",
+    "workers": "status",
+    "services": "list",
+    "help": "--help",
+    "version": "--version",
+    "keys delete": "keys remove NAME",
+}
+"""Commands that users know from other tools, and their equivalents here."""
+
+
+class UsageError(click.UsageError):
+    """An invalid command line. Unless it has its own hint, the command's example is printed below it.
+
+    Args:
+        message: What is wrong.
+        hint: A line to print instead of the example. Pass "" if the message already shows the right command.
+        positional: The positional argument at fault. If it follows a value, the hint is to check for missing quotes.
+    """
+
+    def __init__(self, message: str, *, hint: str | None = None, positional: str | None = None) -> None:
+        super().__init__(message)
+        self.hint = hint
+        self.positional = positional
+
+
+def unknown_option(name: str, known: Collection[str]) -> UsageError:
+    """Return the error for an unknown option, with the closest match among the *known* ones."""
+    equivalent = OPTION_HINTS.get(name)
+    advice = f" Type {equivalent}" if equivalent in known else suggest(name, known)
+    return UsageError(f"there is no option {name}.{advice}")
+
+
+def unknown_command(group: str, name: str) -> UsageError:
+    """Return the error for an unknown command, with the closest match. *group* is empty at the top level."""
+    name = f"{group} {name}".strip()
+    siblings = [other for other in COMMANDS if len(other.split()) == len(name.split())]
+    advice = "" if name in COMMAND_HINTS else suggest(name, siblings)
+    line = COMMAND_HINTS.get(name) or f"{group} --help".strip()
+    return UsageError(f"there is no command '{name}'.{advice or f' Type: tars-settings {line}'}")
