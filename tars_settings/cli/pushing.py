@@ -1,11 +1,11 @@
-"""Pushing a change: what it would do, waiting for the workers, and what became of it."""
+"""The steps that all writing commands share: pre-flight validation, preview, publishing and reporting."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from msgspec.structs import asdict
 
-from tars_settings.cli.display import list_notes
+from tars_settings.cli.display import notes_table
 from tars_settings.cli.output import Result, Table, confirm, format_duration, progress
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.fleet import Fleet
@@ -19,11 +19,12 @@ from tars_settings.protocol.names import KeySet, overlap
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 
 
-def check(fleet: Fleet, scope: str, changes: Changes, *, force: bool = False, ask: bool = True) -> list[str]:
-    """Raise PushError if no worker knows the service or a key, if a value is wrong, or if it cannot be pushed.
+def preflight(fleet: Fleet, scope: str, changes: Changes, *, force: bool = False, ask: bool = True) -> list[str]:
+    """Validate changes, and return warnings to print with the result.
 
-    With *force*, return a note on what workers object to. They get the values in any case, so none tries them before.
-    With *ask*, some workers try them.
+    Raises PushError for an unknown service or key, an invalid value, or a push that cannot be signed. With *ask*, a
+    sample of live workers also runs its validators. With *force*, objections become warnings, and no worker is
+    queried, because the values are published regardless.
     """
     notes = []
     try:
@@ -34,26 +35,26 @@ def check(fleet: Fleet, scope: str, changes: Changes, *, force: bool = False, as
                 error.add_note("To push it anyway, add --yes.")
             raise
         notes = [str(error)]
-    if changes.keys and fleet.config.writer_key:  # People without one can look at what would change.
+    if changes.keys and fleet.config.writer_key:  # Users without a writer key can still preview changes.
         fleet.try_signing(scope, **asdict(changes))
     return notes
 
 
 def preview(fleet: Fleet, scope: str, changes: Changes) -> Result:
-    """Return the present and the new value of each key that a push would change."""
-    rows = list_changes(fleet, scope, changes)
-    return Result({"scope": scope, "changes": rows}, [Table(("KEY", "NOW", "NEW"), to_rows(rows))])
+    """Return a diff of the current and new value of each changed key."""
+    rows = describe_diff(fleet, scope, changes)
+    return Result({"scope": scope, "changes": rows}, [Table(("KEY", "NOW", "NEW"), diff_rows(rows))])
 
 
-def list_changes(fleet: Fleet, scope: str, changes: Changes) -> list[dict[str, Any]]:
-    """Return the same as data for `--json`."""
+def describe_diff(fleet: Fleet, scope: str, changes: Changes) -> list[dict[str, Any]]:
+    """Return the diff of `preview` as data for `--json`, with secrets masked."""
     snapshot = fleet.snapshot(scope)
     settings = masked_settings(snapshot, scope, *changes.keys, in_use=ask_worker(fleet, scope, changes.keys))
-    present, new = {setting.info.key: setting.value for setting in settings}, snapshot.mask(scope, changes.values)
+    current, new = {setting.info.key: setting.value for setting in settings}, snapshot.mask(scope, changes.values)
     return [
         {
             "key": key,
-            "present": present.get(key, {other: value for other, value in present.items() if overlap(other, key)}),
+            "present": current.get(key, {other: value for other, value in current.items() if overlap(other, key)}),
             "new": new.get(key),
             "is_unset": key not in new,
         }
@@ -61,17 +62,17 @@ def list_changes(fleet: Fleet, scope: str, changes: Changes) -> list[dict[str, A
     ]
 
 
-def to_rows(changes: Iterable[Mapping[str, Any]]) -> list[tuple[Any, ...]]:
-    """Return the rows of a table: the key, the present value and the new one."""
+def diff_rows(changes: Iterable[Mapping[str, Any]]) -> list[tuple[Any, ...]]:
+    """Convert a diff to `(key, current, new)` table rows."""
     return [(c["key"], c["present"], "(unset)" if c["is_unset"] else c["new"]) for c in changes]
 
 
 def push_and_wait(
     fleet: Fleet, scope: str, changes: Changes, notes: Iterable[str] = (), **options: Any
 ) -> Iterator[Result]:
-    """Push, and yield the result. If workers refuse it, offer a rollback.
+    """Publish changes, wait for acknowledgements, and yield the result. Offers a rollback if workers reject it.
 
-    *notes* are results of `check`, and *options* are those of `Fleet.push`.
+    *notes* are the warnings from `preflight`, and *options* are passed to `Fleet.push`.
     """
     latest: PushResult | None = None
 
@@ -85,7 +86,7 @@ def push_and_wait(
             result = fleet.push(scope, force=True, on_progress=on_progress, **(asdict(changes) | options))
     except KeyboardInterrupt:
         if latest is None or fleet.last_epoch(scope) < latest.epoch:
-            raise  # before it was published
+            raise  # Nothing was published yet.
         yield report(latest, f"Stopped waiting. Push {latest.epoch} to {scope} IS published and stays in force.")
         return
     notes = [*notes, *fleet.find_ambiguous(scope, changes.values), *fleet.problems]
@@ -96,13 +97,13 @@ def push_and_wait(
             if changes.values
             else f"The former values return in {time}. To keep them removed, type this without --for."
         )
-    yield report(result, *notes, others=find_own_values(fleet.snapshot(), result, changes))
+    yield report(result, *notes, others=_shadowing_notes(fleet.snapshot(), result, changes))
     if (result.refused or result.left) and not result.is_final and confirm(f"Take push {result.epoch} back?"):
         yield report(fleet.roll_back(scope, result.epoch))
 
 
-def find_own_values(snapshot: FleetSnapshot, result: PushResult, changes: Changes) -> Iterator[Note]:
-    """Yield which groups and workers have a value of their own, if no worker in the result shows it."""
+def _shadowing_notes(snapshot: FleetSnapshot, result: PushResult, changes: Changes) -> Iterator[Note]:
+    """Yield a note for each group or worker value that shadows the push, unless the result already reports it."""
     pushed, names = KeySet(changes.keys), {answer.worker for answer in result.stronger}
     shown = {scope for worker in snapshot.workers(result.scope) if worker.name in names for scope in worker.scopes}
     for value in snapshot.overrides(result.scope):
@@ -112,7 +113,7 @@ def find_own_values(snapshot: FleetSnapshot, result: PushResult, changes: Change
 
 
 def report(result: PushResult, *notes: str, others: Iterable[Note] = ()) -> Result:
-    """Return which workers use a push, and why the others do not. *others* are notes that the result does not have."""
+    """Report which workers applied a push, and why the rest did not. *others* are additional notes for the table."""
     advice = list(result.warnings)
     if not result.online:
         advice.append("If workers are running, type `tars-settings doctor` to find out why they do not report.")
@@ -122,6 +123,6 @@ def report(result: PushResult, *notes: str, others: Iterable[Note] = ()) -> Resu
         f"Nothing to push: {result.scope} has these values from push {result.epoch}, and {result.summary}."
         if result.is_unchanged
         else f"Push {result.epoch} to {result.scope}: {result.summary}.",
-        list_notes("ANSWER", [*result.notes, *others]),
+        notes_table("ANSWER", [*result.notes, *others]),
     ]
     return Result(result.to_dict(), text, list(dict.fromkeys((*notes, *advice))), exit_code=0 if result.is_ok else 1)

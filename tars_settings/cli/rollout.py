@@ -1,13 +1,13 @@
-"""`push --first`: some groups try new values before all workers of a service get them."""
+"""`push --first`: runs a canary rollout and reports its progress."""
 
 import signal
 from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
 
-from tars_settings.cli.display import list_notes
+from tars_settings.cli.display import notes_table
 from tars_settings.cli.output import Result, format_duration, progress, warn
-from tars_settings.cli.pushing import check, push_and_wait, report
+from tars_settings.cli.pushing import preflight, push_and_wait, report
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import Changes
@@ -26,45 +26,45 @@ def run_rollout(
     *,
     force: bool,
 ) -> Iterator[Result]:
-    """Push to one group after the other, and then to the service. If a worker has a problem, the former values return.
+    """Push to each group in turn, then to the whole service. Rolls back if a worker reports a problem.
 
-    *after_s* is the time for which each group tries the values. The pre-flight check runs before each stage after the
-    first, unless *force* is set. The other arguments are those of `push_and_wait`.
+    *after_s* is the bake time per group. Pre-flight validation runs before each stage after the first, unless *force*
+    is set. The other arguments are those of `push_and_wait`.
     """
     stopped = f"Stopped: nothing was pushed to {service}, and the former values apply again."
     problems: list[Note] = []
-    with Rollout(fleet, service, changes, timeout_s) as trial:
+    with Rollout(fleet, service, changes, timeout_s) as rollout:
         try:
             for group in groups:
-                trial.check(group)
-            if dropped := trial.dropped_entries():
+                rollout.check(group)
+            if dropped := rollout.dropped_entries():
                 warn(f"The canary stages keep {', '.join(dropped)}: only the final push removes dict entries.")
-            for number, group in enumerate(groups):
-                if number:
-                    check(fleet, f"{service}@{group}", changes, force=force)
-                result = trial.push(group, after_s * (len(groups) - number))
+            for stage, group in enumerate(groups):
+                if stage:
+                    preflight(fleet, f"{service}@{group}", changes, force=force)
+                result = rollout.push(group, after_s * (len(groups) - stage))
                 text = f"{result.scope}: {len(result.applied)} workers try the values for {format_duration(after_s)}."
-                following = [f"{service}@{name} tries them too" for name in groups[number + 1 :]]
+                following = [f"{service}@{name} tries them too" for name in groups[stage + 1 :]]
                 then = f"Then {following[0] if following else f'all workers of {service} get them'}."
                 yield Result(report(result).data, [] if result.refused else [f"{text} {then}"])
                 with progress() as show:
-                    problems = trial.watch(after_s, partial(_show_time, show, result.scope))
+                    problems = rollout.watch(after_s, partial(_show_time, show, result.scope))
                 if problems:
                     break
             else:
-                check(fleet, service, changes, force=force)
-                epoch = trial.check_pushes().last_epoch(service)
+                preflight(fleet, service, changes, force=force)
+                epoch = rollout.check_pushes().last_epoch(service)
                 yield from push_and_wait(fleet, service, changes, notes, seen_epoch=epoch, timeout_s=timeout_s)
         except ObjectionError:
             warn(stopped)
             raise
         except KeyboardInterrupt:
-            signal.signal(signal.SIGINT, signal.SIG_IGN)  # Another one would interrupt the return of the former values.
+            signal.signal(signal.SIGINT, signal.SIG_IGN)  # A second Ctrl-C would interrupt the rollback.
             warn(stopped)
             raise
     if problems:
         data = {"problems": [{"worker": note.worker, "problem": str(note)} for note in problems]}
-        yield Result(data, [stopped, list_notes("PROBLEM", problems)], exit_code=1)
+        yield Result(data, [stopped, notes_table("PROBLEM", problems)], exit_code=1)
 
 
 def _show_time(show: Any, scope: str, left_s: float) -> None:

@@ -1,4 +1,5 @@
-"""One module per command, or per pair of related commands.
+"""One module per command, or per group of related commands. Each command is listed in `cli.registry`.
 
-A command parses its options, calls `Fleet`, and returns a `Result`. Shared code belongs in the parent package.
+A command declares its options, calls `Fleet`, and returns a `Result`. Commands do not import each other: shared code
+belongs in the parent package.
 """

@@ -1,4 +1,4 @@
-"""`apply`: the wanted values of many services and groups, from files in a repository."""
+"""`apply`: syncs the fleet with the desired state in YAML, TOML or JSON files."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -7,16 +7,16 @@ from typing import Any
 
 import tars_settings
 from tars_settings.cli.command import argument, command, option
-from tars_settings.cli.display import list_notes
-from tars_settings.cli.formats.key_value import read_duration
+from tars_settings.cli.display import notes_table
+from tars_settings.cli.formats.key_value import parse_duration_option
 from tars_settings.cli.formats.load import SUFFIXES, read_object_file, read_values
 from tars_settings.cli.options import (
     reason_option,
     timeout_option,
     yes_option,
 )
-from tars_settings.cli.output import DIFFERENT, Result, Table
-from tars_settings.cli.pushing import check, list_changes, push_and_wait, to_rows
+from tars_settings.cli.output import EXIT_DIFFERENT, Result, Table
+from tars_settings.cli.pushing import describe_diff, diff_rows, preflight, push_and_wait
 from tars_settings.errors import PushError, StorageError
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import Changes
@@ -36,12 +36,12 @@ from tars_settings.protocol.names import KeySet, is_scope, overlap
 @yes_option
 def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, yes: bool) -> Iterator[Result]:
     """Push the diff between the desired state and the fleet, one scope at a time."""
-    timeout_s = read_duration("--timeout", timeout)
+    timeout_s = parse_duration_option("--timeout", timeout)
     with tars_settings.Fleet() as fleet:
-        wanted = _read_scopes(fleet.snapshot(), path)
-        snapshot = fleet.snapshot(*wanted)
+        desired = _read_scopes(fleet.snapshot(), path)
+        snapshot = fleet.snapshot(*desired)
         compared = {
-            scope: _compare(snapshot, scope, wanted[scope], prune=prune) for scope in snapshot.sort_scopes(wanted)
+            scope: _compare(snapshot, scope, desired[scope], prune=prune) for scope in snapshot.sort_scopes(desired)
         }
         differences = {scope: changes for scope, (changes, _) in compared.items() if changes.keys}
         notes = [
@@ -50,9 +50,9 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, yes:
             if kept
         ]
         problems = {}
-        for scope, changes in differences.items():  # A mistake in one must not be found after others were changed.
+        for scope, changes in differences.items():  # Validate every scope before pushing to any.
             try:
-                problems[scope] = check(fleet, scope, changes, force=yes, ask=not dry_run)
+                problems[scope] = preflight(fleet, scope, changes, force=yes, ask=not dry_run)
             except PushError as error:
                 error.add_note(f"Nothing was pushed. The mistake is at {scope} in {path}.")
                 raise
@@ -67,52 +67,52 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, yes:
                 yield result
             if any(exit_codes):
                 raise PushError(f"stopped after {scope}. Correct the files, or type this again to continue")
-        notes_of_workers = (note for worker in fleet.workers() for note in read_report(worker))
-        refused = [note for note in notes_of_workers if note.kind == "refused" and note.scope in wanted]
+        worker_notes = (note for worker in fleet.workers() for note in read_report(worker))
+        refused = [note for note in worker_notes if note.kind == "refused" and note.scope in desired]
     text = f"{'The' if differences else 'Nothing to do: the'} fleet has the values of {path}."
     data = {"refused": list(dict.fromkeys(note.worker for note in refused))}
-    yield Result(data, [text, list_notes("PROBLEM", refused)], notes, exit_code=1 if refused else 0)
+    yield Result(data, [text, notes_table("PROBLEM", refused)], notes, exit_code=1 if refused else 0)
 
 
 def _show(fleet: Fleet, path: str, differences: Mapping[str, Changes], notes: Sequence[str]) -> Result:
-    changes = {scope: list_changes(fleet, scope, different) for scope, different in differences.items()}
-    rows = [(scope, *row) for scope in changes for row in to_rows(changes[scope])]
+    changes = {scope: describe_diff(fleet, scope, different) for scope, different in differences.items()}
+    rows = [(scope, *row) for scope in changes for row in diff_rows(changes[scope])]
     return Result(
         [{"scope": scope, "changes": changes[scope]} for scope in changes],
         [Table(("SERVICE", "KEY", "NOW", "NEW"), rows) if rows else f"The fleet has the values of {path}."],
         notes,
-        exit_code=DIFFERENT if rows else 0,
+        exit_code=EXIT_DIFFERENT if rows else 0,
     )
 
 
 def _compare(
-    snapshot: FleetSnapshot, scope: str, wanted: Mapping[str, Any], *, prune: bool
+    snapshot: FleetSnapshot, scope: str, desired: Mapping[str, Any], *, prune: bool
 ) -> tuple[Changes, set[str]]:
-    """Return what to push, and which keys stay although the file does not have them."""
+    """Return the changes to push, and the keys that pruning keeps because they are secret or unknown."""
     secrets = KeySet(setting.info.key for setting in snapshot.settings(scope) if setting.info.secret)
-    for key in filter(secrets.overlaps, wanted):
+    for key in filter(secrets.overlaps, desired):
         raise PushError(
             f"{key} of {scope} is a secret: remove it from the files, and type `tars-settings push {scope} {key}`"
         )
     assignments = snapshot.assignments(scope)
-    surplus = keys_to_prune(assignments, wanted) if prune else {}
+    surplus = keys_to_prune(assignments, desired) if prune else {}
     kept = find_masked(snapshot, scope, surplus)
-    return Changes(diff_values(assignments, wanted), [key for key in surplus if key not in kept]), kept
+    return Changes(diff_values(assignments, desired), [key for key in surplus if key not in kept]), kept
 
 
 def _read_scopes(snapshot: FleetSnapshot, path: str) -> dict[str, dict[str, Any]]:
-    """Return the wanted values of each scope. Raises StorageError."""
+    """Return the desired values by scope. Raises StorageError."""
     scopes: defaultdict[str, dict[str, Any]] = defaultdict(dict)
     known: defaultdict[str, KeySet] = defaultdict(KeySet)
     files: dict[tuple[str, str], str] = {}
-    """The file that sets each key of a scope."""
+    """The file that sets each `(scope, key)`."""
     for file in _find_files(path):
         contents = read_object_file(file)
         if contents.get("type") == "object" and "properties" in contents:
-            continue  # The schema of these files can lie beside them.
+            continue  # A JSON Schema for these files may be stored next to them.
         for scope, content in contents.items():
             if scope.startswith(("x-", ".")) and scope not in snapshot.services():
-                continue  # It only holds anchors, as in Compose files.
+                continue  # An extension key that only holds YAML anchors, as in Compose files.
             if not is_scope(scope) or not isinstance(content, dict | None):
                 raise StorageError(f"{file}: {scope!r} is not a service with values. Write `gateway:` and `KEY: VALUE`")
             for key, value in read_values(snapshot, scope, content or {}).items():
@@ -122,12 +122,12 @@ def _read_scopes(snapshot: FleetSnapshot, path: str) -> dict[str, dict[str, Any]
                     raise StorageError(f"{places} {key} of {scope}: remove one of the two")
                 known[scope].add(key)
                 scopes[scope][key], files[scope, key] = value, file
-            scopes[scope]  # An empty scope has no values.
+            scopes[scope]  # Create the entry, so that `--prune` also covers a scope without values.
     return scopes
 
 
 def _find_files(path: str) -> Iterable[str]:
-    if not path:  # For Python, this is the present directory.
+    if not path:  # `Path("")` would mean the current directory.
         raise StorageError("PATH is empty: name a file or a directory")
     if not Path(path).is_dir():
         return [path]

@@ -1,4 +1,4 @@
-"""`export` and `import`: a fleet in a file."""
+"""`export` and `import`: backup and restore."""
 
 import json
 from pathlib import Path
@@ -34,7 +34,7 @@ def export(file: str) -> Result:
 @_file_argument
 def import_(file: str) -> Result:
     """Restore a backup to the broker."""
-    content = read_text_file(file, errors="replace").encode()  # In another encoding, some lines can be readable.
+    content = read_text_file(file, errors="replace").encode()  # Some lines may survive a wrong encoding.
     if not content.strip():
         raise StorageError(f"{file} is empty, so nothing was imported: use another backup")
     with tars_settings.Fleet(backup=content.splitlines()) as fleet:

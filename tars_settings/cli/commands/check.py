@@ -1,4 +1,4 @@
-"""`check`: whether the next release of a program accepts the values of the fleet."""
+"""`check`: a pre-deployment check of new settings classes against the fleet's current values."""
 
 import os
 import sys
@@ -11,8 +11,8 @@ from typing import Any
 
 import tars_settings
 from tars_settings.cli.command import argument, command
-from tars_settings.cli.display import list_notes
-from tars_settings.cli.output import DIFFERENT, Result
+from tars_settings.cli.display import notes_table
+from tars_settings.cli.output import EXIT_DIFFERENT, Result
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.fleet import Fleet, require_snapshot
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
@@ -64,45 +64,46 @@ def _check_service(fleet: Fleet, service: str, models: dict[type[Settings], Loca
             "not_set": sorted(missing),
         },
         [
-            list_notes("PROBLEM", problems),
-            list_notes("LOST VALUE", lost),
-            list_notes("OLD PROBLEM", old),
+            notes_table("PROBLEM", problems),
+            notes_table("LOST VALUE", lost),
+            notes_table("OLD PROBLEM", old),
             *([] if problems or lost else [f"This release accepts the values of {service}."]),
         ],
         [f"Set {names} here too: without a value, validators of the whole class do not run."] if missing else [],
-        exit_code=1 if problems else DIFFERENT if lost else 0,
+        exit_code=1 if problems else EXIT_DIFFERENT if lost else 0,
     )
 
 
 def simulate_release(
     snapshot: FleetSnapshot, service: str, classes: Mapping[type[Settings], LocalValues]
 ) -> tuple[list[Note], set[str]]:
-    """Return what there would be to know about each worker, and which required settings only the workers have.
+    """Simulate each worker with the given classes, without side effects.
 
-    Notes of the kind `unknown` name values that a worker uses now, and would lose. This changes nothing.
+    Returns the notes that the workers would report, and the required settings whose values only the workers have.
+    A note of kind `unknown` is a value that a worker uses now and would lose.
     """
     schema = snapshot.schema(service)
 
-    @cache  # Most workers have the same values.
-    def rehearse_all(scopes: tuple[str, ...], hidden: tuple[str, ...]) -> list[DryRun]:
-        own = KeySet(hidden)  # A worker does not validate what its environment overrides.
+    @cache  # Most workers share the same scopes and overrides.
+    def dry_run_all(scopes: tuple[str, ...], hidden: tuple[str, ...]) -> list[DryRun]:
+        overridden = KeySet(hidden)  # A worker does not validate what its environment overrides.
         assignments = [a for scope in scopes for a in snapshot.assignments(scope, with_replaced=True)]
-        validated = [assignment for assignment in assignments if not own.overlaps(assignment.key)]
+        validated = [assignment for assignment in assignments if not overridden.overlaps(assignment.key)]
         return [dry_run(model, local, validated) for model, local in classes.items()]
 
-    def find_notes(worker: Worker, results: Sequence[DryRun]) -> Iterator[Note]:
+    def worker_notes(worker: Worker, results: Sequence[DryRun]) -> Iterator[Note]:
         now = {(refusal.scope, refusal.epoch, refusal.key) for refusal in worker.status.refused}
         for result in results:
             yield from (_to_note(worker, refusal, now) for refusal in result.refused)
             yield from (Note(worker.name, "new", key) for key in result.missing if not schema.find(key))
         unknown = set.intersection(*(set(result.unknown) for result in results))
-        # A value for all services can belong to another one.
+        # A value in `_all` may be meant for another service.
         yield from (Note(worker.name, "unknown", key) for key in sorted(unknown) if schema.find(key))
 
     workers = snapshot.workers(service) or [Worker(service, "new", Status("offline"))]
-    results = {worker: rehearse_all(worker.scopes, worker.status.hidden) for worker in workers}
+    results = {worker: dry_run_all(worker.scopes, worker.status.hidden) for worker in workers}
     missing = {key for same in results.values() for result in same for key in result.missing if schema.find(key)}
-    return [note for worker in workers for note in find_notes(worker, results[worker])], missing
+    return [note for worker in workers for note in worker_notes(worker, results[worker])], missing
 
 
 def _to_note(worker: Worker, refusal: Refusal, now: Iterable[tuple[str, int, str]]) -> Note:
@@ -117,26 +118,26 @@ def _describe(notes: Iterable[Note]) -> list[dict[str, str]]:
 
 @contextmanager
 def _without_fleet() -> Iterator[None]:
-    """Keep a program that joins when it is imported from becoming a worker."""
+    """Hide the broker URL, so that an application that calls `join` on import does not become a worker."""
     name = "TARS_SETTINGS_BROKER"
-    former = {name: os.environ[name]} if name in os.environ else {}
+    previous = {name: os.environ[name]} if name in os.environ else {}
     os.environ[name] = ""
     try:
         yield
     finally:
         del os.environ[name]
-        os.environ.update(former)
+        os.environ.update(previous)
 
 
 def _load(path: str) -> type[Settings]:
-    """Return the class that a path such as `app.config:Stt` names."""
+    """Import the settings class at a path such as `app.config:Stt`. Raises UsageError."""
     module, _, name = path.partition(":")
     if not (module and name):
         raise UsageError(f"{path} is not a class: write MODULE:CLASS, such as app.config:Stt")
     sys.path.insert(0, "")
     try:
         model: Any = getattr(import_module(module), name)
-    except Exception as error:  # The module is the program of the user.
+    except Exception as error:  # Importing the user's code can raise anything.
         raise UsageError(f"{path} cannot be loaded: {type(error).__name__}: {error}") from None
     if not (isinstance(model, type) and issubclass(model, Settings)):
         raise UsageError(f"{path} is not a tars_settings.Settings class")

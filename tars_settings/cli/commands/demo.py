@@ -1,4 +1,4 @@
-"""`demo`: a fleet in one process."""
+"""`demo`: a scripted scenario with five workers, an attacker and an in-memory broker."""
 
 import os
 import shutil
@@ -36,7 +36,7 @@ class SttSettings(Settings, service=SERVICE, env_prefix="DEMO_"):
 
 
 class OldSttSettings(SttSettings, service=SERVICE):
-    """The same service in an older release."""
+    """An older version of the same service, with a tighter constraint."""
 
     vad_threshold: float = Field(default=0.5, ge=0, le=0.8, description="Speech probability that opens the gate")
 
@@ -47,18 +47,18 @@ def demo() -> Iterator[Result]:
     for result in play():
         yield result
         if is_interactive():
-            time.sleep(1)  # to read it
+            time.sleep(1)  # Give the viewer time to read.
 
 
 def play() -> Iterator[Result]:
-    """Yield what happens, step by step."""
+    """Run the scenario, and yield each step's output."""
     with ExitStack() as stack:
         directory = Path(stack.enter_context(TemporaryDirectory(prefix="tars-settings-demo-")))
         fleet = stack.enter_context(InMemoryFleet())
         workers: dict[str, Live[SttSettings]] = {}
 
         def start_worker(name: str, model: type[SttSettings] = SttSettings) -> None:
-            """Start a worker as if it ran on a computer of its own."""
+            """Start a worker with its own name and state directory, as if on a separate host."""
             own = {"TARS_SETTINGS_INSTANCE": name, "TARS_SETTINGS_STATE_DIR": str(directory / name)}
             with patch.dict(os.environ, own):
                 workers[name] = stack.enter_context(join(model))
@@ -99,13 +99,13 @@ def _say(text: str, command: str = "") -> Result:
 
 
 def _program() -> str:
-    """Return the name of this program, or its path if a terminal does not find the name."""
+    """Return the program name to show in commands, or its path if it is not on PATH."""
     name, path = "tars-settings", sys.argv[0]
     return path if path.endswith(name) and not shutil.which(name) else name
 
 
 def _show(workers: Mapping[str, Live[SttSettings]], expected: float) -> Result:
-    """Wait until all workers have the expected value, and return the values."""
+    """Wait for all workers to reach the expected value, and report their values. Exits with 1 on a timeout."""
     is_expected = _wait_until(lambda: {worker.current.vad_threshold for worker in workers.values()} == {expected})
     values = {name: worker.current.vad_threshold for name, worker in workers.items()}
     text = "   ".join(f"{name} {value}" for name, value in values.items())
@@ -113,7 +113,7 @@ def _show(workers: Mapping[str, Live[SttSettings]], expected: float) -> Result:
 
 
 def _forge(fleet: InMemoryFleet, value: float) -> None:
-    """Publish what a member without a listed key can make, and wait until the workers have replaced it."""
+    """Publish a journal signed with an unauthorised key, and wait until the workers have repaired it."""
     config = fleet.config
     assert config.fleet_key
     assert config.writer_key

@@ -1,4 +1,4 @@
-"""`doctor`: why a fleet does not work, and what to do about it."""
+"""`doctor`: diagnoses the configuration, the broker and the fleet, and suggests fixes."""
 
 import difflib
 import os
@@ -24,19 +24,19 @@ from tars_settings.protocol.names import ALL, Topics
 from tars_settings.storage.private_files import HAS_MODES, private_directory, read_private_file
 
 CONNECT_TIMEOUT_S = 5.0
-MAX_CLOCK_DIFFERENCE_S = 60
+MAX_CLOCK_SKEW_S = 60
 MAX_WORKER_PROBLEMS = 20
-"""`status` shows equal problems of many workers together."""
+"""Beyond this, the user is referred to `status`, which groups identical problems."""
 MOSQUITTO_DIRECTORY = Path("/etc/mosquitto")
 
 
 class Finding(Struct, frozen=True):
-    """The result of one check."""
+    """The outcome of one diagnostic check."""
 
     subject: str
     is_ok: bool
     text: str
-    """For a problem: what is wrong, and what to do."""
+    """For a failed check, the problem and its fix."""
 
 
 @command("doctor", example="tars-settings doctor")
@@ -48,7 +48,7 @@ def doctor() -> Iterator[Result]:
 
 
 def _diagnose() -> Iterator[Finding]:
-    """Check everything between this process and its fleet. Checks that cannot succeed after a problem are left out."""
+    """Run the checks from the local environment outwards. An error skips the checks that depend on it."""
     subject = "environment"
     try:
         yield from _check_variables()
@@ -66,15 +66,15 @@ def _diagnose() -> Iterator[Finding]:
             yield _check_writer_key(fleet)
             yield _check_clock(snapshot)
             yield from (Finding(subject, False, problem) for problem in fleet.problems)
-            problems = list(_find_worker_problems(snapshot))
+            problems = list(_worker_findings(snapshot))
             yield from problems[:MAX_WORKER_PROBLEMS]
-            if number_more := len(problems[MAX_WORKER_PROBLEMS:]):
-                yield Finding(subject, False, f"workers have {number_more} more problems: type `tars-settings status`")
+            if more_count := len(problems[MAX_WORKER_PROBLEMS:]):
+                yield Finding(subject, False, f"workers have {more_count} more problems: type `tars-settings status`")
     except TarsSettingsError as error:
         yield Finding(subject, False, str(error))
 
 
-def _find_worker_problems(snapshot: FleetSnapshot) -> Iterator[Finding]:
+def _worker_findings(snapshot: FleetSnapshot) -> Iterator[Finding]:
     for worker in snapshot.workers():
         advice = "" if worker.is_online else ". If it will not come back, type `tars-settings status --forget`"
         yield from (Finding(worker.name, False, problem + advice) for problem in snapshot.find_problems(worker))
@@ -83,7 +83,7 @@ def _find_worker_problems(snapshot: FleetSnapshot) -> Iterator[Finding]:
 def _check_variables() -> Iterator[Finding]:
     known = [PREFIX + name for name in (*NAMES, "ROOT_KEY")]
     for name in os.environ:
-        # Kubernetes sets TARS_SETTINGS_PORT and others if a Service is called tars-settings.
+        # Kubernetes injects TARS_SETTINGS_PORT and similar variables if a Service is named tars-settings.
         is_service = re.search("_(SERVICE_HOST|PORT)(_|$)", name)
         if name.startswith(PREFIX) and name not in known and not is_service:
             similar = difflib.get_close_matches(name, known, 1) or known
@@ -91,7 +91,7 @@ def _check_variables() -> Iterator[Finding]:
 
 
 def _check_files(config: FleetConfig) -> Finding:
-    """Raise StorageError or ConfigurationError if other users can read keys or change files."""
+    """Check local permissions. Raises StorageError or ConfigurationError if other users have access."""
     directory = private_directory(config.state_dir)
     for name in (ENVIRONMENT_FILE, ROOT_KEY_FILE):
         if (directory / name).exists():
@@ -101,7 +101,7 @@ def _check_files(config: FleetConfig) -> Finding:
 
 
 def _check_broker(config: FleetConfig) -> Iterator[Finding]:
-    """Check the connection, and the access to all kinds of topics. Raises BrokerError if the broker does not answer."""
+    """Check the connection and the ACLs for each kind of topic. Raises BrokerError if the broker is unreachable."""
     assert config.broker
     assert config.fleet_key
     address, topics = BrokerAddress.parse(config.broker), Topics(config.prefix)
@@ -117,7 +117,7 @@ def _check_broker(config: FleetConfig) -> Iterator[Finding]:
         yield Finding("broker", True, f"{address} answers")
         for kind, topic in probes.items():
             try:
-                write_retained(connection, topic, b"doctor")  # Members ignore what they cannot decrypt.
+                write_retained(connection, topic, b"doctor")  # Peers ignore messages that they cannot decrypt.
                 yield Finding("broker", True, f"it keeps {kind}")
             except BrokerError as error:
                 yield Finding("broker", False, str(error))
@@ -127,7 +127,7 @@ def _check_broker(config: FleetConfig) -> Iterator[Finding]:
 
 
 def _check_persistence() -> Iterator[Finding]:
-    """Check the configuration of a local mosquitto. MQTT does not show if a broker saves its messages."""
+    """Check a local Mosquitto's configuration files, because MQTT does not reveal whether a broker persists."""
     texts = [
         path.read_text(encoding="utf-8", errors="replace")
         for path in MOSQUITTO_DIRECTORY.rglob("*.conf")
@@ -154,7 +154,7 @@ def _check_writer_key(fleet: Fleet) -> Finding:
 
 
 def _check_clock(snapshot: FleetSnapshot) -> Finding:
-    """Compare this clock with the times in messages: none of them can come from the future."""
+    """Detect clock skew by looking for messages with a timestamp in the future."""
     times = {worker.name: worker.status.at for worker in snapshot.workers()}
     times |= {
         f"push {push.epoch} to {push.scope}": push.at
@@ -164,7 +164,7 @@ def _check_clock(snapshot: FleetSnapshot) -> Finding:
     }
     name = max(times, key=times.__getitem__, default="")
     difference_s = times.get(name, 0) - time.time()
-    if difference_s < MAX_CLOCK_DIFFERENCE_S:
+    if difference_s < MAX_CLOCK_SKEW_S:
         return Finding("clock", True, "no message comes from the future")
     text = f"{name} comes from the future, by {difference_s:.0f} s. Compare the clocks of both computers"
     return Finding("clock", False, f"{text}, and type `timedatectl set-ntp true` where it is wrong")

@@ -1,4 +1,4 @@
-"""`edit`: the settings of a service in an editor."""
+"""`edit`: changes the settings of a service in a text editor."""
 
 import json
 import os
@@ -14,13 +14,13 @@ from typing import Any
 
 import tars_settings
 from tars_settings.cli.command import command
-from tars_settings.cli.display import describe_type
+from tars_settings.cli.display import format_type
 from tars_settings.cli.options import (
     reason_option,
     service_argument,
 )
 from tars_settings.cli.output import UNCHANGED, Result, confirm, warn
-from tars_settings.cli.pushing import check, push_and_wait
+from tars_settings.cli.pushing import preflight, push_and_wait
 from tars_settings.errors import PushError, TarsSettingsError
 from tars_settings.fleet.fleet import require_snapshot
 from tars_settings.fleet.history.log import Changes
@@ -33,7 +33,7 @@ from tars_settings.storage.text_file import decode_text
 from tars_settings.text import printable
 
 EDITORS = ("vi", "nano", "notepad")
-"""The first one that exists is used if no variable names another one."""
+"""Fallbacks, in order of preference, if neither $VISUAL nor $EDITOR is set."""
 HELP = """\
 # Settings of {}. Save the file and close the editor: what you changed is pushed.
 # To set a value, remove the # before it. To return to the default, write a # before it.
@@ -51,17 +51,17 @@ def edit(service: str, reason: str) -> Iterator[Result]:
         settings = masked_settings(snapshot, service, in_use=ask_worker(fleet, service))
         shown = {setting.info.key: setting.value for setting in settings}
         quoted = {key: _quote(value) for key, value in shown.items()}
-        text = _write_text(settings, service)
-        before = dict(_read_lines(text))
-        with _make_file(text) as file:
+        text = _render(settings, service)
+        before = dict(_parse_lines(text))
+        with _temporary_file(text) as file:
             while True:
                 text = _run_editor(file)
                 try:
-                    lines = _read_lines(text) if text.strip() else [*before.items()]  # An empty file changes nothing.
+                    lines = _parse_lines(text) if text.strip() else [*before.items()]  # An empty file changes nothing.
                     keys = fleet.find_keys(service, [name for name, _ in lines])
                     unset = [key for key in before if key not in keys.values()]
                     changed = _diff_lines(before, [(keys[name], value) for name, value in lines])
-                    # A person can remove the # and keep the value. It is one already, so it needs no interpretation.
+                    # A line that was only uncommented keeps its current value, which needs no parsing.
                     kept = {key: shown[key] for key, value in changed.items() if value == quoted.get(key)}
                     typed = {key: _unquote(key, value) for key, value in changed.items() if key not in kept}
                     values, removed = parse_edits(fleet.snapshot(), service, typed, shown)
@@ -69,22 +69,22 @@ def edit(service: str, reason: str) -> Iterator[Result]:
                     if not changes.keys:
                         yield Result(None, [UNCHANGED])
                         return
-                    check(fleet, service, changes)
+                    preflight(fleet, service, changes)
                     results = push_and_wait(fleet, service, changes, seen_epoch=seen_epoch)
-                    first = next(results)  # If a colleague has changed the same settings, nothing was pushed.
+                    first = next(results)  # Raises on a conflict with another operator, before anything is pushed.
                     break
                 except PushError as error:
                     warn(f"Error: {error}")
                     if not confirm("Edit the file again?", default=True):
                         raise PushError(UNCHANGED) from None
-                    seen_epoch = fleet.last_epoch(service)  # The error has named the changes of colleagues.
+                    seen_epoch = fleet.last_epoch(service)  # The user has now seen the conflicting changes.
         yield first
         yield from results
 
 
 @contextmanager
-def _make_file(text: str) -> Iterator[Path]:
-    """Make a file for the editor. If something goes wrong, say where the changed text is."""
+def _temporary_file(text: str) -> Iterator[Path]:
+    """Yield a temporary file with the text. After an error, an edited file is kept and its path is reported."""
     file = Path(mkdtemp(prefix="tars-settings-"), "settings.conf")
     file.write_text(text, encoding="utf-8")
     try:
@@ -98,20 +98,20 @@ def _make_file(text: str) -> Iterator[Path]:
     rmtree(file.parent)
 
 
-def _write_text(settings: Iterable[Setting], scope: str) -> str:
-    """Return the text for the editor: one line for each setting, below its description."""
+def _render(settings: Iterable[Setting], scope: str) -> str:
+    """Render the file to edit: one line per setting, below a comment that describes it."""
     lines = [HELP.format(scope)]
     for setting in settings:
         info, assignment = setting.info, setting.assignment
         is_set = assignment is not None and assignment.scope == scope
-        comment = ": ".join(filter(None, (info.description, describe_type(info))))
-        lines.append(f"\n# {printable(comment)}\n")  # A line break in it would begin a setting.
+        comment = ": ".join(filter(None, (info.description, format_type(info))))
+        lines.append(f"\n# {printable(comment)}\n")  # An unescaped newline would end the comment.
         lines.append(f"{'' if is_set else '# '}{info.key} = {_quote(setting.value)}\n")
     return "".join(lines)
 
 
-def _read_lines(text: str) -> list[tuple[str, str]]:
-    """Return the name and the value of each line that is not a comment. Raises PushError if a line has no value."""
+def _parse_lines(text: str) -> list[tuple[str, str]]:
+    """Return `(name, value)` for each line that is not a comment. Raises PushError if a line has no `=`."""
     values = []
     for line in text.splitlines():
         if line.strip() and not line.lstrip().startswith("#"):
@@ -123,9 +123,9 @@ def _read_lines(text: str) -> list[tuple[str, str]]:
 
 
 def _diff_lines(before: Mapping[str, str], lines: Iterable[tuple[str, str]]) -> dict[str, str]:
-    """Return the new values by key. A new line overrides an unchanged one for the same key, wherever it is.
+    """Return the changed values by key. A changed line overrides an unchanged one for the same key, in any order.
 
-    Raises PushError if a key has two new values, or if both a dict and one of its entries have one.
+    Raises PushError if a key has two new values, or if both a dict and one of its entries changed.
     """
     new = [(key, value) for key, value in lines if before.get(key) != value]
     changed = dict(new)
@@ -136,10 +136,10 @@ def _diff_lines(before: Mapping[str, str], lines: Iterable[tuple[str, str]]) -> 
 
 
 def _run_editor(file: Path) -> str:
-    """Let a person change a file, and return its text. Raises PushError."""
+    """Open the file in the user's editor, block until it exits, and return the content. Raises PushError."""
     editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or next(filter(which, EDITORS), "vi")
     try:
-        # On Windows, paths have backslashes, and only a shell can start editors such as code.cmd.
+        # On Windows, shlex would mangle backslashes, and editors such as code.cmd need a shell.
         is_windows = os.name == "nt"
         command = f'{editor} "{file}"' if is_windows else [*shlex.split(editor), str(file)]
         exit_code = subprocess.run(command, shell=is_windows, check=False).returncode
@@ -160,7 +160,7 @@ def _quote(value: Any) -> str:
 
 
 def _unquote(key: str, text: str) -> str | None:
-    """Return the text between quotation marks, nothing for the word null, or any other text as it is."""
+    """Decode a double-quoted string, map `null` to None, and return anything else unchanged. Raises PushError."""
     if text == "null":
         return None
     if re.search(r"^'|\s#", re.sub(r'"(\\.|[^"\\])*"', "", text)):

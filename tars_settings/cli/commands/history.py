@@ -1,4 +1,4 @@
-"""`history` and `watch`: what has happened in a fleet, and what happens now."""
+"""`history` and `watch`: past and live changes in a fleet."""
 
 import time
 from collections.abc import Iterator, Sequence
@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 import tars_settings
 from tars_settings.cli.command import command, option
-from tars_settings.cli.display import changes_of, describe_temporary_values, show_temporary_values
+from tars_settings.cli.display import describe_temporary_values, format_changes, format_temporary_values
 from tars_settings.cli.options import (
     reveal_option,
     service_argument,
@@ -25,7 +25,7 @@ from tars_settings.text import author
 
 MAX_GAPS = 5
 MIN_INTERVAL_S = 0.1
-"""Many workers that answer at the same time are read together."""
+"""The pause between reads in `watch`, which batches a burst of acknowledgements."""
 
 
 @command("history", example="tars-settings history stt-worker --since 3d")
@@ -41,18 +41,18 @@ MIN_INTERVAL_S = 0.1
 @reveal_option
 def history(service: str, since: str, by: str, search: str, reveal: bool) -> Result:
     """Return the pushes that match the filters, latest first."""
-    since_s = _read_since(since) if since else 0
+    since_s = _parse_since(since) if since else 0
 
-    def is_wanted(push: PastPush) -> bool:
+    def matches(push: PastPush) -> bool:
         return push.at >= since_s and by in ("", push.by, push.writer, *push.signers) and push.contains(search)
 
     with tars_settings.Fleet() as fleet:
         snapshot = require_snapshot(fleet, service) if service else fleet.snapshot()
-        problems = fleet.problems  # An older push can have replaced a later one.
+        problems = fleet.problems  # For example, an older push may have replaced a later one.
     scopes = [service] if service else snapshot.scopes()
-    pushes = [push for scope in scopes for push in masked_history(snapshot, scope, reveal) if is_wanted(push)]
+    pushes = [push for scope in scopes for push in masked_history(snapshot, scope, reveal) if matches(push)]
     gaps = [] if service else [gap for scope in scopes for gap in snapshot.history_gaps(scope)]
-    # Another operator may let a group try the next value.
+    # Show the groups' overrides too: another operator may be running a canary.
     values = describe_temporary_values(snapshot, service) if service else []
     temporary = [value for value in values if value["scope"].startswith(f"{service}@")]
     columns: tuple[str, ...] = ("PUSH", "TIME", "BY", "CHANGES", "REASON")
@@ -62,18 +62,18 @@ def history(service: str, since: str, by: str, search: str, reveal: bool) -> Res
         columns, rows = ("SERVICE", *columns), [(push.scope, *_to_row(push)) for push in pushes]
         notes = [_describe_gaps(gaps)] if gaps else []
     nothing = f"Nothing was pushed to {service}." if service and not (since or by or search) else "No push was found."
-    text = [Table(columns, rows) if rows else nothing, *show_temporary_values(temporary)]
+    text = [Table(columns, rows) if rows else nothing, *format_temporary_values(temporary)]
     return Result(pushes, text, [*notes, *problems])
 
 
 def _to_row(push: PastPush) -> tuple[object, ...]:
     by = ", ".join([author(push), *(f"signed again by {name}" for name in push.signers)])
     by += ", removed" if push.is_revoked else ""
-    return push.epoch, format_time(push.at), by, changes_of(push), push.reason
+    return push.epoch, format_time(push.at), by, format_changes(push), push.reason
 
 
-def _read_since(text: str) -> float:
-    """Return when a day or a duration began, in seconds since 1970."""
+def _parse_since(text: str) -> float:
+    """Parse `--since`, a day or a duration before now, into a Unix timestamp. Raises UsageError."""
     midnight = datetime.now().replace(hour=0, minute=0, second=0, microsecond=0)
     days = {"today": midnight, "yesterday": midnight - timedelta(days=1)}
     with suppress(ValueError):
@@ -109,16 +109,18 @@ def watch(service: str) -> Iterator[Result]:
 
 
 def _read_events(snapshot: FleetSnapshot, service: str) -> Iterator[tuple[object, object, Result]]:
-    """Yield all pushes and workers: what each is, its state to compare, and how to show it."""
+    """Yield `(identity, state, output)` for every push and worker. `watch` prints those whose state changed."""
     for scope in snapshot.scopes(service):
         for push in reversed(masked_history(snapshot, scope)):
             reason = f" ({push.reason})" if push.reason else ""
-            text = f"{format_time(push.at)}  {scope}: push {push.epoch} by {author(push)}: {changes_of(push)}{reason}"
+            text = (
+                f"{format_time(push.at)}  {scope}: push {push.epoch} by {author(push)}: {format_changes(push)}{reason}"
+            )
             yield (scope, push.epoch, push.writer), push.at, Result(push, [text])
     for worker in snapshot.workers(service):
         facts = snapshot.notes(worker)
-        is_fine = worker.is_online and snapshot.is_up_to_date(worker) and not any(fact.is_problem for fact in facts)
-        notes = ["has the newest values" if is_fine else worker.status.state, *dict.fromkeys(map(str, facts))]
+        is_healthy = worker.is_online and snapshot.is_up_to_date(worker) and not any(fact.is_problem for fact in facts)
+        notes = ["has the newest values" if is_healthy else worker.status.state, *dict.fromkeys(map(str, facts))]
         text = f"{format_time(worker.status.at)}  {worker.name}: {', '.join(notes)}"
         event = Result({"worker": worker.name, "state": worker.status.state, "notes": notes}, [text])
         yield worker.name, replace(worker.status, at=0), event

@@ -1,4 +1,4 @@
-"""`init`: a new fleet."""
+"""`init`: creates a fleet."""
 
 from tars_settings.cli.command import argument, command, option
 from tars_settings.cli.display import LOGIN_NOTE

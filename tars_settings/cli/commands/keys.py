@@ -1,4 +1,4 @@
-"""`keys`: who may change settings, and who can read them."""
+"""`keys`: access control and key rotation."""
 
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from datetime import date
@@ -96,7 +96,7 @@ def remove(name: str) -> Result:
         changed = [service for service in before.services() if after.values(service) != before.values(service)]
     notes = [f"Settings of {service} changed meanwhile: look at its history." for service in changed]
     text = f"{name} cannot change settings any more."
-    return Result({"name": name, "changed": changed}, [text], [*notes, *fleet.keys.problems, _can_read(name)])
+    return Result({"name": name, "changed": changed}, [text], [*notes, *fleet.keys.problems, _read_access_note(name)])
 
 
 def _parse_day(_ctx: click.Context, _param: click.Parameter, text: str | None) -> date | None:
@@ -119,18 +119,18 @@ def revoke(name: str, since: date | None) -> Iterator[Result]:
         notes = ["These values do not apply any more. Push those that you want to keep."] if lost else []
         yield Result(
             [{"key": a.key, "value": value, **describe_push(a)} for a, value in lost],
-            [f"{name} cannot change settings any more.", _list_lost("LOST VALUE", lost)],
-            [*notes, *fleet.keys.problems, _can_read(name)],
+            [f"{name} cannot change settings any more.", _lost_table("LOST VALUE", lost)],
+            [*notes, *fleet.keys.problems, _read_access_note(name)],
         )
 
 
 def _keep_values(fleet: Fleet, name: str, day: date | None) -> Generator[Result, None, bool]:
-    """Show a person which values will be lost, and offer to push them before. Return whether to continue."""
+    """Show the values that revocation would drop, and offer to push them again. Return whether to proceed."""
     lost = _mask(fleet.snapshot(), fleet.keys.find_lost(name, day))
     if not lost:
         return True
-    yield Result([], [_list_lost("WILL BE LOST", lost)])
-    # Only what the table shows is signed again. A thief may have changed a secret.
+    yield Result([], [_lost_table("WILL BE LOST", lost)])
+    # Sign only what the user could review: an attacker may have changed a masked secret.
     visible = [a for a, value in lost if value == a.value and not a.for_s]
     if not visible:
         return confirm("Remove the key and these values?")
@@ -142,16 +142,16 @@ def _keep_values(fleet: Fleet, name: str, day: date | None) -> Generator[Result,
 
 
 def _mask(snapshot: FleetSnapshot, assignments: Iterable[Assignment]) -> list[tuple[Assignment, Any]]:
-    """Return the assignments that set a value, each with this value or asterisks."""
+    """Pair each assignment with its value, masked if secret. Unsets are skipped."""
     return [(a, snapshot.mask(a.scope, {a.key: a.value})[a.key]) for a in assignments if not a.is_unset]
 
 
-def _list_lost(title: str, lost: Sequence[tuple[Assignment, Any]]) -> Table:
+def _lost_table(title: str, lost: Sequence[tuple[Assignment, Any]]) -> Table:
     rows = [(a.scope, a.key, value, author(a), a.reason) for a, value in lost]
     return Table(("SCOPE", "KEY", title, "BY", "REASON"), rows)
 
 
-def _can_read(name: str) -> str:
+def _read_access_note(name: str) -> str:
     return f"{name} can still read all settings, new ones too. `tars-settings keys rotate read` replaces the fleet key."
 
 
@@ -188,12 +188,12 @@ def _begin_read_rotation(keys: Keys) -> Result:
 
 
 def _key_variables(keys: Keys, fleet_key: FleetKey) -> dict[str, str]:
-    """Return the variables for a new fleet key. If the root key was replaced too, members need both at once."""
+    """Return the environment for a new fleet key. After a root rotation, it must include the root ID as well."""
     return {FLEET_KEY: str(fleet_key)} | ({ROOT_ID: keys.root_id} if keys.root_id else {})
 
 
 def _warn_of_missing_keys(keys: Keys) -> None:
-    """Name all who may have to do something."""
+    """List the workers and operators that may not have the new fleet key yet."""
     notes = {
         "These workers do not have the new key, or do not say so": [w.name for w in keys.workers_without_next_key()],
         MISSING_WORKERS: keys.missing_workers(),

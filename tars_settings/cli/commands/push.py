@@ -1,11 +1,17 @@
-"""`push`, `unset` and `rollback`: changing settings."""
+"""`push`, `unset` and `rollback`: the commands that change individual settings."""
 
 from collections.abc import Iterator, Sequence
 from typing import Any
 
 import tars_settings
 from tars_settings.cli.command import argument, command, option
-from tars_settings.cli.formats.key_value import check_names, check_order, read_changes, read_duration, split_change
+from tars_settings.cli.formats.key_value import (
+    parse_changes,
+    parse_duration_option,
+    reject_misplaced_change,
+    reject_values,
+    split_change,
+)
 from tars_settings.cli.options import (
     complete_changes,
     complete_keys,
@@ -15,7 +21,7 @@ from tars_settings.cli.options import (
     yes_option,
 )
 from tars_settings.cli.output import UNCHANGED, Result, confirm, is_interactive, warn
-from tars_settings.cli.pushing import check, preview, push_and_wait
+from tars_settings.cli.pushing import preflight, preview, push_and_wait
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.snapshot.diff import diff_values
@@ -62,26 +68,26 @@ def push(
     yes: bool,
 ) -> Iterator[Result]:
     """Validate and publish changes, directly or as a canary rollout."""
-    check_order(service, changes)
-    timeout_s = read_duration("--timeout", timeout)
-    for_s = _read_end(for_)
-    after_s = read_duration("--after", "10m" if after is None else after)
+    reject_misplaced_change(service, changes)
+    timeout_s = parse_duration_option("--timeout", timeout)
+    for_s = _parse_ttl(for_)
+    after_s = parse_duration_option("--after", "10m" if after is None else after)
     names = [name for option in first for name in option.split(",")]
     groups = list(dict.fromkeys(name.strip().removeprefix(f"{service}@") for name in names))
-    if "" in groups or (after is not None and not groups):  # It must not become a push to all workers at once.
+    if "" in groups or (after is not None and not groups):  # Never fall back to pushing to all workers.
         raise UsageError("name the groups that try the values: --first canary,berlin")
     if groups and (for_s or expect_epoch is not None or "@" in service or service == ALL):
         raise UsageError("--first needs a service, and cannot be combined with --for or --expect-epoch")
     with tars_settings.Fleet() as fleet:
         parts = [split_change(change) for change in changes]
-        if is_interactive() and not yes:  # before `read_changes` asks for values
-            check(fleet, service, Changes(unset=[name for name, sign, _ in parts if not sign]))
+        if is_interactive() and not yes:  # Reject unknown keys before prompting for their values.
+            preflight(fleet, service, Changes(unset=[name for name, operator, _ in parts if not operator]))
         snapshot, values = fleet.snapshot(), dict[str, Any]()
         if file:
-            from tars_settings.cli.formats.load import read_value_files  # few pushes need it
+            from tars_settings.cli.formats.load import read_value_files  # Rarely needed, so imported lazily.
 
             values = read_value_files(snapshot, service, file)
-        values |= read_changes(snapshot, service, parts)
+        values |= parse_changes(snapshot, service, parts)
         if not values and not file:
             raise UsageError("there is nothing to change: write KEY=VALUE, or name a --file")
         if not values:
@@ -89,23 +95,23 @@ def push(
             return
         new = Changes(values, reason=reason, for_s=for_s)
         is_rollout = bool(groups and diff_values(fleet.assignments(service), values))
-        # A rollout exposes only its first group to unchecked values, and runs the pre-flight check before it widens.
-        notes = check(fleet, service, new, force=yes, ask=not (dry_run or is_rollout))
+        # A rollout exposes only its first group to unchecked values, and validates before each later stage.
+        notes = preflight(fleet, service, new, force=yes, ask=not (dry_run or is_rollout))
         for key in [key for key, value in values.items() if isinstance(value, str) and value.lower() == "null"]:
             warn(f"{key} becomes the text {values[key]}. For no value, write {key}:=null")
         if dry_run:
             yield preview(fleet, service, new)
         elif is_rollout:
-            from tars_settings.cli.rollout import run_rollout  # few pushes need it
+            from tars_settings.cli.rollout import run_rollout  # Rarely needed, so imported lazily.
 
             yield from run_rollout(fleet, service, new, groups, after_s, notes, timeout_s, force=yes)
         else:
             yield from push_and_wait(fleet, service, new, notes, expect_epoch=expect_epoch, timeout_s=timeout_s)
 
 
-def _read_end(text: str) -> int:
-    """Return after how many seconds a push ends, or 0 if it stays. The shortest time is for taking one back."""
-    return max(CANCEL_TTL_S + 1, read_duration("--for", text)) if text else 0
+def _parse_ttl(text: str) -> int:
+    """Parse `--for` into a TTL in seconds, or 0 for a permanent push. The shortest TTL is reserved for cancelling."""
+    return max(CANCEL_TTL_S + 1, parse_duration_option("--for", text)) if text else 0
 
 
 @command("unset", example="tars-settings unset stt-worker threshold")
@@ -117,16 +123,16 @@ def _read_end(text: str) -> int:
 @yes_option
 def unset(service: str, keys: Sequence[str], all_: bool, for_: str, reason: str, yes: bool) -> Iterator[Result]:
     """Remove pushed values from a scope."""
-    check_names(service, keys)
+    reject_values(service, keys)
     if bool(keys) == all_:
         raise UsageError("write the KEY of each setting to remove, or --all")
     with tars_settings.Fleet() as fleet:
         snapshot = fleet.snapshot(service)
-        present = [assignment.key for assignment in snapshot.assignments(service) if not assignment.is_unset]
-        keys = present if all_ else list(snapshot.find_keys(service, keys).values())
-        changes = Changes({}, keys, reason, _read_end(for_))
-        notes = check(fleet, service, changes, force=yes)
-        if not any(map(KeySet(present).overlaps, keys)):
+        current = [assignment.key for assignment in snapshot.assignments(service) if not assignment.is_unset]
+        keys = current if all_ else list(snapshot.find_keys(service, keys).values())
+        changes = Changes({}, keys, reason, _parse_ttl(for_))
+        notes = preflight(fleet, service, changes, force=yes)
+        if not any(map(KeySet(current).overlaps, keys)):
             yield Result(None, [f"Nothing to do: {service} does not set {', '.join(keys) or 'anything'}."])
             return
         if all_ and is_interactive() and not yes:
@@ -153,12 +159,12 @@ def rollback(service: str, epoch: int | None, to: int | None, yes: bool) -> Iter
         undo, last = snapshot.plan_rollback(service, epoch, to), snapshot.history(service)[0]
         is_repeated = epoch is None and to is None and last.is_rollback
         if is_interactive() and not yes and not is_repeated:
-            # The values of a temporary push end, and those below them apply again.
+            # Rolling back a temporary push expires its values, which uncovers the earlier ones.
             yield preview(fleet, service, Changes(unset=undo.keys) if undo.for_s else undo)
             if not confirm("Push these values?"):
                 yield Result(None, [UNCHANGED])
                 return
-        notes = check(fleet, service, undo, force=True)
+        notes = preflight(fleet, service, undo, force=True)
         yield from push_and_wait(fleet, service, undo, notes, seen_epoch=snapshot.last_epoch(service))
         if is_repeated:
             warn(

@@ -1,4 +1,4 @@
-"""`list`, `get` and `explain`: the settings of a service."""
+"""`list`, `get` and `explain`: the commands that read settings."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -10,10 +10,10 @@ import tars_settings
 from tars_settings.cli.command import argument, command, option
 from tars_settings.cli.display import (
     describe_push,
-    describe_setting,
-    describe_type,
-    list_notes,
-    origin,
+    format_description,
+    format_origin,
+    format_type,
+    notes_table,
 )
 from tars_settings.cli.options import (
     key_argument,
@@ -46,7 +46,7 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
     """List the settings of a service, or all services, or save the values to a file."""
     with tars_settings.Fleet() as fleet:
         if save:
-            from tars_settings.cli.formats.dump import save_values  # few lists need it
+            from tars_settings.cli.formats.dump import save_values  # Rarely needed, so imported lazily.
 
             return save_values(fleet.snapshot(*filter(None, [service])), service, save, reveal=reveal)
         if not service:
@@ -61,7 +61,7 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
         snapshot = require_snapshot(fleet, service)
         settings = masked_settings(snapshot, service, in_use=ask_worker(fleet, service), reveal=reveal)
     for term in terms:
-        settings = [s for s in settings if term.lower() in f"{s.info.key} {describe_setting(s.info)}".lower()]
+        settings = [s for s in settings if term.lower() in f"{s.info.key} {format_description(s.info)}".lower()]
     if terms and not settings:
         return Result([], [f"No setting of {service} has the words {' '.join(terms)}."])
     simple = [s for s in settings if show_all or terms or s.assignment or not s.info.advanced]
@@ -70,16 +70,16 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
         (
             s.info.key,
             "different" if s.info.differs and not s.assignment else s.value,
-            describe_type(s.info),
-            s.source or origin(s.assignment),
-            describe_setting(s.info),
+            format_type(s.info),
+            s.source or format_origin(s.assignment),
+            format_description(s.info),
         )
         for s in simple
     ]
     if service == ALL:
         columns = ("SERVICES", *columns)
         rows = [(", ".join(s.services), *row) for s, row in zip(simple, rows, strict=True)]
-    number_hidden = len(settings) - len(simple)
+    hidden_count = len(settings) - len(simple)
     return Result(
         [
             {
@@ -93,7 +93,7 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
             for s in simple
         ],
         [Table(columns, rows)],
-        [f"--all shows {number_hidden} more settings, which few people need."] if number_hidden else [],
+        [f"--all shows {hidden_count} more settings, which few people need."] if hidden_count else [],
     )
 
 
@@ -109,7 +109,7 @@ def get(service: str, key: str, reveal: bool) -> Result:
         settings = masked_settings(snapshot, service, key, in_use=ask_worker(fleet, service, [key]), reveal=reveal)
     values = {setting.info.key: setting.value for setting in settings}
     if key in values:
-        return Result(values[key], [to_text(values[key]).encode()])  # A file gets the value itself.
+        return Result(values[key], [to_text(values[key]).encode()])  # Bytes are not escaped when redirected.
     return Result(values, [Table(("KEY", "VALUE"), list(values.items()))])
 
 
@@ -136,7 +136,7 @@ def explain(service: str, key: str, reveal: bool) -> Result:
             settings, in_use = masked_settings(snapshot, service, *keys, in_use=in_use, reveal=reveal), {}
         pushes = [
             assignment
-            for scope in reversed(snapshot.scopes(service))  # the strongest first
+            for scope in reversed(snapshot.scopes(service))  # Highest precedence first.
             for assignment in reversed(snapshot.assignments(scope))
             if key and overlap(assignment.key, keys[0]) and not assignment.is_unset
         ]
@@ -162,6 +162,6 @@ def explain(service: str, key: str, reveal: bool) -> Result:
         [
             *(f"{name} = {to_text(value)}" for name, value in values.items()),
             Table(("SCOPE", "KEY", "VALUE", "BY", "TIME", "REASON"), rows),
-            list_notes("NOTE", notes),
+            notes_table("NOTE", notes),
         ],
     )

@@ -1,4 +1,4 @@
-"""`schema`: the settings of a service for editors and other programs."""
+"""`schema`: describes a service's settings as a JSON Schema or a `.env.example`."""
 
 import json
 from typing import Any
@@ -7,7 +7,7 @@ from msgspec import structs, to_builtins
 
 import tars_settings
 from tars_settings.cli.command import command, option
-from tars_settings.cli.display import describe_type
+from tars_settings.cli.display import format_type
 from tars_settings.cli.formats.dump import write_variable
 from tars_settings.cli.options import (
     service_argument,
@@ -21,8 +21,8 @@ from tars_settings.protocol.names import ALL
 from tars_settings.schema.model import Schema, SettingInfo
 from tars_settings.text import printable
 
-_EASIER_FORMATS = ("duration", "time", "date-time")
-"""Formats of which `apply` accepts other texts too, such as `10m` and `12:30`."""
+_LENIENT_FORMATS = ("duration", "time", "date-time")
+"""String formats for which `apply` also accepts shorthands, such as `10m` and `12:30`."""
 
 
 @command(
@@ -48,44 +48,44 @@ def schema(service: str, env: bool) -> Result:
 
 def _describe_service(schema: Schema) -> dict[str, Any]:
     content: dict[str, Any] = to_builtins(schema)
-    return {**content, "patternProperties": {r"\.": {}}}  # Files can contain a part of an object, such as `audio.gain`.
+    return {**content, "patternProperties": {r"\.": {}}}  # Allow dotted keys such as `audio.gain`.
 
 
 def _describe_files(snapshot: FleetSnapshot) -> dict[str, Any]:
-    """Return the schema of a file with the values of many services, groups and workers."""
-    services = {name: _describe_service(_allow_parts(snapshot.schema(name))) for name in snapshot.services()}
+    """Return the schema of a file for `apply`, which may cover several services, groups and workers."""
+    services = {name: _describe_service(_relax(snapshot.schema(name))) for name in snapshot.services()}
     return {
         "type": "object",
         "properties": {"$schema": {"type": "string"}, "_all": {"type": "object"}, **services},
-        # Names with x- are for anchors.
+        # Keys that start with `x-` hold YAML anchors.
         "patternProperties": {"^x-": {}} | {f"^{name}@": {"$ref": f"#/properties/{name}"} for name in services},
         "additionalProperties": False,
     }
 
 
-def _allow_parts(schema: Schema) -> Schema:
-    """Return a schema that accepts what `apply` does: parts of objects, other names, and texts such as `10m`."""
-    properties = {name: _allow_parts(part) for name, part in schema.properties.items()}
+def _relax(schema: Schema) -> Schema:
+    """Relax a schema to what `apply` accepts: partial objects, aliases, and shorthands such as `10m`."""
+    properties = {name: _relax(part) for name, part in schema.properties.items()}
     aliases = {alias: properties[name] for name, part in schema.properties.items() for alias in part.names}
     return structs.replace(
         schema,
         required=(),
-        format="" if schema.format in _EASIER_FORMATS else schema.format,
+        format="" if schema.format in _LENIENT_FORMATS else schema.format,
         properties=aliases | properties,
-        any_of=tuple(map(_allow_parts, schema.any_of)),
-        one_of=tuple(map(_allow_parts, schema.one_of)),
+        any_of=tuple(map(_relax, schema.any_of)),
+        one_of=tuple(map(_relax, schema.one_of)),
     )
 
 
 def _describe_variables(snapshot: FleetSnapshot, service: str) -> Result:
-    """Return each variable as a comment with its default. A variable without the # would override pushes."""
+    """Return a `.env.example`. Each variable is commented out, because setting it would override pushes."""
     services = snapshot.services() if service == ALL else [service]
     infos = [
         _mask_default(snapshot, name, s.info) for name in services for s in snapshot.settings(name) if s.info.variable
     ]
     lines = []
     for info in infos:
-        comment = ": ".join(filter(None, (info.description, describe_type(info))))
+        comment = ": ".join(filter(None, (info.description, format_type(info))))
         line = write_variable(info.variable, "" if info.secret else info.default)
         has_text = (info.secret or info.default is not None) and "${" not in line
         lines += [f"# {printable(comment)}", f"# {line if has_text else info.variable}", ""]

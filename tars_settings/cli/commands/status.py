@@ -1,4 +1,4 @@
-"""`status`: the workers of a fleet."""
+"""`status`: worker health and temporary overrides."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -6,8 +6,8 @@ from typing import Any
 
 import tars_settings
 from tars_settings.cli.command import command, option
-from tars_settings.cli.display import describe_temporary_values, group_notes, show_temporary_values
-from tars_settings.cli.formats.prometheus import show_metrics
+from tars_settings.cli.display import describe_temporary_values, format_temporary_values, group_notes
+from tars_settings.cli.formats.prometheus import format_metrics
 from tars_settings.cli.options import (
     service_argument,
 )
@@ -16,8 +16,8 @@ from tars_settings.fleet.fleet import require_snapshot
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import service_of
 
-MANY = 20
-"""With more workers than that, only those with problems are listed."""
+MAX_LISTED_WORKERS = 20
+"""With more workers than this, only those with problems are listed."""
 
 
 @command("status", example="tars-settings status")
@@ -33,27 +33,31 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
             snapshot = fleet.snapshot()
         problems = list(fleet.problems)
     if prometheus:
-        return show_metrics(snapshot, service, problems)
+        return format_metrics(snapshot, service, problems)
     workers, temporary = _describe_workers(snapshot, service), describe_temporary_values(snapshot, service)
     is_ok = not (problems or any(worker["problems"] for worker in workers))
-    number_online = sum(worker["state"] != "offline" for worker in workers)
-    number_with_problems = sum(bool(worker["problems"]) for worker in workers)
+    online_count = sum(worker["state"] != "offline" for worker in workers)
+    problem_count = sum(bool(worker["problems"]) for worker in workers)
     rows = [(worker["worker"], _state(worker), note) for worker in workers for note in worker["notes"] or [""]]
-    summary = f"{len(workers)} workers: {number_online} online, {number_with_problems} with problems."
+    summary = f"{len(workers)} workers: {online_count} online, {problem_count} with problems."
     return Result(
         {"workers": workers, "temporary_values": temporary, "problems": problems},
         [
             summary if workers else "There are no workers yet.",
-            *([Table(("WORKER", "STATE", "NOTE"), rows)] if len(workers) <= MANY else _show_problems(workers)),
-            *show_temporary_values(temporary),
+            *(
+                [Table(("WORKER", "STATE", "NOTE"), rows)]
+                if len(workers) <= MAX_LISTED_WORKERS
+                else _problem_tables(workers)
+            ),
+            *format_temporary_values(temporary),
         ],
         problems,
         exit_code=0 if is_ok else 1,
     )
 
 
-def _show_problems(workers: Sequence[Mapping[str, Any]]) -> list[Table]:
-    """Return a table of all problems, and one of the groups that have workers with problems."""
+def _problem_tables(workers: Sequence[Mapping[str, Any]]) -> list[Table]:
+    """Return a table of problems by worker, and a table of the affected groups."""
     problems = group_notes(
         (worker["worker"], worker["state"], problem) for worker in workers for problem in worker["problems"]
     )

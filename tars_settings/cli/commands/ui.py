@@ -1,4 +1,4 @@
-"""`ui`: the local page."""
+"""`ui`: serves the web UI on localhost."""
 
 import tars_settings
 from tars_settings.cli.command import command, option
@@ -11,7 +11,7 @@ from tars_settings.cli.usage import UsageError
 @option("--browser/--no-browser", default=True, help="Open the page in a browser.")
 def ui(port: int, browser: bool) -> Result:
     """Serve the web UI until interrupted."""
-    from tars_settings.ui.server import serve  # its libraries are an extra
+    from tars_settings.ui.server import serve  # Requires the `ui` extra.
 
     if port not in range(65536):
         raise UsageError(f"--port must be from 0 to 65535, not {port}")

@@ -1,4 +1,4 @@
-"""`list --save`: the values of a fleet as a file. `apply` reads it, and `push --file` if it is a .env file."""
+"""`list --save`: writes pushed values as YAML, TOML or JSON for `apply`, or as a .env file for `push --file`."""
 
 import json
 import re
@@ -20,17 +20,17 @@ from tars_settings.storage.private_files import write_private_file
 
 Values = Mapping[str, Any]
 
-_CONTROL_SIGNS = {"\n": "\\n", "\r": "\\r", "\t": "\\t", "\v": "\\v", "\f": "\\f", "\b": "\\b", "\a": "\\a"}
-"""The characters that a .env file can only have as signs."""
+_ESCAPES = {"\n": "\\n", "\r": "\\r", "\t": "\\t", "\v": "\\v", "\f": "\\f", "\b": "\\b", "\a": "\\a"}
+"""The control characters that need an escape sequence in a .env file."""
 
 _PLAIN_NAME = re.compile(r"(?!(true|false|null|yes|no|on|off|y|n)$)[a-z_][a-z0-9_-]*", re.ASCII)
-"""Names that need no quotation marks in YAML and TOML."""
+"""Matches keys that need no quotes in either YAML or TOML."""
 
 
 def save_values(snapshot: FleetSnapshot, scope: str, name: str, *, reveal: bool) -> Result:
-    """Write the permanent values of a scope, or those of all scopes, to a file. Its suffix is the format.
+    """Write the permanent values of a scope, or of all scopes, in the format that the file's suffix names.
 
-    Standard output gets YAML, which `apply -` reads.
+    Stdout gets YAML, which `apply -` reads. The content is parsed back and compared before it is written.
     Raises StorageError.
     """
     is_output = is_standard_output(name)
@@ -40,23 +40,23 @@ def save_values(snapshot: FleetSnapshot, scope: str, name: str, *, reveal: bool)
     content, notes = {}, []
     for saved in (
         [scope] if scope else sorted(snapshot.scopes())
-    ):  # Their own order depends on the workers of the moment.
+    ):  # Sorted, because the snapshot's order depends on the current workers.
         values = dict(sorted(keys_to_prune(snapshot.assignments(saved), ()).items()))
         secret = set() if reveal else find_masked(snapshot, saved, values)
         notes += [
             f"{saved} {key} is not in the file, because it is secret, or no worker knows it." for key in sorted(secret)
         ]
-        if scope or len(values) > len(secret):  # Groups and workers often have no values any more.
+        if scope or len(values) > len(secret):  # Skip groups and workers that no longer have values.
             content[saved] = {key: value for key, value in values.items() if key not in secret}
     if suffix in SUFFIXES:
         text = _write(suffix, content)
         read = parse_value([], parse_object(suffix, text))
-        is_right = {name: values or {} for name, values in read.items()} == content  # In YAML, `router:` has no value.
+        round_trips = {name: values or {} for name, values in read.items()} == content  # An empty YAML section is null.
     else:
-        variables = _find_variables(snapshot, scope, content[scope], reveal=reveal)
+        variables = _key_by_variable(snapshot, scope, content[scope], reveal=reveal)
         text = "".join(write_variable(variable, value) + "\n" for variable, value in variables.items())
-        is_right = parse_dotenv(text) == {variable: _to_text(value) for variable, value in variables.items()}
-    if not is_right:
+        round_trips = parse_dotenv(text) == {variable: _to_text(value) for variable, value in variables.items()}
+    if not round_trips:
         raise StorageError(f"{name} was not written, because it would be read as other values: please report this")
     if is_output:
         return Result(content, text.removesuffix("\n").encode().split(b"\n"), notes)
@@ -66,7 +66,7 @@ def save_values(snapshot: FleetSnapshot, scope: str, name: str, *, reveal: bool)
 
 
 def _write(suffix: str, content: Mapping[str, Values]) -> str:
-    """Return a file with a section for each scope."""
+    """Serialise the values with one section per scope."""
     if suffix == ".json":
         return json.dumps(content, indent=2) + "\n"
     heading, line, literal = "{}:", "  {}: {}", _literal
@@ -79,8 +79,8 @@ def _write(suffix: str, content: Mapping[str, Values]) -> str:
     return "\n\n".join(map("\n".join, sections)) + "\n"
 
 
-def _find_variables(snapshot: FleetSnapshot, scope: str, values: Values, *, reveal: bool) -> Values:
-    """Return the values by the variables that set them. A field without one is written with the whole object."""
+def _key_by_variable(snapshot: FleetSnapshot, scope: str, values: Values, *, reveal: bool) -> Values:
+    """Key the values by environment variable. A field without its own is written as part of its parent object."""
     schema, result = snapshot.schema(scope), {}
     shown = {setting.info.key: setting.value for setting in snapshot.settings(scope) if not setting.info.secret}
     secret = set() if reveal else find_masked(snapshot, scope, shown)
@@ -99,14 +99,14 @@ def _find_variables(snapshot: FleetSnapshot, scope: str, values: Values, *, reve
 
 
 def write_variable(name: str, value: Any) -> str:
-    """Return the line of a .env file that sets a variable."""
+    """Format a .env line, with quotes if the value needs them."""
     text = _to_text(value)
     if re.fullmatch(r"[\w./:,-]*", text, re.ASCII):
         return f"{name}={text}"
-    # Only between these marks, control characters have signs.
-    quote = '"' if any(character in text for character in _CONTROL_SIGNS) else "'"
+    # Escape sequences for control characters only work in double quotes.
+    quote = '"' if any(character in text for character in _ESCAPES) else "'"
     quoted = text.replace("\\", "\\\\").replace(quote, "\\" + quote)
-    return f"{name}={quote}{quoted.translate(str.maketrans(_CONTROL_SIGNS))}{quote}"
+    return f"{name}={quote}{quoted.translate(str.maketrans(_ESCAPES))}{quote}"
 
 
 def _to_text(value: Any) -> str:
@@ -118,7 +118,7 @@ def _name(name: str) -> str:
 
 
 def _literal(value: Any) -> str:
-    """Return a value as JSON that is also YAML: both have other ideas about some characters."""
+    """Serialise a value as JSON that is also valid YAML. The two differ in which characters need escaping."""
     return "".join(map(_escape, json.dumps(value, ensure_ascii=False)))
 
 

@@ -1,4 +1,4 @@
-"""Files with values for a push: .env, JSON, YAML and TOML."""
+"""Reads settings values from .env, JSON, YAML and TOML files."""
 
 import json
 import re
@@ -27,7 +27,7 @@ _VARIABLE = re.compile(r"\$\{([^}:]*)(?::-([^}]*))?\}")
 
 
 def read_value_files(snapshot: FleetSnapshot, scope: str, names: Iterable[str]) -> dict[str, Any]:
-    """Return the values in several files by key. Later files take precedence. Raises StorageError."""
+    """Merge the values of several files by key. Later files take precedence. Raises StorageError."""
     values: dict[str, Any] = {}
     for name in names:
         layer = read_value_file(snapshot, scope, name)
@@ -37,7 +37,7 @@ def read_value_files(snapshot: FleetSnapshot, scope: str, names: Iterable[str]) 
 
 
 def read_value_file(snapshot: FleetSnapshot, scope: str, name: str) -> dict[str, Any]:
-    """Return the values in a file by key. A .env file means the same as for a worker. Raises StorageError."""
+    """Return a file's values by key. A .env file is interpreted as a worker would. Raises StorageError."""
     schema, suffix = snapshot.schema(scope), Path(name).suffix.lower()
     encoding = schema.env.file_encoding if schema.env and suffix not in _PARSERS else "utf-8"
     text = read_text_file(name, encoding, MAX_FILE_BYTES)
@@ -46,21 +46,21 @@ def read_value_file(snapshot: FleetSnapshot, scope: str, name: str) -> dict[str,
     if suffix:
         duplicates: list[str] = []
         content = _parse(name, partial(_PARSERS[suffix], duplicates), text)
-        for key in duplicates:  # Earlier releases also pushed the last value.
+        for key in duplicates:  # Only a warning, for backward compatibility.
             warn(f"{name} has {key} twice: the last value counts")
         values = read_values(snapshot, scope, content)
     else:
         content = _parse(name, lambda text: snapshot.parse(scope, _read_variables(snapshot, schema, scope, text)), text)
         values = dict(_flatten(snapshot, scope, schema, content))
-    # The file can be one for several services, or from a time before this one had its class.
-    left_out = [key for key in values if schema.properties and not any(not part.local for part in schema.find(key))]
-    if left_out:
-        warn(f"Left out, because the fleet sets no such settings of {scope}: {', '.join(left_out)}")
-    return {key: value for key, value in values.items() if key not in left_out}
+    # The file may be shared by several services, or be older than the settings class.
+    skipped = [key for key in values if schema.properties and not any(not part.local for part in schema.find(key))]
+    if skipped:
+        warn(f"Left out, because the fleet sets no such settings of {scope}: {', '.join(skipped)}")
+    return {key: value for key, value in values.items() if key not in skipped}
 
 
 def read_object_file(name: str) -> dict[str, Any]:
-    """Return the content of a YAML, TOML or JSON file. Raises StorageError, also if a key stands twice."""
+    """Parse a YAML, TOML or JSON file. Raises StorageError if it is invalid or has a duplicate key."""
     text = read_text_file(name, max_bytes=MAX_FILE_BYTES)
     suffix = Path(name).suffix.lower()
     suffix = suffix if suffix in _PARSERS else _guess_suffix(text)
@@ -74,10 +74,10 @@ def read_object_file(name: str) -> dict[str, Any]:
 
 
 def read_values(snapshot: FleetSnapshot, scope: str, content: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the values to push by key, for an object from a YAML, TOML or JSON file."""
+    """Convert a parsed YAML, TOML or JSON object to the values to push, by key."""
     schema = snapshot.schema(scope)
     values = dict(_flatten(snapshot, scope, schema, content))
-    if schema.properties:  # A text in quotation marks can be a duration such as "10m".
+    if schema.properties:  # Strings are parsed by the field's type: "10m" may be a duration.
         return snapshot.parse(scope, values)
     return {key: parse_value([], value) for key, value in values.items()}
 
@@ -92,12 +92,12 @@ def _parse(name: str, parser: Callable[[str], Any], text: str) -> dict[str, Any]
         raise StorageError(f"{name} cannot be read: {reason}") from None
     if not isinstance(content, dict):
         raise StorageError(f"{name} does not contain keys with values")
-    content.pop("$schema", None)  # for editors
+    content.pop("$schema", None)  # Only editors use it.
     return content
 
 
 def _guess_suffix(text: str) -> str:
-    """Return the suffix that a file with this content should have. It is empty for a .env file."""
+    """Guess the format from the content. Returns its suffix, or "" for a .env file."""
     lines = [line.strip() for line in text.splitlines() if line.strip() and not line.lstrip().startswith("#")]
     if lines and lines[0].startswith("{"):
         return ".json"
@@ -107,14 +107,14 @@ def _guess_suffix(text: str) -> str:
 
 
 def _read_variables(snapshot: FleetSnapshot, schema: Schema, scope: str, content: str) -> dict[str, str]:
-    """Return the texts of a .env file by key. Raises ValueError."""
+    """Return a .env file's unparsed values by settings key. Raises ValueError."""
     texts = parse_dotenv(content)
     if schema.properties:
-        texts, left_out = assign_variables(schema, texts)
+        texts, skipped = assign_variables(schema, texts)
         if unclear := snapshot.find_ambiguous(scope, texts):
             raise ValueError(f"{unclear[0]} Remove its lines, and push the key itself")
-        if left_out:
-            warn(f"Left out, because {scope} has no such settings: {', '.join(left_out)}")
+        if skipped:
+            warn(f"Left out, because {scope} has no such settings: {', '.join(skipped)}")
     elif unclear := [name for name in texts if name != name.lower()]:
         raise ValueError(f"no worker has reported which setting {unclear[0]} sets: start one, or write the key itself")
     for key, text in texts.items():
@@ -124,16 +124,16 @@ def _read_variables(snapshot: FleetSnapshot, schema: Schema, scope: str, content
 
 
 def parse_dotenv(content: str) -> dict[str, str]:
-    """Return the texts in a .env file by name, as python-dotenv reads them. But `${NAME}` takes no other variables.
+    """Parse a .env file like python-dotenv, but expand `${NAME}` only from earlier lines of the file.
 
-    These can have other values on the hosts of the workers. Such a `${NAME}` stays as it is.
+    The workers' environment may differ from this host's, so any other reference without a default is left unexpanded.
     """
     texts: dict[str, str | None] = {}
 
     def expand(match: re.Match[str]) -> str:
         return texts.get(match[1], match[0] if match[2] is None else match[2]) or ""
 
-    # A worker opens the file as text, which makes one kind of all line breaks. So does StringIO.
+    # A worker opens the file with universal newlines, which `newline=None` reproduces.
     for line in parse_stream(StringIO(content, newline=None)):
         if line.error or (line.key and line.value is None and not line.key.isidentifier()):
             number = line.original.line + len(line.original.string) - len(line.original.string.lstrip("\n"))
@@ -144,7 +144,7 @@ def parse_dotenv(content: str) -> dict[str, str]:
 
 
 def _find_duplicates(keys: Iterable[str]) -> list[str]:
-    """Return the keys that an object has twice. Parsers keep only their last values."""
+    """Return the keys that occur more than once. Parsers silently keep only the last value."""
     return [key for key, number in Counter(keys).items() if number > 1]
 
 
@@ -157,14 +157,14 @@ def _parse_json(duplicates: list[str], text: str) -> Any:
 
 
 def _parse_toml(_duplicates: list[str], text: str) -> Any:
-    import tomllib  # only needed here
+    import tomllib  # Imported lazily to keep startup fast.
 
     return tomllib.loads(text, parse_float=Number)
 
 
 def _parse_yaml(duplicates: list[str], text: str) -> Any:
-    """Return the content of a YAML 1.2 file. For PyYAML, `12:30` would be 750, `010` 8 and `no` false."""
-    import yaml  # only needed here
+    """Parse YAML 1.2. With PyYAML's YAML 1.1 rules, `12:30` would be 750, `010` would be 8, and `no` false."""
+    import yaml  # Imported lazily to keep startup fast.
 
     checked: set[Any] = set()
 
@@ -172,13 +172,13 @@ def _parse_yaml(duplicates: list[str], text: str) -> Any:
         yaml_implicit_resolvers: ClassVar[dict[str, Any]] = {}
 
         def flatten_mapping(self, node: Any) -> None:
-            """PyYAML calls this for each object, and adds the keys of `<<` to it."""
+            """Record duplicate keys. PyYAML calls this for each mapping to merge in the keys of `<<`."""
             if node not in checked:  # PyYAML returns the same node wherever its anchor is used.
                 duplicates.extend(_find_duplicates(str(key.value) for key, _ in node.value))
                 checked.add(node)
             super().flatten_mapping(node)
             for key, _ in node.value:
-                if isinstance(key, yaml.ScalarNode):  # Names are texts: `1.10` is not 1.1, and `true` not True.
+                if isinstance(key, yaml.ScalarNode):  # Keys are strings: `1.10` is not 1.1, nor `true` True.
                     key.tag = "tag:yaml.org,2002:str"
 
     patterns = {
@@ -197,7 +197,7 @@ def _parse_yaml(duplicates: list[str], text: str) -> Any:
     try:
         documents = [content for content in yaml.load_all(text, Loader) if content is not None]
     except (yaml.YAMLError, ValueError, AttributeError, KeyError) as error:  # `!!int x` and `!!bool x`
-        mark = getattr(error, "problem_mark", None)  # The message itself would repeat the line, which can be a secret.
+        mark = getattr(error, "problem_mark", None)  # `str(error)` quotes the line, which may hold a secret.
         place = f"line {mark.line + 1}, column {mark.column + 1}" if mark else "one of its lines"
         problem = getattr(error, "problem", None) or "a value does not fit its tag"
         reason = re.sub("(alias|handle|tag) '.*", r"\1", problem)
@@ -212,12 +212,12 @@ def _parse_yaml(duplicates: list[str], text: str) -> Any:
 
 def _to_number(text: str) -> Number:
     number = Number(re.sub(r"\.(inf|nan)", r"\1", text.lower()))
-    number.read()  # raises ValueError for `!!int x`
+    number.read()  # Raises ValueError for `!!int x`.
     return number
 
 
 def _count(value: Any, known: dict[int, int]) -> int:
-    """Return the number of values in nested lists and dicts. Anchors can make it much larger than the file."""
+    """Count the values in nested lists and dicts. With anchors, the count can far exceed the size of the file."""
     if id(value) not in known:
         inner = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
         known[id(value)] = 1 + sum(_count(item, known) for item in inner)
@@ -227,7 +227,7 @@ def _count(value: Any, known: dict[int, int]) -> int:
 def _flatten(
     snapshot: FleetSnapshot, scope: str, schema: Schema, values: Mapping[str, Any], prefix: str = ""
 ) -> Iterable[tuple[str, Any]]:
-    """Yield the fields of nested models one by one: a push of the whole model would also reset its other fields."""
+    """Yield nested models field by field, because pushing a whole model would reset the fields that it omits."""
     keys = snapshot.find_keys(scope, [prefix + name for name in values])
     for name, value in values.items():
         key = keys[prefix + name]
@@ -244,10 +244,10 @@ _PARSERS: Mapping[str, Callable[[list[str], str], Any]] = {
     ".yaml": _parse_yaml,
     ".yml": _parse_yaml,
 }
-"""By suffix. Each adds the keys that an object has twice to a list. All other files are .env files."""
+"""The parser for each suffix. Each appends duplicate keys to the list that it is given."""
 SUFFIXES = frozenset(_PARSERS)
 
 
 def parse_object(suffix: str, text: str) -> Any:
-    """Return the content of a file with one of these suffixes."""
+    """Parse text in the format of one of `SUFFIXES`, ignoring duplicate keys."""
     return _PARSERS[suffix]([], text)

@@ -1,4 +1,4 @@
-"""`status --prometheus`: the workers of a fleet in the text format of Prometheus."""
+"""`status --prometheus`: fleet health in the Prometheus text exposition format."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
@@ -13,11 +13,11 @@ METRICS = {
     "worker_forged_messages": "Forged or damaged messages that a worker has received, rounded down to a power of two",
     "push_timestamp_seconds": "Time of the last push to a service, a group or a worker",
 }
-"""The names of all metrics after `tars_settings_`, and what they mean. They contain no values of settings."""
+"""The help text by metric name, without the `tars_settings_` prefix. No metric exposes a setting's value."""
 
 
-def show_metrics(snapshot: FleetSnapshot, service: str, problems: Sequence[str]) -> Result:
-    """Return all metrics. Problems of workers do not change the exit code. *problems* are those of the fleet."""
+def format_metrics(snapshot: FleetSnapshot, service: str, problems: Sequence[str]) -> Result:
+    """Return all metrics, with exit code 0 even if workers have problems. *problems* are the fleet-wide ones."""
     samples = list(_read_samples(snapshot, service, problems))
     lines = []
     for metric, meaning in METRICS.items():
@@ -47,5 +47,5 @@ def _to_line(sample: Mapping[str, Any]) -> str:
 
 
 def _escape(text: str) -> str:
-    """Any member of the fleet can invent a worker with any name."""
+    """Escape a label value. Worker names are untrusted, because any member of the fleet can choose one."""
     return text.replace("\\", r"\\").replace("\n", r"\n").replace('"', r"\"")
