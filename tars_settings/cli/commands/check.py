@@ -15,8 +15,9 @@ from tars_settings.cli.display import notes_table
 from tars_settings.cli.output import EXIT_DIFFERENT, Result
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.fleet import Fleet, require_snapshot
+from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.workers import Note, Worker
+from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.status import Refusal, Status
 from tars_settings.settings.model import Settings, read_local_values, service_name
