@@ -47,6 +47,8 @@ class FleetMachine(RuleBasedStateMachine):
         self.shape, self.now, self.serial = shape, 0, count(1)
         self.scopes = {name: Scope() for name in SCOPES}
         self.pushed = set()
+        self.kept = set()
+        """The values whose removal a worker has rejected."""
         self.one = Host(shape, "one", ("east",), SMALL_HOST, joins_instance=True)
         self.witness = Host(shape, "witness", ("east", "one"), SMALL_HOST, joins_instance=False)
         self.other = Host(shape, "other", ("west", "east"), LARGE_HOST, joins_instance=True, has_environment=True)
@@ -305,10 +307,13 @@ class FleetMachine(RuleBasedStateMachine):
                 note(f"    {host.name} holds {state.tree}")
             if twin:
                 assert state.comparable == twin.comparable, f"{host.name} differs from plain pydantic-settings"
-            assert not (state.values - before.values) & gone, f"a removed value has returned on {host.name}"
+            # A removal that was rejected until another push made it valid is rejected again if that push is undone.
+            returned = (state.values - before.values) & gone - (self.kept if is_undo else set())
+            assert not returned, f"a removed value has returned on {host.name}"
             assert not state.values & expired & gone, f"an expired value is in effect on {host.name}"
             self._check_unnamed(host, before, state, named, is_undo)
             self.states[host.name], self.was_valid[host.name] = state, twin is not None
+        self.kept |= {value for host in self._online() for value in self.states[host.name].values & gone}
         if self.one.live:
             assert self.states["one"].comparable == self.states["witness"].comparable, "a restarted worker differs"
 

@@ -18,6 +18,8 @@ class Entry(NamedTuple):
     key: tuple[str, ...]
     value: Any
     expires: float = math.inf
+    is_restored: bool = False
+    """A rollback made it. Such an unset removes only what was rolled back."""
 
 
 class Push(NamedTuple):
@@ -115,7 +117,7 @@ class Scope:
         permanent = effective([entry for entry in log if entry.expires == math.inf], 0)
         inside = [entry for entry in permanent if is_under(entry.key, *roots) and entry.key not in roots]
         outside = to_tree(entry for entry in permanent if entry not in inside)
-        entries = [*(Entry(root, look_up(outside, root)) for root in roots), *inside]
+        entries = [*(Entry(root, look_up(outside, root), is_restored=True) for root in roots), *inside]
         self.pushes.append(Push(revision, entries, self.log, is_rollback=True))
         kept = [entry for entry in self.log if not is_under(entry.key, *roots)]
         self.log = [*kept, *(entry for entry in log if is_under(entry.key, *roots)), *entries]
@@ -125,7 +127,7 @@ class Scope:
 
     def live_values(self, now):
         """Return the values that were not unset, rolled back or expired. Replaced ones remain as fallbacks."""
-        unsets = [(n, it.key) for n, it in enumerate(self.log) if it.value is UNSET and it.expires == math.inf]
+        unsets = [(n, it.key) for n, it in enumerate(self.log) if it == Entry(it.key, UNSET)]
         return {
             value
             for position, entry in enumerate(self.log)
