@@ -1,26 +1,43 @@
-"""Live, signed settings for a fleet of Python workers over MQTT, without a server."""
+"""Live configuration for Python services, with signed changes delivered over MQTT and no config server."""
 
 import importlib
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from tars_settings.config import FleetConfig as FleetConfig
     from tars_settings.errors import BrokerError as BrokerError
     from tars_settings.errors import ConfigurationError as ConfigurationError
     from tars_settings.errors import ConflictError as ConflictError
+    from tars_settings.errors import NotOpenError as NotOpenError
     from tars_settings.errors import PushError as PushError
     from tars_settings.errors import StorageError as StorageError
     from tars_settings.errors import TarsSettingsError as TarsSettingsError
     from tars_settings.fleet.fleet import Fleet as Fleet
-    from tars_settings.fleet.fleet import Setting as Setting
+    from tars_settings.fleet.history.log import Changes as Changes
     from tars_settings.fleet.history.log import PastPush as PastPush
-    from tars_settings.fleet.push.pending import PushResult as PushResult
-    from tars_settings.fleet.push.pending import WorkerKey as WorkerKey
+    from tars_settings.fleet.keys import Keys as Keys
+    from tars_settings.fleet.push.result import PushResult as PushResult
+    from tars_settings.fleet.push.result import WorkerKey as WorkerKey
+    from tars_settings.fleet.snapshot.notes import Note as Note
+    from tars_settings.fleet.snapshot.settings import Setting as Setting
+    from tars_settings.fleet.snapshot.snapshot import FleetSnapshot as FleetSnapshot
     from tars_settings.fleet.snapshot.workers import Worker as Worker
     from tars_settings.live.fetch import fetch as fetch
     from tars_settings.live.live import Live as Live
     from tars_settings.live.live import join as join
     from tars_settings.live.watch import Change as Change
+    from tars_settings.live.watch import Watch as Watch
+    from tars_settings.protocol.crypto import FleetKey as FleetKey
+    from tars_settings.protocol.crypto import Signer as Signer
+    from tars_settings.protocol.merge import Assignment as Assignment
+    from tars_settings.protocol.query import Answer as Answer
+    from tars_settings.protocol.query import InUse as InUse
+    from tars_settings.protocol.status import Refusal as Refusal
+    from tars_settings.protocol.status import Shadow as Shadow
     from tars_settings.protocol.status import Status as Status
+    from tars_settings.protocol.trust import Writer as Writer
+    from tars_settings.schema.model import Schema as Schema
+    from tars_settings.schema.model import SettingInfo as SettingInfo
     from tars_settings.settings.explain import Explanation as Explanation
     from tars_settings.settings.explain import Origin as Origin
     from tars_settings.settings.explain import explain as explain
@@ -28,17 +45,29 @@ if TYPE_CHECKING:
     from tars_settings.settings.model import Settings as Settings
     from tars_settings.settings.model import SettingsConfigDict as SettingsConfigDict
 
-# Loaded when they are used. So a program that only reads its settings does not load the MQTT client.
+__version__: str
+
+# Imported on first use, so that an application that only reads its settings does not load the MQTT client.
 _NAMES = {
-    "errors": "BrokerError ConfigurationError ConflictError PushError StorageError TarsSettingsError",
-    "fleet.fleet": "Fleet Setting",
-    "fleet.history.log": "PastPush",
-    "fleet.push.pending": "PushResult WorkerKey",
+    "config": "FleetConfig",
+    "errors": "BrokerError ConfigurationError ConflictError NotOpenError PushError StorageError TarsSettingsError",
+    "fleet.fleet": "Fleet",
+    "fleet.history.log": "Changes PastPush",
+    "fleet.keys": "Keys",
+    "fleet.push.result": "PushResult WorkerKey",
+    "fleet.snapshot.settings": "Setting",
+    "fleet.snapshot.snapshot": "FleetSnapshot",
+    "fleet.snapshot.notes": "Note",
     "fleet.snapshot.workers": "Worker",
     "live.fetch": "fetch",
     "live.live": "Live join",
-    "live.watch": "Change",
-    "protocol.status": "Status",
+    "live.watch": "Change Watch",
+    "protocol.crypto": "FleetKey Signer",
+    "protocol.merge": "Assignment",
+    "protocol.query": "Answer InUse",
+    "protocol.status": "Refusal Shadow Status",
+    "protocol.trust": "Writer",
+    "schema.model": "Schema SettingInfo",
     "settings.explain": "Explanation Origin explain",
     "settings.model": "FleetSettingsSource Settings SettingsConfigDict",
 }
@@ -47,6 +76,8 @@ __all__ = list(_MODULES)
 
 
 def __getattr__(name: str) -> Any:
+    if name == "__version__":
+        return importlib.import_module(f"{__name__}.version").VERSION
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     value = getattr(importlib.import_module(f"{__name__}.{_MODULES[name]}"), name)
@@ -55,4 +86,4 @@ def __getattr__(name: str) -> Any:
 
 
 def __dir__() -> list[str]:
-    return [*globals(), *_MODULES]
+    return [*globals(), *_MODULES, "__version__"]

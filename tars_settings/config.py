@@ -1,11 +1,11 @@
-"""The `TARS_SETTINGS_*` variables: which fleet a process belongs to, and its name there."""
+"""The `TARS_SETTINGS_*` environment variables: which fleet a process belongs to, and under which name."""
 
 import os
 import re
 import socket
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from io import StringIO
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
@@ -20,70 +20,116 @@ if TYPE_CHECKING:
 
 PREFIX = "TARS_SETTINGS_"
 NAMES = ("BROKER", "FLEET_KEY", "ROOT_ID", "WRITER_KEY", "INSTANCE", "GROUPS", "STATE_DIR", "PREFIX", "FOLLOW")
-"""The variables that every process reads, without their common prefix."""
+"""The environment variables that every process reads, without their prefix."""
 DEFAULT_TOPIC_PREFIX = "system/config"
+ENVIRONMENT_FILE = "operator.env"
+"""The dotenv file in the state directory that holds an operator's broker URL and keys."""
 _TOPIC_PREFIX = re.compile(r"[A-Za-z0-9_-]+(/[A-Za-z0-9_-]+)*")
 
 _QUOTES = "'\" \t\r\n"
-_SWITCH = dict.fromkeys(("yes", "on", "true", "1"), True) | dict.fromkeys(("no", "off", "false", "0"), False)
+_BOOLEANS = dict.fromkeys(("yes", "on", "true", "1"), True) | dict.fromkeys(("no", "off", "false", "0"), False)
 
 T = TypeVar("T")
 
 
 @dataclass(frozen=True)
 class FleetConfig:
-    """The fleet of a process. Without a broker or a fleet key, a process uses its local settings only."""
+    """How a process connects to its fleet. Immutable.
+
+    Create one with `from_env`, and change fields with `dataclasses.replace`. Without a broker or a fleet key, a process
+    receives no pushes.
+    """
 
     broker: str | None = field(repr=False)
-    """The broker's URL. It can contain a password."""
+    """The broker URL, which can contain a password."""
     fleet_key: "FleetKey | None"
     writer_key: "Signer | None"
-    """Only operators have one."""
+    """The key that signs pushes. Only operators have one."""
     instance: str
     state_dir: Path
     prefix: str
-    """All topics of the fleet begin with it."""
+    """The prefix of all MQTT topics of the fleet."""
     groups: tuple[str, ...] = ()
-    """Names for workers that are changed together, such as those of a site. Later groups override earlier ones."""
+    """The groups that this process belongs to, such as its site. Later groups take precedence."""
     may_follow: bool = True
-    """Whether workers may follow the fleet. Otherwise they keep the stored values."""
+    """Whether workers receive live updates. If false, they keep their cached values."""
+
+    @staticmethod
+    def from_env() -> "FleetConfig":
+        """Return the configuration that `Fleet()` uses by default.
+
+        Reads the `TARS_SETTINGS_*` environment variables, and falls back to the file that `tars-settings init` wrote on
+        this host. Raises ConfigurationError if a value or a key file is invalid.
+        """
+        file = load_config().state_dir / ENVIRONMENT_FILE
+        return load_config([file] if os.path.isfile(file) else [])
+
+    def require_fleet(self) -> "CompleteConfig":
+        """Return this configuration as a `CompleteConfig`. Raises ConfigurationError without a broker or fleet key."""
+        if self.broker is None:
+            raise _not_set("BROKER")
+        values = {it.name: getattr(self, it.name) for it in fields(FleetConfig)}
+        values["fleet_key"] = self.require_fleet_key()
+        return CompleteConfig(**values)
+
+    def require_fleet_key(self) -> "FleetKey":
+        """Return the fleet key, which is enough to read the local cache. Raises ConfigurationError if it is not set."""
+        if self.fleet_key is None:
+            raise _not_set("FLEET_KEY")
+        return self.fleet_key
 
     @property
     def has_fleet(self) -> bool:
-        """Whether the process knows a broker and a fleet key."""
+        """Whether both a broker and a fleet key are configured."""
         return self.broker is not None and self.fleet_key is not None
 
     @property
     def follows_fleet(self) -> bool:
-        """Whether workers of this process follow a fleet."""
+        """Whether the workers in this process receive live updates."""
         return self.has_fleet and self.may_follow
 
     @property
     def fleet_dir(self) -> Path:
-        """The directory for what this host stores of the fleet. There is none without a fleet key."""
-        assert self.fleet_key
-        return self.state_dir / self.fleet_key.fleet_id
+        """The directory of this host's cache for the fleet. Raises ConfigurationError without a fleet key."""
+        return self.state_dir / self.require_fleet_key().fleet_id
 
     def scopes_of(self, service: str) -> tuple[str, ...]:
-        """Return the scopes whose values a worker of this process uses. Later ones override earlier ones."""
+        """Return the scopes that apply to a worker in this process, lowest precedence first."""
         return scopes_above(f"{service}@{self.instance}", self.groups)
 
 
+@dataclass(frozen=True)
+class CompleteConfig(FleetConfig):
+    """A configuration with a broker and a fleet key, as required by all code that connects."""
+
+    broker: str = field(repr=False)
+    fleet_key: "FleetKey"
+
+
+def _not_set(name: str) -> ConfigurationError:
+    return ConfigurationError(
+        f"{PREFIX}{name} is not set",
+        "Set it to the value that the other members of the fleet have, or create a new fleet with `tars-settings init`",
+        separator=". ",
+    )
+
+
 def load_config(files: Iterable[Path] = ()) -> FleetConfig:
-    """Read an operator's dotenv files, and return the result of `resolve_config`."""
+    """Return the configuration from the environment and the dotenv *files*, as `resolve_config` does."""
     return resolve_config(_read_files(files))
 
 
 def resolve_config(dotenv_variables: Mapping[str, str | None], environ: Mapping[str, str] | None = None) -> FleetConfig:
-    """Return the fleet that the environment and dotenv variables specify. The environment takes precedence.
+    """Return the configuration from the environment and dotenv variables. The environment takes precedence.
 
-    *environ* defaults to `os.environ`. Raises ConfigurationError if a value or a key file cannot be used.
+    *environ* defaults to `os.environ`. Raises ConfigurationError if a value or a key file is invalid.
     """
     environ = os.environ if environ is None else environ
     variables = {name: value for name in NAMES if (value := dotenv_variables.get(PREFIX + name))}
-    # `docker run --env-file` passes quotation marks on.
+    # `docker run --env-file` does not strip quotes.
     variables |= {name: value for name in NAMES if (value := environ.get(PREFIX + name, "").strip(_QUOTES))}
-    if not environ.get(PREFIX + "BROKER", "unset").strip(_QUOTES):  # So unit tests leave the fleet of a dotenv file.
+    # An empty broker URL lets unit tests opt out of the fleet in a dotenv file.
+    if not environ.get(PREFIX + "BROKER", "unset").strip(_QUOTES):
         variables = {name: value for name, value in variables.items() if name not in ("BROKER", "FLEET_KEY")}
     state_dir = Path(os.path.expanduser(variables.get("STATE_DIR") or _default_state_dir())).absolute()
     instance = variables.get("INSTANCE") or default_instance(state_dir)
@@ -96,21 +142,21 @@ def resolve_config(dotenv_variables: Mapping[str, str | None], environ: Mapping[
         raise ConfigurationError(f"{PREFIX}PREFIX is not a valid topic: use for example system/config")
     fleet_key, writer_key = None, None
     if "FLEET_KEY" in variables or "WRITER_KEY" in variables:
-        from tars_settings.protocol.crypto import FleetKey, Signer  # not needed without a fleet
+        from tars_settings.protocol.crypto import FleetKey, Signer  # Lazy: only a fleet needs it.
 
         fleet_key = parse_key("FLEET_KEY", variables.get("FLEET_KEY"), FleetKey.parse)
         if fleet_key and "ROOT_ID" in variables:
             fleet_key = parse_key("ROOT_ID", variables["ROOT_ID"], fleet_key.with_later_roots)
         writer_key = parse_key("WRITER_KEY", variables.get("WRITER_KEY"), Signer.parse)
     groups = _parse_groups(variables.get("GROUPS", ""))
-    may_follow = _parse_switch("FOLLOW", variables.get("FOLLOW", "yes"))
+    may_follow = _parse_bool("FOLLOW", variables.get("FOLLOW", "yes"))
     return FleetConfig(variables.get("BROKER"), fleet_key, writer_key, instance, state_dir, prefix, groups, may_follow)
 
 
-def _parse_switch(name: str, text: str) -> bool:
-    if text.lower() not in _SWITCH:
+def _parse_bool(name: str, text: str) -> bool:
+    if text.lower() not in _BOOLEANS:
         raise ConfigurationError(f"{PREFIX}{name} is not valid: write yes or no")
-    return _SWITCH[text.lower()]
+    return _BOOLEANS[text.lower()]
 
 
 def _parse_groups(text: str) -> tuple[str, ...]:
@@ -124,14 +170,14 @@ def _parse_groups(text: str) -> tuple[str, ...]:
 
 
 def default_instance(state_dir: Path) -> str:
-    """Return the name of this host as a valid name.
+    """Return an instance name derived from the hostname.
 
-    Laptops get another domain in each network. So a name that a worker on this host has already had stays, if only the
-    domain differs. `note_host` distinguishes it from the name of another host, whose disk was copied.
+    A laptop's domain changes with its network, so a name that a worker has already used here is kept if only the domain
+    differs. The file that `note_host` writes tells such a name apart from one on a disk cloned from another host.
     """
     full_name = socket.gethostname()
     name, host = to_name(full_name, "host"), to_name(full_name.partition(".")[0], "host")
-    start = f"{host}-" if "." in full_name else f"{host}-local-"  # Some networks remove the `.local` of a Mac.
+    start = f"{host}-" if "." in full_name else f"{host}-local-"  # Some networks drop a Mac's `.local`.
     with suppress(OSError):
         known = sorted(path.name.partition("@")[2].removesuffix("~1.lock") for path in state_dir.glob("*@*~1.lock"))
         if name not in known:
@@ -141,8 +187,8 @@ def default_instance(state_dir: Path) -> str:
 
 
 def note_host(state_dir: Path, instance: str, *, sync: bool = True) -> None:
-    """Write which host first had an instance, beside the locks of its workers. If the disk refuses that, do nothing."""
-    from tars_settings.storage.private_files import write_private_file  # not needed without a fleet
+    """Record which host first used an instance name, next to its workers' lock files. Write errors are ignored."""
+    from tars_settings.storage.private_files import write_private_file  # Lazy: only a fleet needs it.
 
     path = state_dir / f"{instance}.host"
     with suppress(OSError, StorageError):
@@ -151,11 +197,11 @@ def note_host(state_dir: Path, instance: str, *, sync: bool = True) -> None:
 
 
 def _was_on_host(state_dir: Path, instance: str, full_name: str) -> bool:
-    """Return whether an instance whose name begins with that of a host was on it, perhaps in another domain."""
+    """Return whether an instance whose name starts with this hostname ran on this host, in any domain."""
     path, (_, _, domain) = state_dir / f"{instance}.host", full_name.partition(".")
     if path.exists():
         return path.read_text("utf-8", "replace") == _short_host_name(full_name)
-    # A worker of an earlier release. `robot-2-lan` is not `robot.lan`, but `robot-2` in the same domain.
+    # Older versions wrote no host file. On `robot.lan`, `robot-2-lan` is the host `robot-2` in the same domain.
     return not (domain and instance.endswith(to_name(f"x-{domain}", "")[1:]))
 
 
@@ -170,25 +216,25 @@ def _default_state_dir() -> str:
 
 
 def parse_key(name: str, text: str | None, parse: Callable[[str], T]) -> T | None:
-    """Return the key in a variable, or in the private file that the variable names. Raises ConfigurationError."""
+    """Parse a variable that holds either a key or the path of a private key file. Raises ConfigurationError."""
     if text is None:
         return None
     source, path = PREFIX + name, os.path.expanduser(text)
     try:
         if text.startswith(("./", "~")) or os.path.isabs(path) or os.path.isfile(path):
-            from tars_settings.storage.private_files import read_private_file  # not needed otherwise
+            from tars_settings.storage.private_files import read_private_file  # Lazy: only key files need it.
 
             content = decode_text(read_private_file(Path(path)), errors="replace")
-            # Many people save the whole line that a command has printed.
+            # Users often save the whole `NAME=value` line that a command printed.
             text = content.rpartition(f"{source}=")[2].strip(_QUOTES).partition("\n")[0].strip(_QUOTES)
             source = f"{source}, read from {path}"
         return parse(text)
     except ConfigurationError as error:
-        raise ConfigurationError(f"{source}: {error}") from None
+        raise ConfigurationError(f"{source}: {error.message}", error.hint, separator=error.separator) from None
 
 
 def _read_files(files: Iterable[Path]) -> dict[str, str | None]:
-    """Return at least our variables in dotenv files. Later files override earlier ones, as in pydantic-settings."""
+    """Return the variables in dotenv files, possibly only ours. Later files win, as in pydantic-settings."""
     variables: dict[str, str | None] = {}
     for path in files:
         text = read_text_file(path)
@@ -196,10 +242,10 @@ def _read_files(files: Iterable[Path]) -> dict[str, str | None]:
             continue
         lines = text.splitlines()
         if "${" not in text and not any(line.count('"') % 2 or line.count("'") % 2 for line in lines):
-            # python-dotenv needs milliseconds for a whole file, and the other lines are not needed. But in a text of
-            # several lines, our names have no meaning.
+            # python-dotenv is slow on large files, so pass it only our lines. That is unsafe with interpolation, and
+            # with multi-line values, which could contain our names.
             text = "\n".join(line for line in lines if PREFIX in line)
-        from dotenv import dotenv_values  # not needed without a .env file
+        from dotenv import dotenv_values  # Lazy: only dotenv files need it.
 
         variables |= dotenv_values(stream=StringIO(text))
     return variables

@@ -1,22 +1,33 @@
-"""All errors that this library raises on purpose."""
+"""The exceptions that this library raises."""
 
 from typing import Any
 
 
 class TarsSettingsError(Exception):
-    """Base class of the errors of this library."""
+    """Base class of this library's exceptions. `str(error)` is the message followed by the hint."""
+
+    message: str
+    """What failed, without the hint."""
+    hint: str
+    """What to do next, such as a command to run. Can be empty."""
+
+    def __init__(self, message: str = "", hint: str = "", *, separator: str = ": ") -> None:
+        super().__init__(f"{message}{separator}{hint}" if hint else message)
+        self.message = message
+        self.hint = hint
+        self.separator = separator
 
 
 class ConfigurationError(TarsSettingsError):
-    """A `TARS_SETTINGS_*` variable, a key or a key file cannot be used."""
+    """A `TARS_SETTINGS_*` environment variable, a key or a key file is missing or invalid."""
 
 
 class BrokerError(TarsSettingsError):
-    """The broker cannot be reached, or it refuses a connection, a subscription or a message."""
+    """The broker is unreachable, or it denied a connection, a subscription or a message."""
 
 
 class LoginRefusedError(BrokerError):
-    """The broker does not accept this user. Trying again soon is useless."""
+    """The broker rejected the credentials. An immediate retry will fail too."""
 
 
 class StorageError(TarsSettingsError):
@@ -24,31 +35,37 @@ class StorageError(TarsSettingsError):
 
 
 class PushError(TarsSettingsError):
-    """A push was refused before anything was signed, or the broker did not keep it."""
+    """A push or a key change was rejected, and did not take effect."""
 
 
 class ObjectionError(PushError):
-    """Workers would refuse a push, or have no such setting. With `force`, it is pushed in any case.
+    """Pre-flight validation failed: workers would reject a value or do not define the setting. `force` skips it.
 
-    Workers sign nothing, so any member of the fleet could have invented the reason.
+    Worker reports are unsigned, so any member of the fleet could have forged the reason. *shell_message* replaces
+    *message* in `str(error)` when its examples need shell quoting.
     """
 
-    def __init__(self, message: str, *, is_mistake: bool = False) -> None:
-        super().__init__(message)
+    def __init__(self, message: str, hint: str = "", *, is_mistake: bool = False, shell_message: str = "") -> None:
+        super().__init__(shell_message or message, hint)
+        self.message = message
         self.is_mistake = is_mistake
-        """Whether a name or a value is probably typed wrong. Otherwise the workers may only be older than the push."""
+        """Whether a typo is the likely cause. If not, the workers may just predate the setting."""
 
 
 class ConflictError(PushError):
-    """Somebody else has pushed since the push that `expect_epoch` or `seen_epoch` names."""
+    """Another push was published after the revision given as `expect_epoch` or `seen_epoch`."""
+
+
+class NotOpenError(TarsSettingsError, AttributeError):
+    """A `Fleet` was used before it was opened or after it was closed."""
 
 
 class FrozenSettingsError(TarsSettingsError, AttributeError):
-    """Code assigned to a field of `live.current`. Only a push changes live settings."""
+    """A field of `live.current` was assigned. Live settings change only through a push."""
 
 
 class NotReady:
-    """Stands for an object that does not exist yet. Using it raises an error with this advice."""
+    """A placeholder for an object that does not exist yet. Any attribute access raises AttributeError(*advice*)."""
 
     def __init__(self, advice: str) -> None:
         self._advice = advice

@@ -8,10 +8,9 @@ from msgspec.structs import asdict
 from tars_settings.cli.display import notes_table
 from tars_settings.cli.output import Result, Table, confirm, format_duration, progress
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.fleet import Fleet
+from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.in_use import ask_worker
-from tars_settings.fleet.push.pending import PushResult
+from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.notes import Note, to_note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot

@@ -1,4 +1,4 @@
-"""The operator's side. `Fleet` does all I/O, and `FleetSnapshot` answers all reads from one moment.
+"""The operator API. `Fleet` does the I/O, and `FleetSnapshot` serves consistent reads.
 
-It learns about settings only from the schemas that workers publish, and never imports `settings` or `live`.
+This package knows settings only from the schemas that workers publish. It never imports `settings` or `live`.
 """

@@ -1,4 +1,4 @@
-"""Journals as readable JSON lines: a backup, and a way to start workers that have no network yet."""
+"""Backup and restore of journals as JSON lines. A backup can also seed workers that are not yet online."""
 
 from collections.abc import Iterable, Iterator
 from typing import Any
@@ -23,11 +23,10 @@ class _Entry(Struct):
 
 
 def export_lines(pushes: Journals) -> Iterator[bytes]:
-    """Yield one JSON object for each signed line, with the topic it belongs to. Trust documents come first.
+    """Yield one JSON object per signed line, with its topic. The output includes secrets in plain text.
 
-    The journals of the log come last. Releases without a log drop them, because newer journals replace them.
-
-    The objects contain all values, secrets too.
+    Trust documents come first and archived journals last. Versions without an archive drop the archived journals on
+    import, because newer journals supersede them.
     """
     store = pushes.store
     for topic in (store.topics.trust, *store.journal_topics()):
@@ -41,18 +40,21 @@ def export_lines(pushes: Journals) -> Iterator[bytes]:
 
 
 def restore_lines(
-    texts: Iterable[bytes], fleet_key: FleetKey, topics: Topics, replica: Replica, log: JournalArchive
+    texts: Iterable[bytes], fleet_key: FleetKey, topics: Topics, replica: Replica, archive: JournalArchive
 ) -> list[str]:
-    """Add the lines of an export to a replica and to a log, and return which of them cannot be used.
+    """Merge an export into a replica and an archive, and return one message per unusable line.
 
-    Newer pushes that the replica has stay in force. Raises ConfigurationError if the export belongs to another fleet.
+    Newer pushes in the replica stay in effect. Raises ConfigurationError if the export belongs to another fleet or
+    predates the root key.
     """
-    texts = [bytes(part) for text in texts for part in parse_json(text, list[Raw]) or [Raw(text)]]  # from `--json`
+    texts = [
+        bytes(part) for text in texts for part in parse_json(text, list[Raw]) or [Raw(text)]
+    ]  # `--json` is an array.
     entries = [(number, _parse_entry(text)) for number, text in enumerate(texts, 1) if text.strip()]
     known, problems = replica.load(), []
     scopes = topics.find_scopes((*(entry.topic for _, entry in entries if entry), *known))
     export = JournalStore(replace(fleet_key, later_roots=()), topics, scopes)
-    # Journals are verified with the keys that the trust documents list, so these come first.
+    # Load the trust documents first: they list the keys that verify the journals.
     for number, entry in sorted(entries, key=lambda item: item[1] is None or item[1].topic != topics.trust):
         if entry is None:
             problems.append(f"line {number} is not part of an export of tars-settings")
@@ -62,7 +64,7 @@ def restore_lines(
     if export.trust.document is None:
         raise ConfigurationError("; ".join(problems[:3]) or "this export belongs to another fleet: use its fleet key")
     store = JournalStore(fleet_key, topics, scopes)
-    for messages in (known, _messages(export), known):  # Journals can need the trust document of the other source.
+    for messages in (known, _messages(export), known):  # Each source may need the other's trust document.
         store.load(messages)
     if store.trust.document is None:  # T7
         raise ConfigurationError("this export is older than your root key: use a newer one")
@@ -70,8 +72,8 @@ def restore_lines(
     for entry in filter(None, (entry for _, entry in entries)):
         for journal in store.parse_journals(entry.topic, bytes(entry.line)):
             if journal.line not in store.lines(entry.topic):
-                log.add(entry.topic, journal)
-    log.save()
+                archive.add(entry.topic, journal)
+    archive.save()
     return problems
 
 
@@ -85,8 +87,8 @@ def _parse_entry(text: bytes) -> _Entry | None:
 
 
 def _add(store: JournalStore, entry: _Entry) -> bool:
-    """Add a line to a store. Return whether its signature is valid."""
+    """Add a line to a store, and return whether its signature is valid."""
     if store.add_lines(entry.topic, parse_lines(bytes(entry.line))):
         return True
-    content = parse_json(entry.line, dict[str, Any])  # Another program may have added blanks.
+    content = parse_json(entry.line, dict[str, Any])  # Another tool may have added whitespace.
     return bool(content and store.add_lines(entry.topic, parse_lines(msgspec.json.encode(content))))

@@ -1,4 +1,4 @@
-"""Creating a fleet."""
+"""Creating a fleet: its keys, and its first trust document."""
 
 import os
 import time
@@ -10,14 +10,13 @@ from typing import NamedTuple
 import msgspec
 from msgspec import Struct
 
-from tars_settings.config import PREFIX, load_config
+from tars_settings.config import ENVIRONMENT_FILE, PREFIX, load_config
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
 from tars_settings.connection.retained import TIMEOUT_S, read_retained, write_retained
 from tars_settings.connection.runtime import Clock
 from tars_settings.errors import ConfigurationError
 from tars_settings.fleet.credentials import (
-    ENVIRONMENT_FILE,
     ROOT_KEY_FILE,
     save_operator_config,
     without_login,
@@ -33,14 +32,14 @@ QUIET_S = 0.5
 
 
 class NewFleet(Struct, frozen=True):
-    """The variables and files of a new fleet."""
+    """The environment variables and files of a new fleet."""
 
     environment: dict[str, str]
-    """The variables that all workers need."""
+    """The variables that every worker needs."""
     operator: dict[str, str]
-    """The variables that an operator needs in addition."""
+    """The additional variables that an operator needs."""
     files: dict[str, str]
-    """The files that were written on this host, and what they are for."""
+    """The paths written on this host, each with a description."""
 
 
 class NewKeys(NamedTuple):
@@ -53,7 +52,7 @@ class NewKeys(NamedTuple):
 
 
 def create_keys(topics: Topics, writer: str, clock: Clock = time) -> NewKeys:
-    """Create a root key, and a key for the first writer, who may set everything."""
+    """Generate the root key, the fleet key, and a key with all grants for the first writer."""
     root_key, writer_key = Signer(os.urandom(32)), Signer(os.urandom(32))
     fleet_key = FleetKey.create(root_key.public_key, os.urandom(32))
     writers = (Writer(writer, writer_key.public_key, (ALL_GRANTS,)),)
@@ -63,29 +62,32 @@ def create_keys(topics: Topics, writer: str, clock: Clock = time) -> NewKeys:
 
 
 def create_fleet(broker: str, worker_broker: str | None = None, writer: str = "operator") -> NewFleet:
-    """Create keys, and publish the first trust document.
+    """Generate keys, save them on this host, and publish the first trust document.
 
     Args:
-        broker: The URL with which this host reaches the broker.
-        worker_broker: The URL for workers. By default the same without user name and password.
+        broker: The broker URL for this host.
+        worker_broker: The broker URL for workers. Defaults to *broker* without its credentials.
         writer: The name of the first writer.
 
     Raises:
-        ConfigurationError: there is a fleet on the broker or on this host already.
-        BrokerError: the broker cannot be reached, or it does not keep the document.
+        ConfigurationError: a fleet already exists on the broker or on this host.
+        BrokerError: the broker is unreachable, or did not retain the document.
     """
     config = load_config()
     directory = private_directory(config.state_dir)
-    new = directory / "new"  # If this process is killed, the next `init` begins again.
+    new = directory / "new"  # Keys are staged here, so that `init` can start over if it is killed.
     if (directory / ENVIRONMENT_FILE).exists() or ((directory / ROOT_KEY_FILE).exists() and not new.exists()):
         raise ConfigurationError(
-            f"this host has a fleet already: its keys are in {directory}. `tars-settings keys worker _all` shows the "
-            f"variables for its workers. To create another fleet, set {PREFIX}STATE_DIR to another directory"
+            f"this host has a fleet already: its keys are in {directory}",
+            "`tars-settings keys worker _all` shows the variables for its workers. "
+            f"To create another fleet, set {PREFIX}STATE_DIR to another directory",
+            separator=". ",
         )
     address, topics = BrokerAddress.parse(broker), Topics(config.prefix)
     keys = create_keys(topics, writer)
 
-    save_operator_config(replace(config, state_dir=new, broker=broker, fleet_key=keys.fleet, writer_key=keys.writer))
+    staged = replace(config, state_dir=new, broker=broker, fleet_key=keys.fleet, writer_key=keys.writer)
+    save_operator_config(staged.require_fleet())
     write_private_file(new / ROOT_KEY_FILE, f"{keys.root}\n".encode())
     try:
         _publish_first(address, topics.trust, keys.trust)
@@ -105,13 +107,15 @@ def create_fleet(broker: str, worker_broker: str | None = None, writer: str = "o
 
 
 def _publish_first(address: BrokerAddress, topic: str, payload: bytes) -> None:
-    """Publish the first message of a fleet. Raises ConfigurationError if the topic has one already."""
+    """Publish a fleet's first message. Raises ConfigurationError if the topic already has a retained message."""
     with closing(Connection(address, f"init-{os.urandom(4).hex()}")) as connection:
         connection.open(TIMEOUT_S)
         if read_retained(connection, topic, QUIET_S):
             raise ConfigurationError(
-                f"another fleet uses {topic} on this broker. To join it, set the variables that "
+                f"another fleet uses {topic} on this broker",
+                "To join it, set the variables that "
                 "`tars-settings keys worker _all` shows on the computer of its operator. "
-                f"To create a new one, set {PREFIX}PREFIX to other topics"
+                f"To create a new one, set {PREFIX}PREFIX to other topics",
+                separator=". ",
             )
         write_retained(connection, topic, payload)

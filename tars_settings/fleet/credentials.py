@@ -1,41 +1,27 @@
-"""An operator's keys: in `TARS_SETTINGS_*` variables, or in the files that `tars-settings init` writes on this host."""
+"""Loading and saving an operator's keys, which come from the environment or from the state directory."""
 
 import getpass
 import os
 import re
 from pathlib import Path
 
-from tars_settings.config import DEFAULT_TOPIC_PREFIX, PREFIX, FleetConfig, load_config, parse_key
+from tars_settings.config import DEFAULT_TOPIC_PREFIX, ENVIRONMENT_FILE, PREFIX, CompleteConfig, FleetConfig, parse_key
 from tars_settings.errors import ConfigurationError
 from tars_settings.protocol.crypto import FleetKey, Signer
 from tars_settings.storage.private_files import private_directory, write_private_file
 
-ENVIRONMENT_FILE = "operator.env"
 ROOT_KEY_FILE = "root.key"
 MESSAGES_FILE = "operator.db"
-"""What the commands of this host have read from the broker, in `FleetConfig.fleet_dir`."""
+"""The operator's local cache of broker messages, in `FleetConfig.fleet_dir`."""
 
 
-def load_operator_config() -> FleetConfig:
-    """Return the fleet that the environment names, or the one that was created on this host.
-
-    Raises ConfigurationError if neither exists.
-    """
-    file = load_config().state_dir / ENVIRONMENT_FILE
-    config = load_config([file] if os.path.isfile(file) else [])
-    if config.broker is None or config.fleet_key is None:
-        missing = "BROKER" if config.broker is None else "FLEET_KEY"
-        raise ConfigurationError(
-            f"{PREFIX}{missing} is not set. Set it to the value that the other members of the fleet have, "
-            "or create a new fleet with `tars-settings init`"
-        )
-    return config
+def load_operator_config() -> CompleteConfig:
+    """Return `FleetConfig.from_env()`. Raises ConfigurationError if it lacks a broker or a fleet key."""
+    return FleetConfig.from_env().require_fleet()
 
 
-def save_operator_config(config: FleetConfig) -> Path:
-    """Write the fleet of an operator to a file, so that no variables are needed on this host. Return its path."""
-    assert config.broker
-    assert config.fleet_key
+def save_operator_config(config: CompleteConfig) -> Path:
+    """Save the configuration, so that this host needs no environment variables. Return the file's path."""
     variables = worker_environment(config.broker.replace("'", "%27"), config.fleet_key, config.prefix)
     if config.writer_key:
         variables[PREFIX + "WRITER_KEY"] = str(config.writer_key)
@@ -46,7 +32,7 @@ def save_operator_config(config: FleetConfig) -> Path:
 
 
 def worker_environment(broker: str, fleet_key: FleetKey, prefix: str) -> dict[str, str]:
-    """Return the variables that a worker needs."""
+    """Return the environment variables that a worker needs."""
     environment = {PREFIX + "BROKER": broker, PREFIX + "FLEET_KEY": str(fleet_key)}
     if fleet_key.later_roots:
         environment[PREFIX + "ROOT_ID"] = ",".join(fleet_key.later_roots)
@@ -54,30 +40,31 @@ def worker_environment(broker: str, fleet_key: FleetKey, prefix: str) -> dict[st
 
 
 def without_login(url: str) -> str:
-    """Return a broker's URL without user name and password: workers must not get those of an operator."""
+    """Return a broker URL without its credentials, so that workers do not receive an operator's."""
     return re.sub("//[^/?]*@", "//", url)
 
 
 def login_name() -> str:
-    """Return the name of the user who runs this program. Many containers have only a number, and then it is empty."""
+    """Return the current user's name, or an empty string if there is only a UID, as in many containers."""
     try:
         return getpass.getuser()
-    except (KeyError, OSError, ImportError):  # It depends on the system and on the version of Python.
+    except (KeyError, OSError, ImportError):  # The type varies by platform and Python version.
         return ""
 
 
 def load_writer_key(config: FleetConfig) -> Signer:
-    """Return the key that signs pushes. Raises ConfigurationError if this operator has no key."""
+    """Return the key that signs pushes. Raises ConfigurationError if none is configured."""
     if config.writer_key is None:
         raise ConfigurationError(
-            f"{PREFIX}WRITER_KEY is not set: you can read, but not push. Create a key with `tars-settings keys new`, "
-            "and ask the owner of the root key to add it"
+            f"{PREFIX}WRITER_KEY is not set: you can read, but not push",
+            "Create a key with `tars-settings keys new`, and ask the owner of the root key to add it",
+            separator=". ",
         )
     return config.writer_key
 
 
 def load_root_key(config: FleetConfig) -> Signer:
-    """Return the key that signs the list of writers. Raises ConfigurationError if it is not on this host."""
+    """Return the key that signs the trust document. Raises ConfigurationError if it is not on this host."""
     path = config.state_dir / ROOT_KEY_FILE
     text = os.environ.get(f"{PREFIX}ROOT_KEY") or (str(path) if os.path.isfile(path) else None)
     if root_key := parse_key("ROOT_KEY", text, Signer.parse):

@@ -1,4 +1,4 @@
-"""The keys of a fleet: who may write, and who can read (PROTOCOL sections 2, 3 and 10)."""
+"""Access control and key rotation (PROTOCOL sections 2, 3 and 10)."""
 
 import dataclasses
 import os
@@ -11,10 +11,9 @@ from pathlib import Path
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from tars_settings.config import PREFIX, FleetConfig
-from tars_settings.errors import BrokerError, ConfigurationError, PushError, StorageError
+from tars_settings.config import ENVIRONMENT_FILE, PREFIX, CompleteConfig
+from tars_settings.errors import BrokerError, ConfigurationError, NotOpenError, PushError, StorageError
 from tars_settings.fleet.credentials import (
-    ENVIRONMENT_FILE,
     ROOT_KEY_FILE,
     load_root_key,
     load_writer_key,
@@ -22,7 +21,7 @@ from tars_settings.fleet.credentials import (
 )
 from tars_settings.fleet.history.roster import Roster
 from tars_settings.fleet.observer import MAX_NAMES, Observer
-from tars_settings.fleet.push.pending import write_journal
+from tars_settings.fleet.push.signing import write_journal
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
 from tars_settings.protocol.epochs import last_epoch
@@ -39,24 +38,27 @@ from tars_settings.text import list_names
 
 TIMEOUT_S = 15.0
 NEXT_FLEET_KEY_FILE = "next-fleet.key"
-"""Exists while the read key is being replaced."""
+"""Exists while a fleet key rotation is in progress."""
 
 
 class Keys:
-    """The keys of a fleet. All members can read the list of writers. Changing it needs the root key."""
+    """A fleet's writers and keys, available as `Fleet.keys`.
 
-    def __init__(self, observer: Observer, config: FleetConfig, record: Roster) -> None:
+    Every member can read the trust document, which lists the writers. Changing it requires the root key.
+    """
+
+    def __init__(self, observer: Observer, config: CompleteConfig, roster: Roster) -> None:
         self.problems: tuple[str, ...] = ()
-        """What the removal of a writer can still change, one sentence for each writer."""
+        """One warning per removed writer whose values may still be lost on offline workers."""
         self._client = observer.client
         self._observer = observer
         self._config = config
-        self._record = record
+        self._roster = roster
         self._next_fleet_key_path = config.state_dir / NEXT_FLEET_KEY_FILE
 
     @property
     def writers(self) -> Sequence[Writer]:
-        """All writers, and what they may set."""
+        """All writers, with their grants."""
         return self._document.writers
 
     @property
@@ -66,9 +68,9 @@ class Keys:
         return [writer for writer in self.writers if not (own_key and writer.id == own_key.key_id)]
 
     def create(self) -> str:
-        """Return the public key with which this operator wants to write. The private key stays on this host.
+        """Return this operator's public writer key. The private key never leaves this host.
 
-        The present key is used if there is one and the fleet has not removed it.
+        Generates and saves a new key if there is none, or if the fleet has removed the current one.
         """
         signer = self._config.writer_key
         if signer is None or signer.key_id in self._document.removed:
@@ -78,47 +80,47 @@ class Keys:
         return signer.public_key
 
     def add(self, name: str, public_key: str, grants: Sequence[str] = ("*",)) -> None:
-        """Let a writer set what the grants include: `*`, a scope like `stt-worker`, or `stt-worker.audio`.
+        """Authorize a writer. A grant is `*`, a scope such as `stt-worker`, or a key such as `stt-worker.audio`.
 
-        If a writer has this name and this key already, the grants are replaced. The settings stay as they are.
-        Raises PushError if an argument is not valid, or if the name or the key is in use or was removed before.
+        If the writer already exists with this name and key, its grants are replaced. No setting changes. Raises
+        PushError if an argument is invalid, the name or key is in use, or the key was removed earlier.
         """
         if not is_name(name):
             raise PushError(f"{name!r} is not a valid name: use a-z, 0-9, _ and -, beginning with a letter")
         if not re.fullmatch("[0-9a-f]{64}", public_key):
-            raise PushError("this is not a public key: `tars-settings keys new` prints it, 64 digits and letters a-f")
+            raise PushError("this is not a public key", "`tars-settings keys new` prints it, 64 digits and letters a-f")
         for grant in grants:
             if not is_grant(grant):
                 raise PushError(f"{grant!r} is not a valid grant: write *, a service, service@name or service.key")
         document, writer = self._document, Writer(name, public_key, tuple(grants))
         former = document.writer(writer.id)
         if former and former.name == name:
-            self._take_over(self._find(name), writer.grants)
+            self._take_over(self._get_other_writer(name), writer.grants)
         elif name in {other.name for other in document.writers}:
             raise PushError(f"there is a writer {name} already, with another key: choose another name")
         elif former or writer.id in document.removed:
-            raise PushError("this key is in use, or it was removed: create a new one with `tars-settings keys new`")
+            raise PushError("this key is in use, or it was removed", "create a new one with `tars-settings keys new`")
         others = (other for other in document.writers if other != former)
         self._publish(replace(document, writers=(*others, writer)), f"add {name}")
 
     def remove(self, name: str) -> None:
-        """Remove a writer who leaves. The settings stay as they are: your journals take over the values (X1)."""
-        writer = self._find(name)
+        """Remove a writer without changing any setting: this operator's journals take over its values (X1)."""
+        writer = self._get_other_writer(name)
         self._take_over(writer, remaining_grants=())
         self._remove(writer, f"remove {name}")
 
     def missing_workers(self) -> list[str]:
-        """Return the workers that have not been online since the broker lost their last reports.
+        """Return the workers that have not been online since the broker lost their reports.
 
-        They can have pushes that nobody else has. After the removal of their writer, these do not count any more.
+        They may hold the only copy of a push, which becomes invalid once its writer is removed.
         """
-        return self._record.missing_workers(self._observer.snapshot().worker_scopes())
+        return self._roster.missing_workers(self._observer.snapshot().worker_scopes())
 
     def find_lost(self, name: str, since: date | None = None) -> list[Assignment]:
-        """Return the values that would no longer apply after `revoke`. This changes nothing."""
-        writer, store, lost = self._find(name), self._store, []
+        """Return the values that `revoke` would drop, without changing anything."""
+        writer, store, lost = self._get_other_writer(name), self._store, []
         for scope in sorted(store.scopes):
-            former = self._find_former(writer, scope, since)
+            former = self._deltas_before(writer, scope, since)
             kept = {(delta.epoch, key): delta.values.get(key) for delta in former for key in delta.keys}
             lost += [
                 assignment
@@ -129,35 +131,35 @@ class Keys:
         return lost
 
     def revoke(self, name: str, since: date | None = None) -> list[Assignment]:
-        """Remove a writer at once, because the key was stolen. Return the values that no longer apply (X2).
+        """Remove a compromised writer immediately, and return the values that no longer apply (X2).
 
-        Look at them before you push them again: the thief may have set them. With *since*, the day of the theft, the
-        values stay in force that this host knew before that day: your journals take them over (J6). The times in the
-        pushes have no meaning, because the thief chose them.
+        Review those values before pushing them again, because the attacker may have set them. *since* is the day of the
+        compromise: values that this host had received before that day stay in effect, and this operator's journals take
+        them over (J6). Timestamps in the pushes are ignored, because the attacker controls them.
         """
-        writer, lost = self._find(name), self.find_lost(name, since)
-        former = {scope: self._find_former(writer, scope, since) for scope in self._store.scopes}
+        writer, lost = self._get_other_writer(name), self.find_lost(name, since)
+        former = {scope: self._deltas_before(writer, scope, since) for scope in self._store.scopes}
         last_epochs = {scope: last_epoch(self._store.journals(scope)) for scope in former}
         self._remove(writer, f"revoke {name}")
         for scope, deltas in former.items():
             if deltas:
                 write_journal(self._observer, load_writer_key(self._config), scope, deltas)
-        self._client.catch_up(TIMEOUT_S)  # Otherwise the next journal would not contain these deltas.
+        self._client.catch_up(TIMEOUT_S)  # The next journal must include these deltas.
         for scope, epoch in last_epochs.items():
-            self._keep_number(scope, epoch)
+            self._reserve_revision(scope, epoch)
         self._client.catch_up(TIMEOUT_S)
         return lost
 
     def rotate_root(self) -> Path:
-        """Replace the root key, and return the file with the new one. The old key cannot change anything again (T2)."""
+        """Rotate the root key, and return the path of the new key file. The old key loses all authority (T2)."""
         path = self._config.state_dir / ROOT_KEY_FILE
         new_path = path.with_name(f"new-{ROOT_KEY_FILE}")
-        if not new_path.exists():  # Otherwise an earlier attempt may have published this key (T3).
-            write_private_file(new_path, f"{Signer(os.urandom(32))}\n".encode())  # A lost root key cannot be replaced.
+        if not new_path.exists():  # An interrupted attempt may already have published an existing key (T3).
+            # Save the key before publishing it: a lost root key cannot be replaced.
+            write_private_file(new_path, f"{Signer(os.urandom(32))}\n".encode())
         new_key = Signer.parse(read_private_file(new_path).decode())
         if new_key.public_key != self._store.trust.root:
             self._publish(replace(self._document, root=new_key.public_key), "new root key", new_key)
-        assert self._config.fleet_key
         fleet_key = replace(self._config.fleet_key, later_roots=self._store.trust.root_ids)
         self._config = dataclasses.replace(self._config, fleet_key=fleet_key)
         save_operator_config(self._config)
@@ -165,21 +167,20 @@ class Keys:
 
     @property
     def root_id(self) -> str:
-        """The ids of all root keys after the first one.
+        """The comma-separated IDs of all root keys after the first.
 
-        If members know them, a thief of an earlier root key cannot mislead them (T7).
+        An attacker who holds an earlier root key cannot mislead members that know these IDs (T7).
         """
         return ",".join(self._store.trust.root_ids)
 
     def rotate_read(self) -> FleetKey:
-        """Begin to replace the key that decrypts messages. Return the fleet key for all members: it has both keys (M2).
+        """Start rotating the fleet key. Return a transitional key that holds the old and new read keys (M2).
 
-        When all members use it, call `finish_read_rotation`. Until then, this returns the same key again. Raises
-        PushError while workers still have only the key before the last replacement.
+        Once every member has it, call `finish_read_rotation`. Until then, this method is idempotent. Raises PushError
+        if some workers have not yet received the key from the previous rotation.
         """
         next_key = self._load_next_fleet_key()
         if next_key is None:
-            assert self._config.fleet_key
             if self._config.fleet_key.service != ALL:
                 raise ConfigurationError(
                     f"this needs the key of the whole fleet, and {PREFIX}FLEET_KEY is for one service"
@@ -194,33 +195,32 @@ class Keys:
             read_keys = (os.urandom(32), fleet_key.read_keys[0])
             next_key = replace(self._config.fleet_key, read_keys=read_keys)
             write_private_file(self._next_fleet_key_path, str(next_key).encode())
-        # The first key encrypts. That is the old one until all members have both.
+        # The first read key encrypts, so the old one stays first until every member has both.
         fleet_key = replace(next_key, read_keys=next_key.read_keys[::-1])
         save_operator_config(dataclasses.replace(self._config, fleet_key=fleet_key))
         return fleet_key
 
     def workers_without_next_key(self) -> list[Worker]:
-        """Return the workers that do not have the newest read key, or do not report it: see `finish_read_rotation`."""
+        """Return the workers that do not report the latest read key. Check this before `finish_read_rotation`."""
         newest_key = self._load_next_fleet_key() or self._config.fleet_key
-        next_id = newest_key.read_key_ids[0] if newest_key else ""
+        next_id = newest_key.read_key_ids[0]
         return [worker for worker in self._observer.snapshot().workers() if next_id not in worker.status.read_keys]
 
     def finish_read_rotation(self) -> FleetKey:
-        """Encrypt everything with the new key. Return the fleet key with which all members write with it, too.
+        """Re-encrypt all signed messages with the new read key, and return the fleet key that encrypts with it.
 
-        It still contains the old key, so that each member can read its own disk. Members that have both keys change to
-        the new one by themselves, if the root key is on this host to sign the change (T8). Earlier releases change when
-        they are restarted with the returned key.
+        The result still includes the old read key, so that members can read their local caches. If the root key is on
+        this host to sign the change, members with the transitional key switch automatically (T8). Older versions switch
+        when they restart with the returned key.
         """
         next_key = self._load_next_fleet_key()
         if next_key is None:
-            raise PushError("there is no new key yet: begin with `tars-settings keys rotate read`")
-        assert self._config.fleet_key
+            raise PushError("there is no new key yet", "begin with `tars-settings keys rotate read`")
         if next_key.read_keys[0] not in self._config.fleet_key.read_keys:
             raise ConfigurationError(
-                f"{PREFIX}FLEET_KEY does not have the new key: `tars-settings keys rotate read` prints it"
+                f"{PREFIX}FLEET_KEY does not have the new key", "`tars-settings keys rotate read` prints it"
             )
-        with suppress(ConfigurationError, PushError):  # Without the root key, members follow when they are restarted.
+        with suppress(ConfigurationError, PushError):  # Without the root key, members switch on restart.
             old_keys = dict.fromkeys((*self._store.trust.old_read_keys, *next_key.read_key_ids[1:]))
             self._publish(replace(self._document, old_read_keys=tuple(old_keys)), "new fleet key")
         store = self._store
@@ -234,44 +234,46 @@ class Keys:
         return next_key
 
     def is_old_key_signed(self, fleet_key: FleetKey) -> bool:
-        """Return whether the list of writers says that all read keys after the first one were replaced (T8)."""
+        """Return whether the trust document marks all but the first read key of *fleet_key* as retired (T8)."""
         return set(fleet_key.read_key_ids[1:]).issubset(self._store.trust.old_read_keys)
 
     def _load_next_fleet_key(self) -> FleetKey | None:
         path = self._next_fleet_key_path
         if not path.exists():
             return None
-        assert self._config.fleet_key
         fleet_key = FleetKey.parse(read_private_file(path).decode())
         return replace(fleet_key, later_roots=self._config.fleet_key.later_roots)
 
     @property
     def _store(self) -> JournalStore:
+        if self._client.is_closed:
+            raise NotOpenError("these keys belong to a closed fleet", "use `fleet.keys` of an open one")
         return self._observer.store
 
     @property
     def _document(self) -> TrustDocument:
         document = self._store.trust.document
         if document is None:
-            raise BrokerError("this broker has no fleet that your fleet key belongs to: run `tars-settings init`")
+            raise BrokerError("this broker has no fleet that your fleet key belongs to", "run `tars-settings init`")
         return document
 
-    def _find(self, name: str) -> Writer:
-        """Return a writer to change or remove. Raises PushError if the writer does not exist or is this operator."""
+    def _get_other_writer(self, name: str) -> Writer:
+        """Return another writer by name or ID. Raises PushError if it does not exist or is this operator."""
         writer = next((writer for writer in self.writers if name in (writer.name, writer.id)), None)
         if writer is None:
             raise PushError(f"there is no writer {name}. The fleet has: {', '.join(w.name for w in self.writers)}")
         if writer not in self.other_writers:
             raise PushError(
-                "this is your own key. Another writer can change or remove it. To replace it yourself, delete "
-                f"{PREFIX}WRITER_KEY from {self._config.state_dir / ENVIRONMENT_FILE}, and type "
-                "`tars-settings keys new`"
+                "this is your own key. Another writer can change or remove it",
+                f"To replace it yourself, delete {PREFIX}WRITER_KEY from {self._config.state_dir / ENVIRONMENT_FILE}, "
+                "and type `tars-settings keys new`",
+                separator=". ",
             )
         return writer
 
     def _take_over(self, writer: Writer, remaining_grants: tuple[str, ...]) -> None:
-        """Add what a writer has set to your own journals, except what the remaining grants still allow (X1)."""
-        self._load_root_key()  # Without it, the grants cannot change, so neither may the journals.
+        """Copy a writer's values to this operator's journals, except those that its remaining grants cover (X1)."""
+        self._load_root_key()  # Fail before changing any journal if the grants cannot be changed.
         store, remaining, topics = self._store, replace(writer, grants=remaining_grants), []
         own_id = self._config.writer_key.key_id if self._config.writer_key else ""
         for scope in store.scopes:
@@ -284,8 +286,8 @@ class Keys:
         if not self._client.signal.wait(lambda: all(map(self._client.peer.is_stored, topics)), TIMEOUT_S):
             raise BrokerError(f"nothing was changed, because the broker does not keep the values of {writer.name}")
 
-    def _find_former(self, writer: Writer, scope: str, since: date | None) -> list[Delta]:
-        """Return the deltas of a writer that this host had when a day began, as far as it knows."""
+    def _deltas_before(self, writer: Writer, scope: str, since: date | None) -> list[Delta]:
+        """Return the writer's deltas that this host is known to have held before the day *since*."""
         topic = self._store.topics.journal(scope, writer.id)
         past = self._client.past(topic) if since and self._store.lines(topic) else []
         if since is None or not any(day <= since.isoformat() for day, _ in past):
@@ -298,8 +300,8 @@ class Keys:
         deltas = [delta for journal in journals for delta in journal.deltas]
         return [delta for delta in deltas if writer.may_set(scope, *delta.keys)]
 
-    def _keep_number(self, scope: str, epoch: int) -> None:
-        """Let the next push to a scope have a higher number than a lost one, if this operator may push there."""
+    def _reserve_revision(self, scope: str, epoch: int) -> None:
+        """Keep a scope's next revision above the dropped *epoch*, if this operator is allowed to push there."""
         if last_epoch(self._store.journals(scope)) < epoch:
             with suppress(ConfigurationError, PushError):
                 signer = load_writer_key(self._config)
@@ -313,14 +315,14 @@ class Keys:
                 f"values of {writer.name} that only {list_names(missing, MAX_NAMES)} had do not apply any more: "
                 "look at the settings there when these workers are online again",
             )
-        # The history still needs them, and the client saves only journals that count.
+        # The history needs the writer's journals, but the client saves only those of trusted writers.
         with suppress(StorageError):
             self._client.save_now(store.topics.journal(scope, writer.id) for scope in store.scopes)
         writers = tuple(other for other in document.writers if other != writer)
         self._publish(replace(document, writers=writers, removed=(*document.removed, writer.id)), reason)
 
     def _load_root_key(self) -> Signer:
-        """Return the key that signs the list of writers. Raises ConfigurationError or PushError without it."""
+        """Return the root key. Raises ConfigurationError or PushError if this host cannot change the trust document."""
         root_key = load_root_key(self._config)
         if root_key.public_key != self._store.trust.root:
             raise PushError("this is not the fleet's root key, or it was replaced")
@@ -329,12 +331,12 @@ class Keys:
         return root_key
 
     def _publish(self, document: TrustDocument, reason: str, *new_root: Signer) -> None:
-        """Sign the next version of the trust document, and wait until it is in force."""
+        """Sign and publish the next version of the trust document, and block until it is in effect."""
         store, root_key = self._store, self._load_root_key()
-        # A thief of the root key cannot use up all versions (T2).
-        former_version = store.trust.root_since if new_root and document.version > FREE_VERSIONS else document.version
-        version, at = former_version + 1, int(self._client.runtime.clock.time())
-        old_read_keys = document.old_read_keys or store.trust.old_read_keys  # Earlier releases leave them out.
+        # An attacker with the root key must not be able to exhaust the version numbers (T2).
+        previous_version = store.trust.root_since if new_root and document.version > FREE_VERSIONS else document.version
+        version, at = previous_version + 1, int(self._client.runtime.clock.time())
+        old_read_keys = document.old_read_keys or store.trust.old_read_keys  # Older versions omit them.
         document = replace(
             document, version=version, at=at, reason=reason, old_read_keys=old_read_keys, since=document.began_at
         )
@@ -343,9 +345,9 @@ class Keys:
         line = sign_line("trust", store.trust.fleet_id, body, [root_key, *new_root])
         self._client.write(store.topics.trust, store.trust.with_lines([line]).lines)
 
-        def is_in_force() -> bool:
+        def is_in_effect() -> bool:
             trust = self._store.trust
             return trust.root == document.root and trust.version >= document.version
 
-        if not self._client.signal.wait(is_in_force, TIMEOUT_S):
-            raise BrokerError("the broker does not return the new list of writers: run `tars-settings doctor`")
+        if not self._client.signal.wait(is_in_effect, TIMEOUT_S):
+            raise BrokerError("the broker does not return the new list of writers", "run `tars-settings doctor`")

@@ -1,4 +1,4 @@
-"""The workers, schemas and scopes of a fleet, as an operator's process receives them."""
+"""Collecting the worker reports, schemas and scopes that an operator's process receives."""
 
 import time
 from collections import deque
@@ -13,7 +13,7 @@ from tars_settings.connection.handler import ClientHandler
 from tars_settings.fleet.history.journals import Journals, LocalHistory
 from tars_settings.fleet.snapshot.index import WorkerIndex
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.workers import Worker as Worker  # Earlier releases had it here.
+from tars_settings.fleet.snapshot.workers import Worker as Worker  # A released import path.
 from tars_settings.protocol.crypto import ReplyKey
 from tars_settings.protocol.events import Publish, Received
 from tars_settings.protocol.query import Answer, open_answer
@@ -21,9 +21,9 @@ from tars_settings.protocol.status import hash_schema, parse_status
 from tars_settings.protocol.store import JournalStore
 
 MAX_MESSAGES = 50_000
-"""Any member of the fleet can invent workers. More than that are left out, and `problems` says so."""
+"""Bounds memory, since any fleet member can forge workers. Further reports are dropped, and `problems` says so."""
 MAX_SILENCE_S = 1_500
-"""Workers report every ten minutes."""
+"""The age at which a report is stale. Workers report every ten minutes."""
 MAX_NAMES = 5
 
 
@@ -39,62 +39,58 @@ class Departure(Struct, frozen=True):
 
 
 class Observer(ClientHandler):
-    """Receives what workers publish. All of it is unsigned: it helps people, and nothing else depends on it."""
+    """Receives what workers publish. That data is unsigned, so it is informational and never decides a value."""
 
-    def __init__(self, client: Client, memory: LocalHistory) -> None:
+    def __init__(self, client: Client, history: LocalHistory) -> None:
         self.client = client
-        self._memory = memory
-        memory.log.follow(client.peer.confirmed_store)
+        self._history = history
+        history.log.follow(client.peer.confirmed_store)
         self._cipher = client.peer.store.cipher
         self._topics = client.peer.store.topics
         self._workers: dict[str, Worker] = {}
-        """By the topics of their reports."""
+        """Keyed by status topic."""
         self._schemas: dict[str, bytes] = {}
         self._snapshot = FleetSnapshot(
-            Journals(client.peer.store, client.peer.ended, memory, self._now), WorkerIndex(self._topics, (), {})
+            Journals(client.peer.store, client.peer.ended, history, self._now), WorkerIndex(self._topics, (), {})
         )
-        """The result of the last `look`."""
-        self._has_news = False
-        """Whether a worker has reported something since then."""
+        """The latest result of `snapshot`."""
+        self._has_new_reports = False
+        """Whether a report has arrived since that snapshot."""
         self._is_full = False
         self._new_scopes: set[str] = set()
-        self.mailbox = ReplyKey()
-        """Where workers send their answers to this process."""
+        self.reply_key = ReplyKey()
+        """The address and key for query responses to this process."""
         self.answers: dict[str, Answer | None] = {}
-        """The answers by the id of the question, and None as long as there is none."""
-        self.silent: dict[str, Worker] = {}
-        """Workers that have not answered in time, with their last report, by the id of the question. They are asked
-        again after their answer, or after their next report."""
+        """Responses by query ID. The value is None while the query is pending."""
+        self.unresponsive: dict[str, Worker] = {}
+        """Workers whose query timed out, by query ID. They are skipped until they respond or report again."""
         self._departures: deque[Departure] = deque(maxlen=MAX_MESSAGES)
-        self._clock_errors_s: dict[str, float] = {}
-        """How far the clocks of workers that have just reported are ahead of this one, by the worker's name."""
+        self._clock_skews_s: dict[str, float] = {}
+        """How far each worker's clock is ahead of this host's, measured from live reports."""
 
     def _now(self) -> float:
         return self.client.runtime.clock.time()
 
     def snapshot(self) -> FleetSnapshot:
-        """Return what is known at this moment. Until something changes, this is the same object."""
+        """Return the current snapshot. The same object is returned until something changes."""
         with self.client.signal.lock:
             peer, pushes, reports = self.client.peer, self._snapshot.pushes, self._snapshot.reports
             if (pushes.store, pushes.ended) != (peer.store, peer.ended):
-                pushes = Journals(peer.store, peer.ended, self._memory, self._now)
-            if self._has_news:
-                reports, self._has_news = WorkerIndex(self._topics, self._workers.values(), self._schemas), False
+                pushes = Journals(peer.store, peer.ended, self._history, self._now)
+            if self._has_new_reports:
+                reports, self._has_new_reports = WorkerIndex(self._topics, self._workers.values(), self._schemas), False
             if (pushes, reports) != (self._snapshot.pushes, self._snapshot.reports):
                 self._snapshot = FleetSnapshot(pushes, reports)
             return self._snapshot
 
     @property
     def store(self) -> JournalStore:
-        """The journals that this process has now."""
+        """The journals that this process currently holds."""
         with self.client.signal.lock:
             return self.client.peer.store
 
     def left_since(self, start_s: float) -> list[Worker]:
-        """Return the workers that went offline or restarted after a time, with their reports before that.
-
-        The time is one on the monotonic clock.
-        """
+        """Return the workers of `departures`, each with its last status before it left."""
         return [departure.worker for departure in self.departures(start_s)]
 
     def departures(self, since_s: float) -> list[Departure]:
@@ -103,17 +99,17 @@ class Observer(ClientHandler):
             return [*takewhile(lambda departure: departure.at_s > since_s, reversed(self._departures))][::-1]
 
     def problems(self) -> list[str]:
-        """Return why the reports do not show the whole truth, one sentence for each reason."""
+        """Return the reasons why the reports may be incomplete or misleading, one sentence each."""
         full = f"the fleet has more than {MAX_MESSAGES} workers: the others are missing here, and in answers to a push"
         with self.client.signal.lock:
-            clock_problem = find_wrong_clock(self._clock_errors_s)
+            clock_problem = find_wrong_clock(self._clock_skews_s)
         problems = (self._is_full and full, clock_problem, *self.snapshot().pushes.order_problems)
         return [problem for problem in problems if problem]
 
     # The client calls the following methods on its thread.
 
     def subscriptions(self) -> Collection[str]:
-        """Return wildcards, which find the names of services and scopes.
+        """Return the wildcard topics that discover services and scopes.
 
         The peer then subscribes to each journal by its exact topic.
         """
@@ -121,20 +117,20 @@ class Observer(ClientHandler):
         return topics.status("+", "+"), topics.schema("+", "+"), topics.journal("+", "+")
 
     def optional_topics(self) -> Collection[str]:
-        """Return the topic of the answers to this process."""
-        return (self._topics.answer("+", self.mailbox.address),)
+        """Return the topic for query responses to this process."""
+        return (self._topics.answer("+", self.reply_key.address),)
 
     def receive(self, message: Received) -> None:
-        """Remember an answer, a status or a schema, or a scope that has a journal."""
+        """Record a query response, a status, a schema, or the existence of a scope."""
         topic, content = message.topic, self._cipher.decrypt(message.topic, message.payload)
         if journal := self._topics.parse_journal(topic):
-            if content:  # A stranger can write to any topic.
+            if content:  # An unauthorized client can publish to any topic.
                 self._new_scopes.add(journal.scope)
-        elif topic.endswith(self.mailbox.address):
-            answer = open_answer(content or b"", self.mailbox)
+        elif topic.endswith(self.reply_key.address):
+            answer = open_answer(content or b"", self.reply_key)
             if answer:
                 with self.client.signal.lock:
-                    self.silent.pop(answer.id, None)
+                    self.unresponsive.pop(answer.id, None)
                     if answer.id in self.answers:
                         self.answers[answer.id] = answer
         else:
@@ -144,61 +140,63 @@ class Observer(ClientHandler):
         topic = message.topic
         place, status = self._topics.parse_status(topic), parse_status(content or b"")
         with self.client.signal.lock:
-            self._has_news = True
-            former = self._workers.pop(topic, None)
-            self.silent = {id_: w for id_, w in self.silent.items() if not former or w.name != former.name}
+            self._has_new_reports = True
+            previous = self._workers.pop(topic, None)
+            self.unresponsive = {
+                id_: w for id_, w in self.unresponsive.items() if not previous or w.name != previous.name
+            }
             self._schemas.pop(topic, None)
             has_room = len(self._workers) + len(self._schemas) < MAX_MESSAGES
             self._is_full |= bool(content) and not has_room
             if content and has_room:
                 if place and status:
-                    is_new = former is not None and (
-                        former.status.at < status.at
-                        or (not message.retained and 0 < status.at != former.status.at)  # Its clock was set back.
+                    is_new = previous is not None and (
+                        previous.status.at < status.at
+                        or (not message.retained and 0 < status.at != previous.status.at)  # Its clock was set back.
                     )
                     if is_new and not message.retained:
-                        self._clock_errors_s["@".join(place)] = status.at - self._now()
-                    # After a power cut at the broker and a worker, the broker still has the worker's last report.
+                        self._clock_skews_s["@".join(place)] = status.at - self._now()
+                    # If the broker and a worker both lose power, no last will replaces the retained report.
                     is_old = not is_new and 0 < status.at < self._now() - MAX_SILENCE_S
                     is_silent = is_old and status.state != "offline"
-                    # Earlier releases do not report their keys.
+                    # Older versions do not report their read keys.
                     read_keys = status.read_keys or (self._cipher.find_read_key(topic, message.payload),)
                     state = "offline" if is_silent else status.state
                     self._workers[topic] = Worker(*place, replace(status, state=state, read_keys=read_keys), is_silent)
                 elif topic == self._topics.schema(self._topics.service(topic), hash_schema(content)):
                     self._schemas[topic] = content
             run = status.run if status and status.state != "offline" else None
-            if former and former.is_online and former.status.run != run:
-                final = status.final if status and status.final and status.final.run == former.status.run else None
-                worker = Worker(former.service, former.process, final) if final else former
+            if previous and previous.is_online and previous.status.run != run:
+                final = status.final if status and status.final and status.final.run == previous.status.run else None
+                worker = Worker(previous.service, previous.process, final) if final else previous
                 self._departures.append(Departure(time.monotonic(), worker, is_clean=final is not None))
 
     def update_settings(self) -> None:
-        """Keep what the journals have no more."""
-        self._memory.log.follow(self.client.peer.confirmed_store)
+        """Archive the pushes that have dropped out of the journals."""
+        self._history.log.follow(self.client.peer.confirmed_store)
 
     def save(self) -> None:
-        """Store the pushes that the broker has no more."""
-        self.update_settings()  # Since the last change, the broker may have shown an own push.
-        self._memory.log.save()
+        """Write the archive to disk."""
+        self.update_settings()  # The broker may have confirmed one of our pushes since the last update.
+        self._history.log.save()
 
     def announcements(self) -> Iterable[Publish]:
-        """Follow the scopes that were found since the last call. An operator announces nothing."""
+        """Subscribe to newly discovered scopes. An operator has no messages of its own to announce."""
         if self._new_scopes:
             self.client.add_scopes(self._new_scopes)
             self._new_scopes = set()
         return ()
 
 
-def find_wrong_clock(errors_s: Mapping[str, float]) -> str:
-    """Return whose clock is wrong, or nothing. *errors_s* says how far those of workers are ahead of this one."""
-    wrong = {name: abs(error_s) for name, error_s in errors_s.items() if abs(error_s) > MAX_SILENCE_S}
+def find_wrong_clock(skews_s: Mapping[str, float]) -> str:
+    """Describe significant clock skew, or return an empty string. *skews_s* is how far each worker is ahead."""
+    wrong = {name: abs(skew_s) for name, skew_s in skews_s.items() if abs(skew_s) > MAX_SILENCE_S}
     if not wrong:
         return ""
     minutes = round(min(wrong.values()) / 60)
-    if len(errors_s) == 1:
+    if len(skews_s) == 1:
         return f"the clocks of this computer and of {next(iter(wrong))} differ by {minutes} minutes: correct them"
-    clocks_s = sorted((0, *errors_s.values()))
+    clocks_s = sorted((0, *skews_s.values()))
     medians_s = clocks_s[(len(clocks_s) - 1) // 2], clocks_s[len(clocks_s) // 2]
     if min(map(abs, medians_s)) > MAX_SILENCE_S:
         return f"the clock of this computer differs by {minutes} minutes from those of most workers: correct it"

@@ -1,16 +1,18 @@
-"""Asking workers what they use, or would use after a push."""
+"""Querying running workers for their effective values, and pre-flight validation of a push."""
 
 import json
 import secrets
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
+from enum import Enum, auto
 from functools import reduce
 from itertools import chain, islice, zip_longest
 from typing import Any
 
 from msgspec.structs import replace
 
+from tars_settings.errors import ObjectionError
 from tars_settings.fleet.observer import Observer
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.workers import Worker
@@ -19,102 +21,122 @@ from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.query import Answer, Query, sign_query
 
 MAX_ASKED = 8
-"""If there are more workers, the first ones speak for all."""
+"""The maximum number of workers to query. In a larger fleet, the first ones serve as a sample."""
+
+
+class Source(Enum):
+    """Where a value in a response comes from."""
+
+    FLEET = auto()
+    DEFAULT = auto()
+    LOCAL = auto()
+    """The worker's environment, files or arguments, or any source that is not recognized."""
+
+
+def parse_source(text: str) -> Source:
+    """Parse `InUse.source`, which is sent as a string such as `fleet, push 3 to ...` or `environment: STT_GAIN`."""
+    if text.startswith("fleet, "):
+        return Source.FLEET
+    return Source.DEFAULT if text == "default" else Source.LOCAL
 
 
 def ask(
-    observer: Observer, signer: Signer, workers: Iterable[Worker], *, timeout_s: float | None = None, **question: Any
+    observer: Observer, signer: Signer, workers: Iterable[Worker], *, timeout_s: float | None = None, **fields: Any
 ) -> dict[str, Answer]:
-    """Return the answers of some workers by their names. Those that do not answer in time, or in a second, are missing.
+    """Query workers, and return their responses by name. Workers that miss the timeout are omitted.
 
-    The other arguments are fields of Question. Answers are not signed: like the reports of workers, they help people,
-    and whoever has the fleet key can invent them. What the fleet knows to be secret is masked again, because the class
-    of a worker can be older.
+    *timeout_s* defaults to the runtime's query timeout, and *fields* are passed to `Query`. Responses are unsigned,
+    like reports, so anyone with the fleet key can forge them. Known secrets are masked again here, because a worker's
+    class may predate their declaration.
     """
     store = observer.store
     start_s = time.monotonic()
     with observer.client.signal.lock:
-        silent = set(observer.silent.values())
-        can_answer = (w for w in workers if w.is_online and w.status.answers and w not in silent)
+        unresponsive = set(observer.unresponsive.values())
+        can_answer = (w for w in workers if w.is_online and w.status.answers and w not in unresponsive)
         asked = {secrets.token_hex(8): worker for worker in islice(can_answer, MAX_ASKED)}
         observer.answers |= dict.fromkeys(asked)
     for id_, worker in asked.items():
-        message = Query(worker.name, id_, observer.mailbox.address, **question)
+        message = Query(worker.name, id_, observer.reply_key.address, **fields)
         topic = store.topics.question(worker.service, worker.process)
         content = store.cipher.encrypt(topic, sign_query(message, store.trust.fleet_id, signer))
         observer.client.publish(topic, content, retain=False)
 
-    def is_over() -> bool:
+    def is_done() -> bool:
         left = {worker.name for worker in observer.left_since(start_s)}
         return all(observer.answers[id_] or worker.name in left for id_, worker in asked.items())
 
-    observer.client.signal.wait(is_over, observer.client.runtime.query_timeout_s if timeout_s is None else timeout_s)
+    observer.client.signal.wait(is_done, observer.client.runtime.query_timeout_s if timeout_s is None else timeout_s)
     with observer.client.signal.lock:
         answers = {worker: answer for id_, worker in asked.items() if (answer := observer.answers.pop(id_))}
-        observer.silent |= {id_: worker for id_, worker in asked.items() if worker not in answers}
+        observer.unresponsive |= {id_: worker for id_, worker in asked.items() if worker not in answers}
     snapshot = observer.snapshot()
     return {worker.name: mask_answer(answer, snapshot.report(worker.service)) for worker, answer in answers.items()}
 
 
-def preflight(observer: Observer, signer: Signer, scope: str, values: Mapping[str, Any], **push: Any) -> str:
-    """Return which worker would refuse a push, and why. The text is empty if none objects within a second.
+def preflight(observer: Observer, signer: Signer, scope: str, values: Mapping[str, Any], unset: Iterable[str]) -> None:
+    """Raise ObjectionError if a worker rejects a push, or disconnects while validating it. A timeout is no error.
 
-    Values can end a program. So the workers try them one after the other, until one objects. The first ones have
-    different programs, or different values of the fleet. Others follow, because a worker does not validate what its
-    environment overrides.
+    A value can crash a worker, so workers are queried one at a time until one objects. Workers that differ in schema,
+    groups or journals go first. Similar workers follow, because a worker does not validate a value that its environment
+    overrides.
     """
     report, end_s = observer.snapshot().report(scope), time.monotonic() + observer.client.runtime.query_timeout_s
     kinds: defaultdict[object, list[Worker]] = defaultdict(list)
     for worker in report.find_workers(values):
         kinds[worker.status.schemas, worker.status.groups, worker.status.journals].append(worker)
-    in_turn = filter(None, chain.from_iterable(zip_longest(*kinds.values())))  # the first ones of all kinds, and so on
+    in_turn = filter(None, chain.from_iterable(zip_longest(*kinds.values())))  # Round-robin over the kinds.
     hidden = [str(values[key]) for key, shown in report.mask(values).items() if shown == MASK]
+    removed = tuple(unset)
     for worker in islice(in_turn, MAX_ASKED):
         start_s = time.monotonic()
         if start_s >= end_s:
             break
-        answers = ask(observer, signer, [worker], timeout_s=end_s - start_s, scope=scope, values=values, **push)
+        answers = ask(
+            observer, signer, [worker], timeout_s=end_s - start_s, scope=scope, values=values, removed=removed
+        )
         if not answers and any(other.name == worker.name for other in observer.left_since(start_s)):
-            return f"{worker.name} went offline or restarted while it tried the new values"
+            raise ObjectionError(f"{worker.name} went offline or restarted while it tried the new values")
         if reasons := [f"{r.key or 'the push'}: {r.message}" for answer in answers.values() for r in answer.refused]:
-            # An older class calls a secret a `str`, and its validator can quote the value.
+            # An older class may declare a secret as `str`, and its validator may quote the value.
             reason = reduce(lambda text, secret: text.replace(secret, MASK), filter(None, hidden), "; ".join(reasons))
-            return f"{worker.name} would refuse {reason}"
-    return ""
+            raise ObjectionError(f"{worker.name} would refuse {reason}")
 
 
 def mask_answer(answer: Answer, report: ScopeSchema) -> Answer:
-    """Return an answer with asterisks in place of the secrets of a service."""
-    return _change_values(answer, lambda key, value, _: report.mask({key: value})[key])
+    """Return a response with the service's secrets masked."""
+    return _map_values(answer, lambda key, value, _: report.mask({key: value})[key])
 
 
-def hide_environment(answer: Answer) -> Answer:
-    """Return an answer without the texts that come from the worker itself, for example from its environment."""
-    return _change_values(
-        answer, lambda _, value, source: value if source.startswith(("fleet, ", "default")) else _mask_texts(value)
-    )
+def mask_local_strings(answer: Answer) -> Answer:
+    """Return a response in which strings from a worker's local sources, such as its environment, are masked."""
+    return _map_values(answer, lambda _, value, source: _mask_strings(value) if source is Source.LOCAL else value)
 
 
-def _mask_texts(value: Any) -> Any:
+def _mask_strings(value: Any) -> Any:
     if isinstance(value, dict):
-        return {name: _mask_texts(inner) for name, inner in value.items()}
+        return {name: _mask_strings(inner) for name, inner in value.items()}
     if isinstance(value, list):
-        return list(map(_mask_texts, value))
+        return list(map(_mask_strings, value))
     return MASK if isinstance(value, str) else value
 
 
-def _change_values(answer: Answer, change: Callable[[str, Any, str], Any]) -> Answer:
-    """Return an answer with other values. *change* gets a key, a value and its source."""
+def _map_values(answer: Answer, change: Callable[[str, Any, Source], Any]) -> Answer:
+    """Return a response with every value replaced by `change(key, value, source)`."""
 
-    def change_hidden(key: str, text: str) -> str:  # such as `"sesame" from environment: PASSWORD`
+    def change_hidden(key: str, text: str) -> str:  # For example, `"sesame" from environment: PASSWORD`
         try:
             value, end = json.JSONDecoder().raw_decode(text)
-        except (ValueError, RecursionError):  # Any member of the fleet can invent answers.
+        except (ValueError, RecursionError):  # Any fleet member can forge a response.
             return MASK
-        return json.dumps(change(key, value, text[end:].removeprefix(" from "))) + text[end:]
+        return json.dumps(change(key, value, parse_source(text[end:].removeprefix(" from ")))) + text[end:]
 
     settings = (
-        replace(s, value=change(s.key, s.value, s.source), hides=tuple(change_hidden(s.key, text) for text in s.hides))
+        replace(
+            s,
+            value=change(s.key, s.value, parse_source(s.source)),
+            hides=tuple(change_hidden(s.key, text) for text in s.hides),
+        )
         for s in answer.settings
     )
     return replace(answer, settings=tuple(settings))

@@ -1,6 +1,6 @@
-"""Trying new values with a few workers, before all workers of a service get them.
+"""Canary rollouts: applying new values to some groups before the whole service receives them.
 
-The values are temporary ones in the scopes of groups. So they end by themselves if this computer is lost.
+Each stage is a push with a TTL to a group's scope, so it expires even if the operator's host dies.
 """
 
 import math
@@ -15,7 +15,7 @@ from msgspec.structs import asdict, replace
 from tars_settings.errors import BrokerError, ObjectionError, PushError
 from tars_settings.fleet.fleet import Fleet, departures, require_snapshot
 from tars_settings.fleet.history.log import CANARY_MARGIN_S, Changes
-from tars_settings.fleet.push.pending import PushResult
+from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.snapshot.notes import Note, read_report
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
@@ -28,7 +28,7 @@ PROGRESS_INTERVAL_S = 1.0
 
 
 class Rollout:
-    """New values of a service that some groups have first. At the end of the `with` block, they have them no longer."""
+    """The canary stages of one change to a service. Leaving the `with` block rolls back all stages."""
 
     def __init__(self, fleet: Fleet, service: str, changes: Changes, timeout_s: float) -> None:
         self._fleet = fleet
@@ -36,18 +36,18 @@ class Rollout:
         self._changes = changes
         self._timeout_s = timeout_s
         self._keys = KeySet(changes.values)
-        self._pushes: dict[str, int] = {}
-        """The numbers of the temporary pushes by scope."""
+        self._stages: dict[str, int] = {}
+        """The revision of each stage, by scope."""
         self._known: set[PushId] = set()
-        """The pushes that had set these keys before. A later one means that nobody tries exactly these values."""
+        """The pushes that had set these keys before the rollout. Any other push invalidates the canary."""
         self._before: dict[str, Worker] = {}
-        """The workers by name, as they were before they got the values."""
+        """Each worker's state before it received the values, by name."""
         self._applied_s: dict[str, float] = {}
         """The workers that applied the values, with the start of their first stage on the monotonic clock."""
         self._refused: list[Note] = []
-        """The refusals in the answers to the pushes. A worker with a wrong clock does not report one itself."""
+        """Rejections from the push results. A worker with clock skew does not report its own rejection."""
         self._outcome = f"pushed to {service}"
-        """Why the values of the groups have ended, for the history."""
+        """Why the stages ended, for the history."""
 
     def __enter__(self) -> Self:
         return self
@@ -58,11 +58,11 @@ class Rollout:
         elif cause:
             self._outcome = str(cause) or "the command was interrupted"
         remaining = []
-        for scope, epoch in self._pushes.items():
+        for scope, epoch in self._stages.items():
             try:
-                self._fleet.refresh()  # After Ctrl-C, the push can still be on its way.
+                self._fleet.refresh()  # After Ctrl-C, the push may still be in flight.
                 present = self._fleet.snapshot(scope).assignments(scope)
-                if any(value.epoch == epoch for value in present):  # Others may have replaced it.
+                if any(value.epoch == epoch for value in present):  # Another push may have superseded it.
                     self._fleet.roll_back(scope, epoch, reason=self._outcome)
             except (BrokerError, PushError) as error:
                 remaining.append(f"{scope} keeps the new values until they end by themselves: {error}")
@@ -70,18 +70,20 @@ class Rollout:
             raise BrokerError("; ".join(remaining))
 
     def check(self, group: str) -> None:
-        """Raise PushError if the workers of a group cannot show how the service would work with the values."""
+        """Raise PushError if a group cannot be a canary: it is offline, or overrides one of the keys."""
         scope = f"{self._service}@{group}"
         snapshot = require_snapshot(self._fleet, scope)
         workers = snapshot.workers(scope)
         if not any(worker.is_online or worker.is_silent for worker in workers):
             raise PushError(f"no worker of {scope} is online, so none can try the values: name another group")
-        self._known.update(value.push for value in self._find_values(snapshot, scope))
+        self._known.update(value.push for value in self._assignments(snapshot, scope))
         for value in snapshot.overrides(self._service):
             if self._keys.overlaps(value.key) and any(worker.belongs_to(value.scope) for worker in workers):
                 raise PushError(
                     f"{value.scope} has a value of its own for {value.key}, so it cannot try the one of "
-                    f"{self._service}. Type `tars-settings unset {value.scope} {value.key}`, or name another group"
+                    f"{self._service}",
+                    f"Type `tars-settings unset {value.scope} {value.key}`, or name another group",
+                    separator=". ",
                 )
 
     def dropped_entries(self) -> list[str]:
@@ -96,21 +98,21 @@ class Rollout:
         ]
 
     def push(self, group: str, duration_s: int) -> PushResult:
-        """Let a group use the values for so long, and a little longer. Raises PushError if a value is not used."""
+        """Apply the values to a group for *duration_s* plus a margin. Raises PushError if no worker can use a value."""
         scope = f"{self._service}@{group}"
         reason = with_note(canary_marker(self._service), self._changes.reason)
         changes = replace(self._changes, reason=reason, for_s=duration_s + CANARY_MARGIN_S)
         self._before = {worker.name: worker for worker in self._fleet.snapshot().workers(scope)} | self._before
 
-        def note_number(result: PushResult) -> None:
-            self._pushes[scope] = result.epoch
+        def record_revision(result: PushResult) -> None:
+            self._stages[scope] = result.epoch
 
-        former, start_s = self._pushes.copy(), time.monotonic()
+        previous, start_s = self._stages.copy(), time.monotonic()
         try:
-            options: dict[str, Any] = {"force": True, "timeout_s": self._timeout_s, "on_progress": note_number}
+            options: dict[str, Any] = {"force": True, "timeout_s": self._timeout_s, "on_progress": record_revision}
             result = self._fleet.push(scope, **asdict(changes), **options)
         except PushError:
-            self._pushes = former  # Nothing was pushed, so the number can be that of a colleague.
+            self._stages = previous  # Nothing was pushed, so the revision may belong to another operator.
             raise
         self._applied_s = dict.fromkeys(result.applied, start_s) | self._applied_s
         self._refused += [note for note in result.notes if note.kind == "refused"]
@@ -124,14 +126,11 @@ class Rollout:
         return result
 
     def check_pushes(self) -> FleetSnapshot:
-        """Return the present view, in which the groups try exactly these values.
-
-        Raises PushError if they do not any more, because somebody has changed them.
-        """
-        snapshot = self._fleet.snapshot(*self._pushes)
-        values = [value for scope in self._pushes for value in self._find_values(snapshot, scope)]
-        own = {value.push for value in values if self._pushes.get(value.scope) == value.epoch}
-        ended = self._pushes.keys() - {push.scope for push in own}
+        """Return the current snapshot. Raises PushError if a stage has expired or another push has changed its keys."""
+        snapshot = self._fleet.snapshot(*self._stages)
+        values = [value for scope in self._stages for value in self._assignments(snapshot, scope)]
+        own = {value.push for value in values if self._stages.get(value.scope) == value.epoch}
+        ended = self._stages.keys() - {push.scope for push in own}
         new = [value for value in values if value.push not in self._known | own]
         causes = [f"{author(value)} has changed {value.key} of {value.scope} meanwhile" for value in new]
         causes += [self._describe_end(snapshot, scope) for scope in ended]
@@ -140,46 +139,46 @@ class Rollout:
         return snapshot
 
     def _describe_end(self, snapshot: FleetSnapshot, scope: str) -> str:
-        """Return how the values of a group have ended."""
-        later = [push for push in snapshot.history(scope) if push.epoch > self._pushes[scope]]
-        is_taken_back = any(self._keys.overlaps(key) for push in later for key in (*push.values, *push.unset))
-        if is_taken_back:
+        """Return why a stage is no longer in effect."""
+        later = [push for push in snapshot.history(scope) if push.epoch > self._stages[scope]]
+        is_rolled_back = any(self._keys.overlaps(key) for push in later for key in (*push.values, *push.unset))
+        if is_rolled_back:
             return f"somebody has ended the values of {scope} meanwhile"
         return f"the time of the values of {scope} is over, as if this computer had slept"
 
-    def _find_values(self, snapshot: FleetSnapshot, scope: str) -> list[Assignment]:
-        """Return the values of these keys that apply to workers of a scope."""
+    def _assignments(self, snapshot: FleetSnapshot, scope: str) -> list[Assignment]:
+        """Return the assignments of the rollout's keys that apply to the workers of a scope."""
         values = (value for other in snapshot.scopes(scope) for value in snapshot.assignments(other))
         return [value for value in values if self._keys.overlaps(value.key)]
 
     def watch(self, duration_s: float, on_progress: Callable[[float], object]) -> list[Note]:
-        """Wait for new problems of the workers, and return them. The result is empty if all are fine to the end.
+        """Bake for *duration_s*, and return new problems as soon as any appear. Empty if all workers stay healthy.
 
-        *on_progress* is called with the remaining seconds. Raises BrokerError.
+        *on_progress* is called with the remaining seconds. Raises BrokerError, or PushError as `check_pushes` does.
         """
-        problems = self._refused or self._find_problems(duration_s, on_progress)
+        problems = self._refused or self._bake(duration_s, on_progress)
         if problems:
-            first = problems[0]  # An older class can quote a secret that it refuses.
+            first = problems[0]  # A rejection message can quote a secret, so keep it out of the history.
             text = f"refuses {first.key or 'the whole push'}" if first.kind == "refused" else str(first)
             self._outcome = f"{first.worker} {text}"
         return problems
 
-    def _find_problems(self, duration_s: float, on_progress: Callable[[float], object]) -> list[Note]:
+    def _bake(self, duration_s: float, on_progress: Callable[[float], object]) -> list[Note]:
         end_s, news = time.monotonic() + duration_s, None
         while (remaining_s := end_s - time.monotonic()) > 0:
             snapshot = self.check_pushes()
-            if problems := find_new_problems(self._before, self._workers(snapshot), self._pushes, self._clean_exits()):
+            if problems := find_new_problems(self._before, self._workers(snapshot), self._stages, self._clean_exits()):
                 return problems
             on_progress(remaining_s)
             news = self._fleet.wait_for_news(news, min(remaining_s, PROGRESS_INTERVAL_S))
-        self._fleet.refresh()  # The connection may have been lost meanwhile.
+        self._fleet.refresh()  # The connection may have dropped during the bake time.
         snapshot = self.check_pushes()
         workers = self._workers(snapshot)
         online = {worker.name for worker in workers if worker.is_online}
         lost = [name for name, worker in self._before.items() if worker.is_online and name not in online]
         late = [worker.name for worker in workers if worker.is_online and not snapshot.is_up_to_date(worker)]
         return [
-            *find_new_problems(self._before, workers, self._pushes, self._clean_exits()),
+            *find_new_problems(self._before, workers, self._stages, self._clean_exits()),
             *(Note(name, "left") for name in lost),
             *(Note(name, "late") for name in late),
         ]
@@ -191,7 +190,7 @@ class Rollout:
         return {it.worker.name for it in exits if it.is_clean and counts[it.worker.name] == 1}
 
     def _workers(self, snapshot: FleetSnapshot) -> list[Worker]:
-        return sorted({worker for scope in self._pushes for worker in snapshot.workers(scope)})
+        return sorted({worker for scope in self._stages for worker in snapshot.workers(scope)})
 
 
 def find_new_problems(
@@ -200,32 +199,32 @@ def find_new_problems(
     pushes: Mapping[str, int],
     may_restart: Collection[str] = (),
 ) -> list[Note]:
-    """Return what workers refuse of some pushes, and the problems that they did not have before.
+    """Return the workers' rejections of *pushes*, and the problems that they did not report *before*.
 
     A restart is a problem unless the worker's name is in *may_restart*.
     """
     restarted = [worker.name for worker in workers if has_restarted(before.get(worker.name, worker), worker)]
-    known = {_without_numbers(note) for worker in before.values() for note in read_report(worker)}
+    known = {_fingerprint(note) for worker in before.values() for note in read_report(worker)}
     return [Note(name, "restarted") for name in restarted if name not in may_restart] + [
         note
         for worker in workers
         if worker.is_online
         for note in read_report(worker)
         if (note.kind == "refused" and pushes.get(note.scope) == note.epoch)
-        or (note.kind == "reported" and _without_numbers(note) not in known)
+        or (note.kind == "reported" and _fingerprint(note) not in known)
     ]
 
 
 def has_restarted(before: Worker, worker: Worker) -> bool:
-    """Return whether another process has taken the place of a worker.
+    """Return whether a new process has replaced a worker.
 
-    Workers with earlier releases do not name their process. They may have restarted if they were offline.
+    Older versions do not report a run ID, so going offline counts as a restart for them.
     """
     if not before.is_online:
         return False
     return worker.status.run != before.status.run if worker.is_online else not before.status.run
 
 
-def _without_numbers(note: Note) -> tuple[str, str]:
-    """Return a text that stays the same while `disk: 91% full` becomes `disk: 92% full`."""
+def _fingerprint(note: Note) -> tuple[str, str]:
+    """Return an identity for a problem that stays the same when `disk: 91% full` becomes `disk: 92% full`."""
     return note.worker, re.sub(r"\d+", "", note.message)

@@ -37,7 +37,7 @@ def fetch(model: type[S], timeout_s: float = 5.0) -> S:
         log_no_live_updates(model, config)
         return model()
     require_fleet_source(model, local)
-    client = new_client(config, service, resolve_runtime(config.broker))
+    client = new_client(config.require_fleet(), service, resolve_runtime(config.broker))
     reader = ClientHandler()
     reader.continues_after_fork = False  # Only this thread needs the result, and a forked child does not inherit it.
     client.start(reader)

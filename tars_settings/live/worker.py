@@ -11,7 +11,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from tars_settings.config import FleetConfig, note_host
+from tars_settings.config import CompleteConfig, FleetConfig, note_host
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.client import Client
 from tars_settings.connection.fork import process_lock
@@ -45,7 +45,7 @@ class LocalWorker(ClientHandler):
     """All joined classes of one service in this process. They share one connection and one status."""
 
     def __init__(self, config: FleetConfig, service: str, runtime: Runtime) -> None:
-        self.client = new_client(config, service, runtime)
+        self.client = new_client(config.require_fleet(), service, runtime)
         self.config = config
         self.service = service
         self.bindings: tuple[Binding[Any], ...] = ()
@@ -301,10 +301,8 @@ def log_no_live_updates(model: type[Settings], config: FleetConfig) -> None:
         )
 
 
-def new_client(config: FleetConfig, service: str, runtime: Runtime) -> Client:
+def new_client(config: CompleteConfig, service: str, runtime: Runtime) -> Client:
     """Return a client for the journals of a service. Raises ConfigurationError."""
-    assert config.broker
-    assert config.fleet_key
     return Client(
         BrokerAddress.parse(config.broker),
         f"{service}-{config.instance}",

@@ -161,7 +161,7 @@ class FleetKey(Struct, frozen=True):
             name, _, encoded = part.strip().partition(":")
             data = _from_base64(encoded)
             if not (name == ALL or is_name(name)) or len(data) != (64 if name == ALL else 96):
-                raise ConfigurationError("not a fleet key: copy it again from `tars-settings keys worker _all`")
+                raise ConfigurationError("not a fleet key", "copy it again from `tars-settings keys worker _all`")
             if read_keys and (root, service) != (data[:32].hex(), name):
                 raise ConfigurationError("the two fleet keys belong to different fleets or services")
             root, service = data[:32].hex(), name
@@ -172,7 +172,7 @@ class FleetKey(Struct, frozen=True):
         """Return a copy that pins these comma-separated root ids. Raises ConfigurationError if one is invalid."""
         ids = tuple(part.strip() for part in text.split(","))
         if not all(re.fullmatch("[0-9a-f]{32}", root_id) for root_id in ids):
-            raise ConfigurationError("not the id of a root key: copy it again from `tars-settings keys worker _all`")
+            raise ConfigurationError("not the id of a root key", "copy it again from `tars-settings keys worker _all`")
         return replace(self, later_roots=ids)
 
     def __str__(self) -> str:

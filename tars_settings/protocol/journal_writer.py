@@ -85,8 +85,9 @@ def check_grants(store: JournalStore, scope: str, signer: Signer, keys: Iterable
     writer = store.trust.writers.get(signer.key_id)
     if writer is None:
         raise PushError(
-            "the fleet's trust document does not list your writer key. Type `tars-settings keys new`, and send the "
-            "line that it shows to the owner of the root key"
+            "the fleet's trust document does not list your writer key",
+            "Type `tars-settings keys new`, and send the line that it shows to the owner of the root key",
+            separator=". ",
         )
     for key in keys:
         if not is_key(to_journal_key(key)):

@@ -37,7 +37,12 @@ _CONSTRAINTS = {
     "str": {"min_length": "min_length", "max_length": "max_length"},
     "list": {"min_length": "min_items", "max_length": "max_items"},
 }
-_LIST = """a list such as a,b or '["a","b"]' in single quotation marks"""
+_LIST = """a list such as a,b or ["a","b"]"""
+_IN_SHELL = {
+    **dict.fromkeys(("list", "tuple"), """a list such as a,b or '["a","b"]' in single quotation marks"""),
+    "dict": """an object such as '{"a": 1}' in single quotation marks""",
+}
+"""The entries of `_EXPECTED` whose examples need quoting in a shell."""
 _EXPECTED = {
     "int": "a whole number such as 16000",
     "float": "a number such as 0.5",
@@ -46,7 +51,7 @@ _EXPECTED = {
     "string": "text: write it in quotation marks",
     "list": _LIST,
     "tuple": _LIST,
-    "dict": """an object such as '{"a": 1}' in single quotation marks""",
+    "dict": """an object such as {"a": 1}""",
     "time_delta": "a duration such as 10m or PT10M",
     "datetime": "a time such as 2026-01-31T23:59:00Z",
     "date": "a date such as 2026-01-31",
@@ -75,7 +80,7 @@ class ValueValidator:
             return value
         return self._validator.validate_python(value)
 
-    def validation_error(self, value: Any, secret_name: str = "") -> str | None:
+    def validation_error(self, value: Any, secret_name: str = "", *, for_shell: bool = True) -> str | None:
         """Return an error message such as `must be at most 1`, or None if the value appears valid.
 
         The message quotes a short string, unless its type, its content or *secret_name* marks it as secret.
@@ -85,7 +90,8 @@ class ValueValidator:
         except ValueError as error:
             is_short = isinstance(value, str) and 0 < len(value) <= MAX_SHOWN_LENGTH
             is_shown = is_short and mask_value(value, self._is_secret, secret_name) == value
-            return (_format_error(error) + (f", not {value!r}" if is_shown else ""))[:MAX_STATUS_TEXT_LENGTH]
+            message = _format_error(error, for_shell) + (f", not {value!r}" if is_shown else "")
+            return message[:MAX_STATUS_TEXT_LENGTH]
         return None
 
     def _union(self, parts: Sequence[Schema], depth: int) -> Any:
@@ -125,22 +131,25 @@ class ValueValidator:
         return {"type": "typed-dict-field", "schema": type_, "required": is_required, "validation_alias": aliases}
 
 
-def validation_error(schema: Schema, key: str, value: Any) -> str | None:
+def validation_error(schema: Schema, key: str, value: Any, *, for_shell: bool = True) -> str | None:
     """Validate a value against one schema. Return the error message, or None if the value appears valid."""
     parts = schema.find(key)
     if parts and is_ambiguous(parts, value):
         return f"cannot be a {type(value).__name__}: workers would take it for another type. Push a text or a number"
-    return ValueValidator(parts).validation_error(encode_value(key, value), schema.secret_name(key))
+    return ValueValidator(parts).validation_error(
+        encode_value(key, value), schema.secret_name(key), for_shell=for_shell
+    )
 
 
-def _format_error(error: Any) -> str:
+def _format_error(error: Any, for_shell: bool) -> str:
     """Format a pydantic ValidationError as one message. Each member of a union can contribute an error."""
     texts = []
     for line in error.errors(include_url=False, include_input=False, include_context=False)[:MAX_OPTIONS]:
         message = re.sub("^[A-Z][a-z]+ should ", "must ", line["msg"]).partition(" after validation")[0]
         message = message.replace("greater than or equal to", "at least").replace("less than or equal to", "at most")
         if line["type"].endswith(("type", "parsing", "from_float", "inexact")):
-            expected = next((text for kind, text in _EXPECTED.items() if line["type"].startswith(kind)), "")
+            examples = _EXPECTED | _IN_SHELL if for_shell else _EXPECTED
+            expected = next((text for kind, text in examples.items() if line["type"].startswith(kind)), "")
             message = f"must be {expected}" if expected else message
         place = [f"item {part + 1}" if isinstance(part, int) else part for part in line["loc"] if part != "|"]
         if line["type"] == "missing":

@@ -88,9 +88,8 @@ def open_last_known_good(
     """Open the store of last-known-good assignments. A process that saves must pass a unique *process_name*."""
     from tars_settings.storage.last_known_good import LastKnownGood
 
-    assert config.fleet_key
     return LastKnownGood(
-        config.fleet_dir / LAST_KNOWN_GOOD, config.fleet_key.keys_for(service), process_name, sync=sync
+        config.fleet_dir / LAST_KNOWN_GOOD, config.require_fleet_key().keys_for(service), process_name, sync=sync
     )
 
 

@@ -1,4 +1,4 @@
-"""A fleet without a broker and without a network."""
+"""An in-memory fleet for tests. It needs no broker or network."""
 
 import math
 import os
@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import ExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Self, TypeVar
+from typing import Any, TypeVar
 from unittest.mock import patch
 
 from tars_settings.config import DEFAULT_TOPIC_PREFIX, PREFIX, resolve_config
@@ -17,8 +17,9 @@ from tars_settings.connection.fork import clients, process_lock
 from tars_settings.connection.runtime import Runtime, use_runtime
 from tars_settings.fleet.create import create_keys
 from tars_settings.fleet.fleet import Fleet
-from tars_settings.fleet.push.pending import PushResult
 from tars_settings.fleet.push.publisher import TIMEOUT_S
+from tars_settings.fleet.push.result import PushResult
+from tars_settings.fleet.session import Session
 from tars_settings.live.live import Live
 from tars_settings.protocol.names import Topics
 from tars_settings.settings.model import Settings
@@ -31,14 +32,14 @@ S = TypeVar("S", bound=Settings)
 DEFAULT_INSTANCE = "test"
 
 _open_fleets: list["InMemoryFleet"] = []
-"""In the order of opening. The environment variables point to the last one."""
+"""In the order in which they were opened. The environment variables point to the last one."""
 
 
 class InMemoryFleet(Fleet):
-    """A new fleet in the memory of this process, as its operator sees it.
+    """A new, empty fleet in this process's memory, with the operator API of `Fleet`.
 
-    Use it as `with InMemoryFleet() as fleet:`. Inside the block, the `TARS_SETTINGS_*` variables name this fleet, so
-    `join`, `fetch` and `Fleet` use it. At the end, all settings that joined it are closed.
+    Use it as `with InMemoryFleet() as fleet:`. While it is open, the `TARS_SETTINGS_*` environment variables point to
+    it, so `join`, `fetch` and `Fleet` use it. Closing it also closes all settings that joined it.
 
     By default, pushes to a scope get the revisions 1, 2, 3, however slow the test is. With *manual_clock*, time stands
     still except for `advance`, and revisions follow the production rule on that clock.
@@ -52,7 +53,6 @@ class InMemoryFleet(Fleet):
         self.broker = InMemoryBroker(self._name)
         self.broker.retained[topics.trust] = self._keys.trust
         self._files = TemporaryDirectory()
-        Path(self._files.name, DEFAULT_INSTANCE).mkdir(mode=0o700)
         self._joined: dict[tuple[type[Settings], str], Live[Any]] = {}
         self._cleanup = ExitStack()
         variables = self.environment(DEFAULT_INSTANCE) | {PREFIX + "WRITER_KEY": str(self._keys.writer)}
@@ -70,19 +70,21 @@ class InMemoryFleet(Fleet):
         )
         super().__init__(resolve_config({}, {**os.environ, **variables}), runtime=runtime)
 
-    def __enter__(self) -> Self:
+    def _start_session(self) -> Session:
+        for directory in (Path(self._files.name), Path(self._files.name, DEFAULT_INSTANCE)):
+            directory.mkdir(mode=0o700, exist_ok=True)  # Closing deletes both.
         self._earlier_lives = lives.copy()
-        super().__enter__()
+        session = super()._start_session()
         self._cleanup.enter_context(use_runtime(self._url, self._runtime))
         self._variables.start()
         _open_fleets.append(self)
-        return self
+        return session
 
-    def __exit__(self, *exc_info: object) -> None:
+    def _end_session(self, session: Session) -> None:
         self._restore_environment()
         for live in self._own_lives():
             live.close()
-        super().__exit__(*exc_info)
+        super()._end_session(session)
         self._wait_for_closed_clients()  # They write to the directory until they stop.
         self._cleanup.close()
         self._files.cleanup()
@@ -94,7 +96,7 @@ class InMemoryFleet(Fleet):
         variables = {
             "BROKER": self._url,
             "FLEET_KEY": str(self._keys.fleet),
-            "ROOT_ID": "",  # A developer can belong to a real fleet.
+            "ROOT_ID": "",  # The developer's environment may set it for a real fleet.
             "INSTANCE": instance,
             "GROUPS": ",".join(groups),
             "STATE_DIR": os.path.join(self._files.name, instance),
@@ -123,9 +125,9 @@ class InMemoryFleet(Fleet):
         return live
 
     def push(self, scope: str, values: Mapping[str, Any] | None = None, **options: Any) -> PushResult:
-        """Change settings as `Fleet.push` does. When this returns, `live.current` has the new values.
+        """Change settings as `Fleet.push` does. When this returns, `live.current` holds the new values.
 
-        The service need not have workers yet: those that join later get the values.
+        The service need not have workers yet. Workers that join later receive the values.
         """
         for live in self._own_lives():
             live.wait_until_ready(TIMEOUT_S)

@@ -10,7 +10,7 @@ from msgspec.structs import asdict, replace
 
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.history.log import Changes, PastPush
-from tars_settings.fleet.push.pending import PushResult
+from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.snapshot.masking import mask_pushes, masked_history, masked_settings
 from tars_settings.fleet.snapshot.notes import Note, describe_problems
 from tars_settings.fleet.snapshot.settings import Setting

@@ -1,6 +1,5 @@
 """The state that the web UI renders for one scope. Long lists of workers are truncated and counted."""
 
-import re
 from collections.abc import Iterable, Sequence
 from typing import Any
 
@@ -8,9 +7,8 @@ from msgspec.structs import asdict, replace
 
 from tars_settings.errors import ConfigurationError, ObjectionError, PushError
 from tars_settings.fleet.credentials import without_login
-from tars_settings.fleet.fleet import Fleet
+from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.history.log import for_all_at
-from tars_settings.fleet.in_use import ask_worker
 from tars_settings.fleet.snapshot.notes import Note, to_note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import mask_value
@@ -32,8 +30,6 @@ from tars_settings.ui.answers import (
 MAX_WORKERS = 100
 """The maximum number of workers listed. The rest can be found by searching."""
 MAX_PROBLEMS = 100
-_SHELL_QUOTES = re.compile("'([^']*)' in single quotation marks")
-"""A part of errors for the command line. On the page, no shell removes quotation marks."""
 
 
 def describe_page(
@@ -97,7 +93,7 @@ def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str
         fleet.check_grants(scope, values)
         fleet.check(scope, values, ask=False)
     except (ConfigurationError, PushError) as error:
-        text = _SHELL_QUOTES.sub(r"\1", str(error).removeprefix(f"{key} "))
+        text = error.message.removeprefix(f"{key} ")
         return {"error": text, "can_force": isinstance(error, ObjectionError)}
     return {"error": "", "meaning": write_text(snapshot.schema(scope), key, values[key])}
 

@@ -15,9 +15,8 @@ from starlette.exceptions import HTTPException
 from starlette.responses import StreamingResponse
 
 from tars_settings.errors import PushError
-from tars_settings.fleet.fleet import Fleet, require_snapshot
+from tars_settings.fleet.fleet import Fleet, ask_worker, require_snapshot
 from tars_settings.fleet.history.log import PastPush
-from tars_settings.fleet.in_use import ask_worker
 from tars_settings.fleet.snapshot.diff import parse_edits
 from tars_settings.fleet.snapshot.masking import masked_history, masked_settings
 from tars_settings.limits import MAX_INTEGER

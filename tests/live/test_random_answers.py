@@ -10,7 +10,7 @@ from pydantic import AliasChoices, BaseModel, Field, model_validator
 
 from tars_settings import Live, Settings, join
 from tars_settings.errors import PushError
-from tars_settings.fleet.in_use import ask_worker
+from tars_settings.fleet.fleet import ask_worker
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.testing import InMemoryFleet
 from tests.support.waiting import wait_until

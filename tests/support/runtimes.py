@@ -26,6 +26,6 @@ class SkewedClock:
 
 def change_runtime(member: Fleet | Live[Any], **changes: Any) -> None:
     """Replace fields in the runtime of one running operator or worker."""
-    owner = member._observer if isinstance(member, Fleet) else member._worker
+    owner = member._session if isinstance(member, Fleet) else member._worker
     assert owner
     owner.client.runtime = replace(owner.client.runtime, **changes)

@@ -12,12 +12,12 @@ from msgspec import Struct
 
 from tars_settings.cli.command import command
 from tars_settings.cli.output import Result
-from tars_settings.config import NAMES, PREFIX, FleetConfig
+from tars_settings.config import ENVIRONMENT_FILE, NAMES, PREFIX, CompleteConfig, FleetConfig
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
 from tars_settings.connection.retained import write_retained
 from tars_settings.errors import BrokerError, TarsSettingsError
-from tars_settings.fleet.credentials import ENVIRONMENT_FILE, ROOT_KEY_FILE, load_operator_config
+from tars_settings.fleet.credentials import ROOT_KEY_FILE, load_operator_config
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import ALL, Topics
@@ -100,10 +100,8 @@ def _check_files(config: FleetConfig) -> Finding:
     return Finding("local files", True, text.format(directory))
 
 
-def _check_broker(config: FleetConfig) -> Iterator[Finding]:
+def _check_broker(config: CompleteConfig) -> Iterator[Finding]:
     """Check the connection and the ACLs for each kind of topic. Raises BrokerError if the broker is unreachable."""
-    assert config.broker
-    assert config.fleet_key
     address, topics = BrokerAddress.parse(config.broker), Topics(config.prefix)
     service = "doctor" if config.fleet_key.service == ALL else config.fleet_key.service
     name = os.urandom(16).hex()

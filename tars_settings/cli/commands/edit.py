@@ -22,9 +22,8 @@ from tars_settings.cli.options import (
 from tars_settings.cli.output import UNCHANGED, Result, confirm, warn
 from tars_settings.cli.pushing import preflight, push_and_wait
 from tars_settings.errors import PushError, TarsSettingsError
-from tars_settings.fleet.fleet import require_snapshot
+from tars_settings.fleet.fleet import ask_worker, require_snapshot
 from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.in_use import ask_worker
 from tars_settings.fleet.snapshot.diff import parse_edits
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.settings import Setting

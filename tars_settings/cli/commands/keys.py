@@ -94,9 +94,10 @@ def remove(name: str) -> Result:
         fleet.keys.remove(name)
         after = fleet.snapshot()
         changed = [service for service in before.services() if after.values(service) != before.values(service)]
+        problems = fleet.keys.problems
     notes = [f"Settings of {service} changed meanwhile: look at its history." for service in changed]
     text = f"{name} cannot change settings any more."
-    return Result({"name": name, "changed": changed}, [text], [*notes, *fleet.keys.problems, _read_access_note(name)])
+    return Result({"name": name, "changed": changed}, [text], [*notes, *problems, _read_access_note(name)])
 
 
 def _parse_day(_ctx: click.Context, _param: click.Parameter, text: str | None) -> date | None:

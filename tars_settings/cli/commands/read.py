@@ -22,8 +22,7 @@ from tars_settings.cli.options import (
 )
 from tars_settings.cli.output import Result, Table, format_time
 from tars_settings.cli.usage import UsageError
-from tars_settings.fleet.fleet import require_snapshot
-from tars_settings.fleet.in_use import ask_worker
+from tars_settings.fleet.fleet import ask_worker, require_snapshot
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.protocol.names import ALL, overlap
 from tars_settings.text import author, to_text

@@ -92,8 +92,9 @@ class RollbackPlanner:
     def _require_listed(self, epoch: int) -> None:
         if all(push.epoch != epoch for push in self.history):
             raise PushError(
-                f"there is no push {epoch} to {self.scope}, or it is no longer known. "
-                f"`tars-settings history {self.scope}` lists them"
+                f"there is no push {epoch} to {self.scope}, or it is no longer known",
+                f"`tars-settings history {self.scope}` lists them",
+                separator=". ",
             )
 
     def _require_complete(self, epoch: int, moment: str) -> None:

@@ -1,5 +1,5 @@
-"""The life of a push: preparing the delta, publishing it, waiting for acknowledgements, and its result."""
+"""The stages of a push: preparing the delta, signing and publishing it, and collecting acknowledgements."""
 
 # Released import paths.
-from tars_settings.fleet.push.pending import PushResult as PushResult
-from tars_settings.fleet.push.pending import WorkerKey as WorkerKey
+from tars_settings.fleet.push.result import PushResult as PushResult
+from tars_settings.fleet.push.result import WorkerKey as WorkerKey

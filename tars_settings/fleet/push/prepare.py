@@ -1,7 +1,8 @@
-"""Entries of dicts whose names no field can have, such as `quotas.living-room`, in a fleet with earlier releases.
+"""Turning requested changes into a delta that every worker of the scope can read.
 
-Each entry is a key of its own. Releases before 0.4.0 only know the whole dict: their workers do not read such an entry,
-and their operators do not replace it.
+A dict entry whose name is not a valid field name, such as `quotas.living-room`, is normally pushed as its own key.
+Versions before 0.4.0 know only the whole dict: their workers ignore such an entry, and their operators do not replace
+it. Where single entries are unsupported, the push contains the whole dict instead.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -11,21 +12,63 @@ from typing import Any
 from msgspec import UNSET
 
 from tars_settings.errors import PushError
+from tars_settings.fleet.credentials import login_name
+from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.snapshot.settings import Setting
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.limits import MAX_REASON_LENGTH
+from tars_settings.protocol.entries import tombstones
+from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment, look_up, merge, put
 from tars_settings.protocol.names import ENTRY, is_at_or_above, is_entry, is_key, join_names, names_in, to_journal_key
+from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.protocol.trust import Writer
+from tars_settings.schema.encoding import encode_value
+
+
+def prepare_delta(
+    snapshot: FleetSnapshot, scope: str, changes: Changes, writer: Writer | None, now_unix_s: float, by: str = ""
+) -> Delta:
+    """Return the delta for *changes*, without a revision. Raises PushError if they are empty or cannot be encoded."""
+    values, unset = make_compatible(snapshot, scope, changes.values, changes.unset, writer)
+    if not (values or unset):
+        raise PushError("there is nothing to change")
+    for name, text in {"reason": changes.reason, "name of the person": by}.items():
+        if len(text) > MAX_REASON_LENGTH:
+            raise PushError(f"the {name} has {len(text)} characters: write at most {MAX_REASON_LENGTH}")
+    values = {key: encode_value(key, value) for key, value in values.items()}
+    removed = tuple(
+        dict.fromkeys((*unset, *tombstones(values, unset, snapshot.pushes.store.stored_assignments(scope))))
+    )
+    schema = snapshot.report(scope)
+    schema.check_masks(values)
+    # A cancellation is dated 0, so that it has expired on arrival whatever a worker's clock says.
+    at, pushed_at = (0, int(now_unix_s)) if changes.for_s == CANCEL_TTL_S else (int(now_unix_s), 0)
+    secrets = schema.find_secrets_to_sign({*values, *(assignment.key for assignment in snapshot.assignments(scope))})
+    return Delta(0, at, by or login_name(), changes.reason, values, removed, changes.for_s, pushed_at, secrets)
+
+
+def make_compatible(
+    snapshot: FleetSnapshot, scope: str, values: Mapping[str, Any], unset: Iterable[str], writer: Writer | None
+) -> tuple[Mapping[str, Any], Sequence[str]]:
+    """Return *values* and *unset* in a form that every known worker of the scope can read. Raises PushError."""
+    unset = list(unset)
+    obstacle = why_entries_unsupported(scope, (*values, *unset), snapshot.workers(scope), writer)
+    if not obstacle:
+        return values, unset
+    own, settings = snapshot.assignments(scope), snapshot.settings(scope)
+    return collapse_entries(values, unset, own, snapshot.values(scope), settings, obstacle)
 
 
 def why_entries_unsupported(scope: str, keys: Iterable[str], workers: Iterable[Worker], writer: Writer | None) -> str:
-    """Return why a push to a scope cannot contain single entries, or an empty text. *writer* makes the push."""
+    """Return why *writer* cannot push single dict entries to a scope, or an empty string if it can."""
     entries = list(filter(is_entry, keys))
     if not entries:
         return ""
     reasons = [f"{worker.name} has an earlier release" for worker in workers if not worker.status.entries]
     reasons += [f"{key} is too long" for key in entries if not is_key(to_journal_key(key))]
-    if writer and not writer.may_set(scope, ENTRY):  # Earlier releases would ignore the whole push.
+    if writer and not writer.may_set(scope, ENTRY):  # Older versions would ignore the whole push.
         reasons.append("your writer key may only change some settings")
     return reasons[0] if reasons else ""
 
@@ -38,14 +81,14 @@ def collapse_entries(
     settings: Iterable[Setting],
     obstacle: str,
 ) -> tuple[dict[str, Any], list[str]]:
-    """Return a push that every release reads: it has whole dicts in place of single entries.
+    """Return the values and removed keys of a push, with single entries replaced by whole dicts.
 
-    A dict has the values of *own*, the assignments of the scope, and not those of other scopes. *pushed* are the values
-    of all scopes that apply. Raises PushError, with the result of `why_entries_unsupported`, if workers would lose entries of the
-    default.
+    Each dict is built from *own*, the scope's own assignments, so that inherited entries are not copied. *pushed* holds
+    the merged values of all scopes that apply. Raises PushError, citing *obstacle*, if workers would lose entries of
+    the dict's default.
     """
-    changes = _sort(values, removed)
-    dicts = {_dict_around(key) for key, _ in changes if is_entry(key)}
+    changes = _ordered_changes(values, removed)
+    dicts = {_enclosing_dict(key) for key, _ in changes if is_entry(key)}
     if lost := [key for key in sorted(dicts) for setting in settings if _has_default_entries(setting, key, pushed)]:
         raise PushError(
             f"{obstacle}, so {lost[0]} can only be pushed as a whole, and would lose the entries of its default. "
@@ -59,20 +102,20 @@ def collapse_entries(
     return plain | joined, [key for key in removed if not is_entry(key) and key not in joined]
 
 
-def _sort(values: Mapping[str, Any], removed: Iterable[str]) -> Sequence[tuple[str, Any]]:
-    """Return changes in the order in which they apply. The value of a removed key is UNSET."""
+def _ordered_changes(values: Mapping[str, Any], removed: Iterable[str]) -> Sequence[tuple[str, Any]]:
+    """Return the changes in the order in which they apply. A removed key has the value UNSET."""
     return sorted((dict.fromkeys(removed, UNSET) | dict(values)).items(), key=lambda change: change[0])
 
 
-def _dict_around(key: str) -> str:
-    """Return the key of the dict that every release knows: `devices` for `devices.living-room.interval`."""
+def _enclosing_dict(key: str) -> str:
+    """Return the enclosing key that every version supports: `devices` for `devices.living-room.interval`."""
     names = names_in(key)
-    uppers = (join_names(names[:length]) for length in range(1, len(names) + 1))
-    return [names[0], *takewhile(lambda upper: not is_entry(upper), uppers)][-1]
+    prefixes = (join_names(names[:length]) for length in range(1, len(names) + 1))
+    return [names[0], *takewhile(lambda prefix: not is_entry(prefix), prefixes)][-1]
 
 
 def _has_default_entries(setting: Setting, key: str, pushed: Mapping[str, Any]) -> bool:
-    """Return whether workers use entries of a dict that nobody has pushed."""
+    """Return whether workers use entries of a dict that were never pushed."""
     if not is_at_or_above(setting.info.key, key):
         return False
     inner, known = key.removeprefix(setting.info.key).removeprefix("."), look_up(pushed, key)

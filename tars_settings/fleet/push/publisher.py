@@ -1,4 +1,4 @@
-"""Publishing one push after the other: each needs the next number, and so all earlier pushes of its scope (rule W1)."""
+"""Serializing pushes. A push needs the next revision, so it must first see all earlier pushes to its scope (W1)."""
 
 import math
 import time
@@ -14,7 +14,8 @@ from msgspec.structs import replace
 from tars_settings.config import FleetConfig
 from tars_settings.errors import BrokerError, ConfigurationError, ConflictError, StorageError
 from tars_settings.fleet.observer import Observer
-from tars_settings.fleet.push.pending import PendingPush, PushResult
+from tars_settings.fleet.push.pending import PendingPush
+from tars_settings.fleet.push.result import PushResult
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.epochs import UNSEEN_PUSHES, last_epoch, next_epoch, next_order
 from tars_settings.protocol.journal import Delta
@@ -29,14 +30,14 @@ from tars_settings.text import author
 
 TIMEOUT_S = 10.0
 LATE_FACTOR = 10
-"""How much longer than a catch-up a stored message may need."""
+"""How long to wait for a late retained message, as a multiple of the catch-up's duration."""
 MAX_LATE_S = 2.0
 
 OnProgress = Callable[[PushResult], object]
 
 
 class Publisher:
-    """Publishes the pushes of this host. It knows what the broker had lost when this process began."""
+    """Assigns revisions to this host's pushes and publishes them, one at a time."""
 
     def __init__(self, observer: Observer, config: FleetConfig) -> None:
         self._client = observer.client
@@ -44,15 +45,17 @@ class Publisher:
         self._lock_path = config.state_dir / "push.lock"
         self._repaired_path = config.fleet_dir / "repaired-topics"
         self._repaired_topics: set[str] = set()
-        """Topics to which workers can have newer pushes than this host, because the broker had lost some. The command
-        that notices it may only read, so the next one must know it too."""
+        """Topics that the broker had lost, on which workers may hold newer pushes than this host.
+
+        The set is saved to disk, because the command that notices the loss may not be the one that pushes.
+        """
         self._complete_s = math.inf
-        """When everything has arrived that the broker had at the beginning."""
+        """The monotonic time by which all messages that were retained at startup have arrived."""
 
     def start(self) -> None:
-        """Read everything that the broker has, and publish at once what it has lost.
+        """Catch up with the broker, and immediately republish whatever it has lost.
 
-        A command ends before it would be its turn to repair (P1). Raises BrokerError or ConfigurationError.
+        A command would exit before its turn to repair (P1). Raises BrokerError or ConfigurationError.
         """
         self._check_fleet_key()
         self._catch_up(self.is_stored)
@@ -73,7 +76,7 @@ class Publisher:
                 )
 
     def is_stored(self) -> bool:
-        """Return whether the broker has everything that this host has."""
+        """Return whether the broker has stored every message that this host holds."""
         store = self._observer.store
         return all(map(self._client.peer.is_stored, (store.topics.trust, *store.journal_topics())))
 
@@ -86,22 +89,21 @@ class Publisher:
         seen_epoch: int | None,
         on_progress: OnProgress,
     ) -> tuple[PendingPush, bool]:
-        """Publish a delta with the next number, and return the push.
+        """Publish a delta with the next revision. Return the push, and whether it only repeats the latest one.
 
-        If the last push was the same, publish nothing, and return that push and True.
-
-        Raises the errors of `Fleet.push`. Then nothing was published.
+        A repeated push is not published again. Raises the same errors as `Fleet.push`, in which case nothing was
+        published.
         """
         with exclusive(self._lock_path, TIMEOUT_S):
             self._read_earlier_pushes(scope, signer.key_id)
-            self._check_order(scope, delta, expect_epoch, seen_epoch)
+            self._check_preconditions(scope, delta, expect_epoch, seen_epoch)
             store = self._observer.store
             journals, topics = store.journals(scope), store.topics
             repaired = {topic for topic in self._repaired_topics if topic.startswith(topics.journal(scope, ""))}
-            if not journals:  # The broker has lost them too, if it had no trust document.
+            if not journals:  # A broker that lost the trust document may have lost this scope too.
                 repaired |= self._repaired_topics & {topics.trust}
-            # After the broker has lost messages, workers can have newer pushes than this host.
-            last = None if repaired else find_repeated(store, scope, signer.key_id, delta)
+            # After a loss on the broker, the latest push that this host knows may not be the latest one.
+            last = None if repaired else _find_duplicate(store, scope, signer.key_id, delta)
             if last and not self._observer.snapshot().is_worth_repeating(scope, last):
                 return PendingPush(self._observer, signer, scope, last), True
             epoch = next_epoch(
@@ -113,12 +115,12 @@ class Publisher:
             delta = replace(delta, epoch=epoch, after=last_known if last_known < epoch - 1 else 0)
             delta = replace(delta, order=next_order(store, scope, delta.time or delta.at))
             push = PendingPush(self._observer, signer, scope, delta)
-            on_progress(PushResult(scope, epoch, is_stored=False))  # From now on, the push can be in force.
+            on_progress(PushResult(scope, epoch, is_stored=False))  # From here on, the push may take effect.
             push.publish()
             return push, False
 
     def _read_earlier_pushes(self, scope: str, writer_id: str) -> None:
-        """Read what the broker has now. Raises an error if nothing must be pushed."""
+        """Catch up on a scope. Raises BrokerError or ConfigurationError if it is not safe to push."""
         store = self._observer.store
         topic = store.topics.journal(scope, writer_id)
         topics = [store.topics.journal(scope, writer) for writer in store.trust.writers]
@@ -130,13 +132,14 @@ class Publisher:
         if denials := self._client.peer.denials(scope):
             raise BrokerError(f"nothing was pushed, because earlier pushes are unknown: {'; '.join(denials)}")
 
-    def _check_order(self, scope: str, push: Delta, expect_epoch: int | None, seen_epoch: int | None) -> None:
-        """Raise ConflictError if somebody has pushed what the person does not know: see `Fleet.push`."""
+    def _check_preconditions(self, scope: str, push: Delta, expect_epoch: int | None, seen_epoch: int | None) -> None:
+        """Raise ConflictError if the `expect_epoch` or `seen_epoch` precondition of `Fleet.push` fails."""
         pushes = self._observer.snapshot().pushes
         if expect_epoch not in (None, last := pushes.last_epoch(scope)):
             raise ConflictError(
-                f"the last push to {scope} has number {last}, not {expect_epoch}. "
-                f"Look at the changes with `tars-settings history {scope}`"
+                f"the last push to {scope} has number {last}, not {expect_epoch}",
+                f"Look at the changes with `tars-settings history {scope}`",
+                separator=". ",
             )
         if seen_epoch is None:
             return
@@ -150,29 +153,29 @@ class Publisher:
             raise ConflictError(f"{names} of {scope} since you looked at it. Nothing was pushed")
 
     def _catch_up(self, has_arrived: Callable[[], object], topics: Iterable[str] = ()) -> None:
-        """Read everything that the broker has, or has on some topics. If something has not arrived, wait longer.
+        """Catch up on *topics* (default: all), then wait a grace period for *has_arrived* to become true.
 
-        Some brokers keep no order between topics, so a missing message can still be on its way.
+        Some brokers do not order messages across topics, so a missing message may still be in flight.
         """
-        patience_s = min(MAX_LATE_S, LATE_FACTOR * self._client.catch_up(TIMEOUT_S, *topics))
-        self._complete_s = min(self._complete_s, time.monotonic() + patience_s)
-        self._client.signal.wait(has_arrived, patience_s)
+        grace_s = min(MAX_LATE_S, LATE_FACTOR * self._client.catch_up(TIMEOUT_S, *topics))
+        self._complete_s = min(self._complete_s, time.monotonic() + grace_s)
+        self._client.signal.wait(has_arrived, grace_s)
 
     def _check_fleet_key(self) -> None:
-        """Raise ConfigurationError if the fleet uses another key. Others could not read what this host writes."""
+        """Raise ConfigurationError if the fleet uses a different key, and so could not decrypt this host's pushes."""
         if problem := self._client.peer.key_problem:
             raise ConfigurationError(problem)
 
 
 def _is_same(value: Assignment, push: Delta) -> bool:
-    """Return whether a push does with a key what has been done already."""
+    """Return whether a push sets or unsets a key exactly as *value* already does."""
     return value.key in push.keys and push.values.get(value.key, UNSET) == (UNSET if value.is_unset else value.value)
 
 
-def find_repeated(store: JournalStore, scope: str, writer_id: str, push: Delta) -> Delta | None:
-    """Return the last push to a scope if its writer pushes the same once more.
+def _find_duplicate(store: JournalStore, scope: str, writer_id: str, push: Delta) -> Delta | None:
+    """Return the latest push to a scope if *push* repeats it and comes from the same writer.
 
-    Otherwise a rollback after a command that was typed twice would change nothing.
+    Without this check, a rollback after running a command twice would change nothing.
     """
     pushes = [
         (delta.epoch, journal.writer_id, delta)
@@ -184,4 +187,4 @@ def find_repeated(store: JournalStore, scope: str, writer_id: str, push: Delta) 
     same = {"epoch": last.epoch, "after": last.after, "at": last.at, "time": last.time, "order": last.order}
     repetition = replace(push, reason=push.reason or last.reason, **same)
     is_same = last_writer_id == writer_id and msgspec.json.encode(repetition) == msgspec.json.encode(last)
-    return last if is_same and push.for_s <= CANCEL_TTL_S else None  # A temporary value begins again.
+    return last if is_same and push.for_s <= CANCEL_TTL_S else None  # Repeating a temporary push restarts its TTL.

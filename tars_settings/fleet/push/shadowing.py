@@ -1,4 +1,4 @@
-"""The values that workers hold in place of a pushed one: those of a stronger scope, or of their environment."""
+"""Reporting the values that override a pushed one: from a scope with higher precedence, or a worker's environment."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cache
@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from tars_settings.errors import TarsSettingsError
 from tars_settings.fleet.history.log import rename
-from tars_settings.fleet.push.pending import PushResult, WorkerKey
+from tars_settings.fleet.push.result import PushResult, WorkerKey
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.merge import effective, look_up, merge
@@ -22,11 +22,11 @@ from tars_settings.text import to_text
 def add_hidden_values(
     result: PushResult, workers: Iterable[Worker], ask: Callable[..., Mapping[str, Answer]]
 ) -> PushResult:
-    """Return a result with the values that the environments of some workers set. *ask* is `Fleet.ask`."""
+    """Return *result* with the environment values that override the push. *ask* is `Fleet.ask`."""
     names, keys = {answer.worker for answer in result.hidden}, {answer.key for answer in result.hidden}
     try:
         answers = ask([worker for worker in workers if worker.name in names], keys)
-    except TarsSettingsError:  # The push is published, so its result must reach the caller.
+    except TarsSettingsError:  # The push is already published, so its result must reach the caller.
         return result
     texts = {(name, used.key): to_text(used.value) for name, answer in answers.items() for used in answer.settings}
     hidden = tuple(replace(answer, message=texts.get((answer.worker, answer.key), "")) for answer in result.hidden)
@@ -36,14 +36,14 @@ def add_hidden_values(
 def add_shadowing(
     result: PushResult, snapshot: FleetSnapshot, keys: Collection[str], departed: Iterable[Worker] = ()
 ) -> PushResult:
-    """Return the result of a push of some keys, with the workers on which a stronger scope overrides them.
+    """Return *result* with the workers on which a scope with higher precedence overrides the pushed *keys*.
 
-    *departed* are workers that have exited, oldest first. The view may no longer list them.
+    *departed* are workers that have exited, oldest first. The snapshot may no longer list them.
     """
 
-    @cache  # Many workers have the same groups.
+    @cache  # Many workers share the same groups.
     def infer(scopes: tuple[str, ...], refused: tuple[Refusal, ...]) -> list[Shadow]:
-        """Return what a worker before 0.5.0 would report."""
+        """Return the shadowed values for a worker that does not report them, as versions before 0.5.0 do not."""
         pushed = (assignment for scope in scopes for assignment in snapshot.pushes.assignments([scope]))
         accepted = [a for a in pushed if not any(refusal.covers(a.scope, a.epoch, a.key) for refusal in refused)]
         renamed = effective(snapshot.with_current_names(accepted, result.scope))

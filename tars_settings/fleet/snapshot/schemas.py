@@ -165,12 +165,18 @@ class ScopeSchema:
             if any(part.local for schema in self.schemas for part in schema.find(key)):
                 text = f"{key} never comes from the fleet: set it in the environment of each worker"
                 raise ObjectionError(text, is_mistake=True)
+        if message := self._describe_errors(values, for_shell=False):
+            raise ObjectionError(message, is_mistake=True, shell_message=self._describe_errors(values, for_shell=True))
+
+    def _describe_errors(self, values: Mapping[str, Any], *, for_shell: bool) -> str:
         found = (
-            (key, validation_error(schema, key, value)) for schema in self.schemas for key, value in values.items()
+            (key, validation_error(schema, key, value, for_shell=for_shell))
+            for schema in self.schemas
+            for key, value in values.items()
         )
-        if errors := list(dict.fromkeys(f"{key} {error}" for key, error in found if error)):
-            more = [f"and {len(errors) - MAX_ERRORS} more errors"] if len(errors) > MAX_ERRORS else []
-            raise ObjectionError("; ".join([*errors[:MAX_ERRORS], *more]), is_mistake=True)
+        errors = list(dict.fromkeys(f"{key} {error}" for key, error in found if error))
+        more = [f"and {len(errors) - MAX_ERRORS} more errors"] if len(errors) > MAX_ERRORS else []
+        return "; ".join([*errors[:MAX_ERRORS], *more])
 
 
 def merge_infos(infos: Sequence[SettingInfo]) -> SettingInfo:

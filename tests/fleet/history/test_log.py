@@ -49,12 +49,12 @@ def test_a_computer_that_was_on_has_all_pushes_and_another_one_says_what_is_miss
         values = [(push.former.get("volume"), push.values["volume"]) for push in office.history("tts-worker")]
         assert values[:4] == [(25, 25), (25, 25), (23, 25), (23, 23)]
         assert office.history("tts-worker")[0] is office.history("tts-worker")[0], "pages ask for it all the time"
-        export = office.export()
+        export, known_in_office = office.export(), known(office)
     with fleet.operator("laptop") as laptop:
         assert len(known(laptop)) < len(expected)
         assert laptop.history_gaps("stt-worker")[0].startswith("stt-worker 2 to ")
     with Fleet(laptop.config, backup=export) as laptop:
-        assert known(laptop) == known(office)
+        assert known(laptop) == known_in_office
         assert laptop.history_gaps("stt-worker") == []
 
 

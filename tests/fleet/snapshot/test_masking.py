@@ -10,7 +10,7 @@ import pytest
 from pydantic import BaseModel, Field, SecretStr, field_validator
 
 from tars_settings import Fleet, Settings
-from tars_settings.fleet.in_use import ask_worker
+from tars_settings.fleet.fleet import ask_worker
 from tars_settings.ui.answers import list_settings
 from tests.support.command_line import Person
 

@@ -80,8 +80,11 @@ def test_no_question_sends_waits_or_writes(
         (Replica, "save"),
         (Path, "write_bytes"),
         (socket.socket, "send"),
-        (tars_fleet._client, "send"),
+        (tars_fleet._session.client, "send"),
     ):
         monkeypatch.setattr(owner, name, forbid)
-    with ThreadPoolExecutor() as executor, tars_fleet._client.signal.lock:  # If this fails, the lock is free first.
+    with (
+        ThreadPoolExecutor() as executor,
+        tars_fleet._session.client.signal.lock,
+    ):  # If this fails, the lock is free first.
         executor.submit(question, view, *arguments).result(timeout=20)

@@ -1,0 +1,148 @@
+"""The outcome of a push, built from the workers' acknowledgements."""
+
+from collections.abc import Collection, Iterable
+from typing import Any
+
+from msgspec import Struct
+from msgspec.structs import asdict
+
+from tars_settings.fleet.snapshot.notes import Note, read_report
+from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.journal import Delta
+from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.names import ALL, KeySet, overlap
+from tars_settings.text import author
+
+NOTE_KINDS = ("refused", "hidden", "unknown", "stronger", "restart")
+"""The reasons why a worker does not use a value yet. Each is a `Note.kind` and a field of `PushResult`."""
+
+
+class WorkerKey(Struct, frozen=True, omit_defaults=True):
+    """A worker that does not use a pushed value, and why."""
+
+    worker: str
+    key: str
+    """Empty if the worker skipped the whole push."""
+    message: str = ""
+
+
+class PushResult(Struct, frozen=True):
+    """The state of a push, and how each worker responded to it."""
+
+    scope: str
+    epoch: int
+    is_stored: bool
+    """Whether the broker has stored the push."""
+    applied: tuple[str, ...] = ()
+    """Workers that use all new values, or applied them and then exited cleanly."""
+    refused: tuple[WorkerKey, ...] = ()
+    """Workers whose settings class rejected a value."""
+    hidden: tuple[WorkerKey, ...] = ()
+    """Workers whose environment overrides a value."""
+    waiting: tuple[str, ...] = ()
+    """Online workers that have not acknowledged yet."""
+    offline: tuple[str, ...] = ()
+    """Workers that will receive the values when they reconnect."""
+    replaced: tuple[Assignment, ...] = ()
+    """Values from newer pushes that supersede these."""
+    conflicts: tuple[str, ...] = ()
+    """Writers that pushed to the same scope concurrently. Check which values took effect."""
+    is_final: bool = False
+    """Whether the previous values did not fit in the message.
+
+    If so, the push cannot be rolled back, and a worker that rejects a value falls back to its default.
+    """
+    unknown: tuple[WorkerKey, ...] = ()
+    """Workers whose settings classes do not define a key. Always empty for a push to `_all`."""
+    is_unchanged: bool = False
+    """Whether the push repeated the latest one. If so, nothing was published, and this is that push's result."""
+    restart: tuple[WorkerKey, ...] = ()
+    """Workers that need a restart to use a value, because the application reads it only at startup."""
+    stronger: tuple[WorkerKey, ...] = ()
+    """Workers on which a scope with higher precedence, such as their group, overrides a value."""
+    left: tuple[str, ...] = ()
+    """Workers that were online and disconnected without acknowledging. The new values may have crashed them."""
+    ended: tuple[Assignment, ...] = ()
+    """Temporary values that this push cancelled early. They do not come back when this push expires."""
+    undeclared: tuple[str, ...] = ()
+    """New keys that are masked because their names look secret, although they are declared as `str`."""
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the broker has stored the push and every online worker has acknowledged it."""
+        return self.is_stored and not self.waiting
+
+    @property
+    def is_ok(self) -> bool:
+        """Whether the push is complete, and `refused`, `replaced` and `left` are all empty."""
+        return self.is_complete and not (self.refused or self.replaced or self.left)
+
+    @property
+    def notes(self) -> list[Note]:
+        """One note for each reason why a worker does not use a value yet."""
+        answers = [Note(a.worker, kind, a.key, a.message) for kind in NOTE_KINDS for a in getattr(self, kind)]
+        return answers + [Note(name, kind) for kind in ("left", "waiting", "offline") for name in getattr(self, kind)]
+
+    @property
+    def online(self) -> set[str]:
+        """The online workers, plus those in `left`."""
+        return {*self.applied, *(note.worker for note in self.notes)} - {*self.offline}
+
+    @property
+    def summary(self) -> str:
+        """How many workers applied the push, such as `2 of 3 workers use it`."""
+        if not self.online:
+            return "no worker is online"
+        later = len({answer.worker for answer in self.restart})
+        part = f", {later} of them after a restart" if later else ""
+        return f"{len(self.applied):,} of {len(self.online):,} workers use it{part}"
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """Warnings about other pushes, undeclared secrets, and a push that cannot be rolled back."""
+        texts = [f"A newer push by {author(a)} sets {a.key}, so that value applies." for a in self.replaced]
+        texts += [f"{writer} pushed at the same moment. Check which values apply." for writer in self.conflicts]
+        texts += [f"This has ended the value of {a.key} that {author(a)} had pushed for some time." for a in self.ended]
+        if self.undeclared:
+            texts.append(
+                f"The name of {', '.join(self.undeclared)} sounds like a secret, so it is masked. In its class, write "
+                'SecretStr, or json_schema_extra={"secret": False} if it is none.'
+            )
+        if self.is_final:
+            texts.append(
+                "The message had no room for the former values, so this push cannot be taken back. "
+                "A worker that refuses a value uses its default."
+            )
+        return tuple(texts)
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return all fields and `is_ok`. `replaced` and `ended` list only keys, because values can be secret."""
+        keys = {name: tuple(assignment.key for assignment in getattr(self, name)) for name in ("replaced", "ended")}
+        return asdict(self) | keys | {"is_ok": self.is_ok}
+
+
+def classify_acks(workers: Collection[Worker], scope: str, push: Delta, others: Iterable[Note]) -> dict[str, Any]:
+    """Group the workers that acknowledged a push by outcome, as keyword arguments for `PushResult`.
+
+    *others* are additional notes that the workers do not report themselves.
+    """
+    keys = KeySet(push.keys)
+    notes = [*others, *(note for worker in workers for note in read_report(worker))]
+    answers = {
+        kind: tuple(
+            WorkerKey(note.worker, note.key, note.message)
+            for note in notes
+            if note.kind == kind and note.scope in ("", scope) and note.epoch in (0, push.epoch)
+            if not note.key or keys.overlaps(note.key)
+        )
+        for kind in NOTE_KINDS
+    }
+    refused = [(answer.worker, answer.key) for answer in answers["refused"]]
+    # If a worker rejected the key, its pending restart belongs to an earlier push.
+    answers["restart"] = tuple(
+        it for it in answers["restart"] if not any(it.worker == w and (not k or overlap(k, it.key)) for w, k in refused)
+    )
+    not_applied = {answer.worker for kind in ("refused", "hidden", "unknown") for answer in answers[kind]}
+    if scope == ALL:
+        answers["unknown"] = ()
+    return answers | {"applied": tuple(worker.name for worker in workers if worker.name not in not_applied)}

@@ -1,0 +1,102 @@
+"""The state that exists only while a `Fleet` is open."""
+
+from collections.abc import Collection, Sequence
+
+from tars_settings.config import CompleteConfig
+from tars_settings.connection.address import BrokerAddress
+from tars_settings.connection.client import Client
+from tars_settings.connection.runtime import Runtime
+from tars_settings.errors import BrokerError, PushError
+from tars_settings.fleet.backup import restore_lines
+from tars_settings.fleet.credentials import MESSAGES_FILE
+from tars_settings.fleet.history.archive import JournalArchive
+from tars_settings.fleet.history.journals import LocalHistory
+from tars_settings.fleet.history.roster import Roster
+from tars_settings.fleet.keys import Keys
+from tars_settings.fleet.observer import Observer
+from tars_settings.fleet.push.publisher import TIMEOUT_S, Publisher
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.protocol.names import Topics, is_scope, service_of
+from tars_settings.protocol.trust import Writer
+from tars_settings.storage.replica import Replica
+
+
+class Session:
+    """An operator's connection to the broker, and the objects that depend on it. A session cannot be reopened.
+
+    The constructor restores *backup*, connects, and blocks until the broker's messages are read. It raises BrokerError
+    or ConfigurationError, and then leaves no connection behind.
+    """
+
+    def __init__(self, config: CompleteConfig, backup: Sequence[bytes], runtime: Runtime) -> None:
+        self.config = config
+        address, topics, sync = BrokerAddress.parse(config.broker), Topics(config.prefix), runtime.sync_to_disk
+        replica = Replica(config.fleet_dir / MESSAGES_FILE, sync=sync)
+        self.roster = Roster(Replica(config.fleet_dir / "record.db", sync=sync), topics.trust)
+        archive = JournalArchive(config.fleet_dir / "log", sync=sync)
+        self._backup_problems = restore_lines(backup, config.fleet_key, topics, replica, archive) if backup else []
+        scopes = topics.find_scopes(replica.load())  # The broker may have lost these scopes.
+        self.client = Client(address, "operator", config.fleet_key, topics, scopes, replica, runtime)
+        self.observer = Observer(self.client, LocalHistory(archive, self.roster, replica))
+        self.publisher = Publisher(self.observer, config)
+        self.keys = Keys(self.observer, config, self.roster)
+        self.client.start(self.observer)
+        try:
+            self._synchronize(is_restore=bool(backup))
+        except BaseException:
+            self.close()
+            raise
+
+    def _synchronize(self, *, is_restore: bool) -> None:
+        self.client.catch_up(TIMEOUT_S)  # Discovers the scopes, whose journals the publisher then reads.
+        if self.observer.store.trust.document is None:
+            raise BrokerError(
+                "the broker has no fleet that belongs to your fleet key. Check the broker's address. "
+                "If the broker has lost its data, start a worker or import a backup"
+            )
+        self.publisher.start()
+        self.roster.load(self.observer.store.cipher, self.keys.writers, self.snapshot().worker_scopes())
+        if is_restore and not self.client.signal.wait(self.publisher.is_stored, TIMEOUT_S):
+            raise BrokerError("the broker does not keep the messages of the backup", "run `tars-settings doctor`")
+
+    def close(self) -> None:
+        """Disconnect from the broker."""
+        self.client.close()
+
+    @property
+    def problems(self) -> Sequence[str]:
+        """The problems of all parts of the session."""
+        return (*self._backup_problems, *self.client.problems, *self.observer.problems(), *self.keys.problems)
+
+    @property
+    def writer(self) -> Writer | None:
+        """This operator's entry in the trust document, or None if the writer key is missing or not listed."""
+        key = self.config.writer_key
+        return self.observer.store.trust.writers.get(key.key_id) if key else None
+
+    def change_token(self) -> object:
+        """Return a value that compares equal to an earlier one as long as nothing has changed."""
+        return self.snapshot(), self.problems
+
+    def snapshot(self, *scopes: str) -> FleetSnapshot:
+        """Return the current snapshot, after subscribing to *scopes* and the scopes that they inherit from."""
+        if scopes:
+            known = self.observer.snapshot()
+            self.subscribe({above for scope in scopes for above in known.scopes_above(scope)})
+        return self.observer.snapshot()
+
+    def subscribe(self, scopes: Collection[str]) -> None:
+        """Subscribe to the scopes that are new to this session, and block until they are read."""
+        for scope in scopes:
+            if not is_scope(scope):
+                raise PushError(f"{scope!r} is not a valid service: write stt-worker, stt-worker@name or _all")
+            self.require_readable(scope)
+        if new_scopes := set(scopes) - self.observer.store.scopes:
+            self.client.add_scopes(new_scopes)
+            self.client.catch_up(TIMEOUT_S)
+
+    def require_readable(self, scope: str) -> None:
+        """Raise PushError if the fleet key is restricted to another service."""
+        if not self.config.fleet_key.keys_for(service_of(scope)):
+            own = self.config.fleet_key.service
+            raise PushError(f"{scope} is not readable with this fleet key, which is for {own}: use the fleet's own key")

@@ -1,0 +1,118 @@
+"""The read methods of `Fleet`, which all delegate to a snapshot. New reads belong on `FleetSnapshot` only."""
+
+from abc import abstractmethod
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from tars_settings.fleet.history.log import Changes, PastPush
+from tars_settings.fleet.snapshot.notes import Note
+from tars_settings.fleet.snapshot.settings import Setting
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.names import ALL
+from tars_settings.schema.model import Schema
+
+
+class Shortcuts:
+    """Single reads. Each call takes a new snapshot, so two calls can see different states of the fleet."""
+
+    @abstractmethod
+    def snapshot(self, *scopes: str) -> FleetSnapshot:
+        """Return the current state of the fleet, including *scopes*."""
+
+    def services(self) -> list[str]:
+        """Return the names of all services that have workers or values."""
+        return self.snapshot().services()
+
+    def workers(self, service: str = ALL) -> list[Worker]:
+        """Return the workers of a service, or of all services."""
+        return self.snapshot().workers(service)
+
+    def values(self, service: str, instance: str = "") -> dict[str, Any]:
+        """Return the nested values that the fleet sets for a service, or for one of its instances or groups."""
+        return self.snapshot(scope := _scope(service, instance)).values(scope)
+
+    def settings(self, service: str, instance: str = "") -> list[Setting]:
+        """Return the settings that a service's classes define, and any others that have a value."""
+        return self.snapshot(scope := _scope(service, instance)).settings(scope)
+
+    def history(self, scope: str) -> list[PastPush]:
+        """Return the change history of a scope, newest first."""
+        return self.snapshot(scope).history(scope)
+
+    def last_epoch(self, scope: str) -> int:
+        """Return the latest revision of a scope, or 0 if nothing was pushed."""
+        return self.snapshot(scope).last_epoch(scope)
+
+    def schema(self, service: str) -> Schema:
+        """Return the JSON Schema of a service, with secret defaults masked."""
+        return self.snapshot().schema(service)
+
+    def notes(self, worker: Worker) -> list[Note]:
+        """Return a worker's problems, then the pushed values that it does not use."""
+        return self.snapshot().notes(worker)
+
+    def mask(self, service: str, values: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the values with their secrets masked."""
+        return self.snapshot().mask(service, values)
+
+    def parse(self, scope: str, texts: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the values to push for user input, such as `10m` for a duration."""
+        return self.snapshot().parse(scope, texts)
+
+    def scopes(self, scope: str = ALL) -> list[str]:
+        """Return the scopes with pushes that apply to a scope's workers, lowest precedence first."""
+        return self.snapshot().scopes(scope)
+
+    def sort_scopes(self, scopes: Iterable[str], scope: str = ALL) -> list[str]:
+        """Return *scopes* as they apply to the workers of *scope*, lowest precedence first."""
+        return self.snapshot().sort_scopes(scopes, scope)
+
+    def overrides(self, scope: str) -> list[Assignment]:
+        """Return the values in other scopes that override this one, lowest precedence first."""
+        return self.snapshot().overrides(scope)
+
+    def inherited(self, scope: str) -> dict[str, Any]:
+        """Return the nested values that would apply if the scope set nothing itself."""
+        return self.snapshot(scope).inherited(scope)
+
+    def assignments(self, scope: str, *, with_replaced: bool = False) -> list[Assignment]:
+        """Return a scope's own values and their pushes. *with_replaced* includes superseded values."""
+        return self.snapshot(scope).assignments(scope, with_replaced=with_replaced)
+
+    def has_values(self, scope: str) -> bool:
+        """Return whether a scope currently sets any value."""
+        return self.snapshot(scope).has_values(scope)
+
+    def is_up_to_date(self, worker: Worker) -> bool:
+        """Return whether a worker has received every push that applies to it."""
+        return self.snapshot().is_up_to_date(worker)
+
+    def find_problems(self, worker: Worker) -> list[str]:
+        """Return why a worker is unhealthy, one sentence per distinct problem."""
+        return self.snapshot().find_problems(worker)
+
+    def history_gaps(self, scope: str) -> list[str]:
+        """Return which pushes to a scope are missing from this host's history."""
+        return self.snapshot().history_gaps(scope)
+
+    def plan_rollback(self, scope: str, epoch: int | None = None, to: int | None = None) -> Changes:
+        """Return what `roll_back` would push. Raises PushError if there is nothing to roll back."""
+        return self.snapshot(scope).plan_rollback(scope, epoch, to)
+
+    def secret_keys(self, service: str, keys: Iterable[str]) -> set[str]:
+        """Return the given keys that need masking: they are secret, contain a secret, or are unknown."""
+        return self.snapshot().secret_keys(service, keys)
+
+    def find_keys(self, scope: str, names: Iterable[str]) -> dict[str, str]:
+        """Return the key for each name, such as `VAD_THRESHOLD`. Unknown or ambiguous names map to themselves."""
+        return self.snapshot().find_keys(scope, names)
+
+    def find_ambiguous(self, scope: str, keys: Iterable[str]) -> list[str]:
+        """Return one sentence per key that means different settings in two classes of one application."""
+        return self.snapshot().find_ambiguous(scope, keys)
+
+
+def _scope(service: str, instance: str) -> str:
+    return f"{service}@{instance}" if instance else service

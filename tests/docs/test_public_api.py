@@ -1,0 +1,52 @@
+"""The API reference lists exactly the exported names, and its signatures use only exported types."""
+
+import inspect
+import runpy
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, get_args, get_origin, get_type_hints
+
+import tars_settings
+from tars_settings import Fleet, testing
+from tars_settings.ui import create_app
+from tars_settings.version import VERSION
+
+REFERENCE = runpy.run_path(str(Path(__file__).parents[2] / "docs" / "write_reference.py"))
+EXPORTED = {name: getattr(module, name) for module in (tars_settings, testing) for name in module.__all__}
+
+
+def annotations_of(value: Any) -> Iterator[Any]:
+    """Yield the annotations that the reference shows for a function, property or class."""
+    if isinstance(value, type):
+        yield from (get_type_hints(value, localns=EXPORTED)[name] for name in REFERENCE["list_fields"](value))
+        constructor = [vars(value)["__init__"]] if value.__name__ in REFERENCE["MADE_BY_USERS"] else []
+        for member in (*constructor, *REFERENCE["list_members"](value).values()):
+            yield from annotations_of(member)
+    else:
+        function = inspect.unwrap(getattr(value, "fget", None) or getattr(value, "func", value))
+        hints = get_type_hints(function, localns=EXPORTED)
+        yield from (hint for name, hint in hints.items() if name not in REFERENCE["TEST_SEAMS"])
+
+
+def classes_in(annotation: Any) -> Iterator[type]:
+    if isinstance(origin := get_origin(annotation) or annotation, type):
+        yield origin
+    for argument in annotation if isinstance(annotation, list) else get_args(annotation):
+        yield from classes_in(argument)
+
+
+def test_the_reference_lists_exactly_the_exported_names() -> None:
+    assert sorted(" ".join(REFERENCE["NAMES"].values()).split()) == sorted(tars_settings.__all__)
+    assert tars_settings.__version__ == VERSION
+
+
+def test_no_public_signature_names_an_unexported_type() -> None:
+    public = [*EXPORTED.values(), create_app, *REFERENCE["list_shortcuts"]().values()]
+    used = {class_ for value in public for annotation in annotations_of(value) for class_ in classes_in(annotation)}
+    assert tars_settings.Refusal in used
+    assert {class_ for class_ in used if class_.__module__.startswith("tars_settings")} <= {*EXPORTED.values()}
+
+
+def test_the_reference_lists_every_public_member_of_fleet() -> None:
+    listed = {*REFERENCE["list_members"](Fleet), *REFERENCE["list_shortcuts"]()}
+    assert listed == {name for name in dir(Fleet) if not name.startswith("_")}

@@ -1,0 +1,89 @@
+"""A fleet is either open and current, or raises immediately."""
+
+import dataclasses
+import pickle
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tars_settings import BrokerError, ConfigurationError, Fleet, FleetConfig, NotOpenError
+from tars_settings.testing import InMemoryFleet
+from tests.support.waiting import wait_until
+
+USES: dict[str, Callable[[Fleet], object]] = {
+    "snapshot": Fleet.snapshot,
+    "values": lambda fleet: fleet.values("app"),
+    "push": lambda fleet: fleet.push("app", {"rate": 2}, force=True),
+    "refresh": Fleet.refresh,
+    "wait_for_news": Fleet.wait_for_news,
+    "problems": lambda fleet: fleet.problems,
+    "keys": lambda fleet: fleet.keys,
+}
+
+
+@pytest.mark.parametrize("use", USES.values(), ids=USES)
+def test_use_before_open_or_after_close_raises(tars_fleet: InMemoryFleet, use: Callable[[Fleet], object]) -> None:
+    fleet = Fleet()
+    with pytest.raises(NotOpenError, match="not open"):
+        use(fleet)
+    with fleet:
+        use(fleet)
+    with pytest.raises(NotOpenError, match="closed"):
+        use(fleet)
+
+
+@pytest.mark.parametrize("reopen", [Fleet.open, Fleet.__enter__])
+def test_a_reopened_fleet_is_current(tars_fleet: InMemoryFleet, reopen: Callable[[Fleet], Fleet]) -> None:
+    with Fleet() as fleet:
+        fleet.push("app", {"rate": 2}, force=True)
+        before, view = fleet.snapshot("app"), fleet.for_readers()
+    tars_fleet.push("app", {"rate": 3})
+    try:
+        assert reopen(fleet).values("app") == view.values("app") == {"rate": 3}
+        assert fleet.push("app", {"rate": 4}, force=True).is_stored
+    finally:
+        fleet.close()
+    assert before.values("app") == {"rate": 2}
+
+
+def test_an_in_memory_fleet_can_be_entered_twice() -> None:
+    fleet = InMemoryFleet()
+    for rate in (2, 3):
+        with fleet:
+            assert fleet.push("app", {"rate": rate}).epoch == rate - 1
+
+
+def test_only_the_outermost_block_closes(tars_fleet: InMemoryFleet) -> None:
+    with Fleet() as fleet:
+        with fleet:
+            keys = fleet.keys
+        assert fleet.open().keys is keys
+    fleet.close()
+    with pytest.raises(NotOpenError):
+        fleet.snapshot()
+
+
+def test_close_reaches_views_keys_and_waiting_threads(tars_fleet: InMemoryFleet) -> None:
+    with ThreadPoolExecutor() as executor:
+        with Fleet() as fleet:
+            view, keys = fleet.for_readers(), fleet.keys
+            waiting = executor.submit(fleet.wait_for_news, fleet.wait_for_news(), 40)
+            wait_until(waiting.running)
+        for use in (view.services, keys.create, lambda: waiting.result(20)):
+            with pytest.raises(NotOpenError):
+                use()
+
+
+@pytest.mark.parametrize("field", ["broker", "fleet_key"])
+def test_an_incomplete_config_names_the_missing_variable(tars_fleet: InMemoryFleet, field: str) -> None:
+    config = dataclasses.replace(FleetConfig.from_env(), **{field: None})
+    with pytest.raises(ConfigurationError) as caught:
+        Fleet(config).open()
+    assert caught.value.message == f"TARS_SETTINGS_{field.upper()} is not set"
+    assert "tars-settings init" in caught.value.hint
+
+
+def test_an_error_keeps_its_hint_when_pickled() -> None:
+    error = pickle.loads(pickle.dumps(BrokerError("it failed", "try again")))
+    assert (str(error), error.message, error.hint) == ("it failed: try again", "it failed", "try again")
