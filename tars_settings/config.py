@@ -173,7 +173,7 @@ def default_instance(state_dir: Path) -> str:
     """Return an instance name derived from the hostname.
 
     A laptop's domain changes with its network, so a name that a worker has already used here is kept if only the domain
-    differs. The file that `note_host` writes tells such a name apart from one on a disk cloned from another host.
+    differs. The file that `record_host` writes tells such a name apart from one on a disk cloned from another host.
     """
     full_name = socket.gethostname()
     name, host = to_name(full_name, "host"), to_name(full_name.partition(".")[0], "host")
@@ -186,7 +186,7 @@ def default_instance(state_dir: Path) -> str:
     return name
 
 
-def note_host(state_dir: Path, instance: str, *, sync: bool = True) -> None:
+def record_host(state_dir: Path, instance: str, *, sync: bool = True) -> None:
     """Record which host first used an instance name, next to its workers' lock files. Write errors are ignored."""
     from tars_settings.storage.private_files import write_private_file  # Lazy: only a fleet needs it.
 

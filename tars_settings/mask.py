@@ -32,7 +32,7 @@ _HEADER_LINE = re.compile(r"(authorization: *(?:basic|bearer|digest|token) +|coo
 _PARAMETER = re.compile(r"((?:password|passwd|pwd|secret|token|(?:access|account|api|private)_?key)=)[^\s&;]+", re.I)
 
 
-def sounds_secret(key: str) -> bool:
+def has_secret_name(key: str) -> bool:
     """Return whether the key of a setting, or of a dict entry, marks its value as a secret."""
     *parents, name = unquote(key).split(".")
     words = _split_words(name)
@@ -58,7 +58,7 @@ def mask_value(value: Any, is_secret: bool = False, key: str = "") -> Any:
         masked = [mask_value(inner, key=key) for inner in value]
         return masked if isinstance(value, list) else tuple(masked)
     if isinstance(value, str):
-        return MASK if value and sounds_secret(key) else mask_passwords(value)
+        return MASK if value and has_secret_name(key) else mask_passwords(value)
     return value
 
 

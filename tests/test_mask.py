@@ -3,7 +3,7 @@ from pathlib import Path
 
 import pytest
 
-from tars_settings.mask import MASK, mask_passwords, mask_value, sounds_secret
+from tars_settings.mask import MASK, has_secret_name, mask_passwords, mask_value
 
 PASSWORDS = json.loads((Path(__file__).parent / "passwords.json").read_text())
 """Texts, and what people see of them. The page has the same rule in JavaScript: `tests/ui/test_values.py`."""
@@ -59,7 +59,7 @@ def test_a_text_with_the_name_of_a_secret_is_masked(key: str) -> None:
     ],
 )
 def test_other_names_are_no_secrets(key: str) -> None:
-    assert not sounds_secret(key)
+    assert not has_secret_name(key)
 
 
 def test_names_inside_of_an_object_count_too() -> None:

@@ -12,7 +12,7 @@ from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.snapshot.masking import masked_settings
-from tars_settings.fleet.snapshot.notes import Note, to_note
+from tars_settings.fleet.snapshot.notes import Note, override_note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import KeySet, overlap
 from tars_settings.protocol.temporary import CANCEL_TTL_S
@@ -108,7 +108,7 @@ def _shadowing_notes(snapshot: FleetSnapshot, result: PushResult, changes: Chang
     for value in snapshot.overrides(result.scope):
         is_same = value.key in changes.values and changes.values[value.key] == value.value
         if pushed.overlaps(value.key) and not is_same and value.scope not in shown:
-            yield to_note(value)
+            yield override_note(value)
 
 
 def report(result: PushResult, *notes: str, others: Iterable[Note] = ()) -> Result:

@@ -53,7 +53,7 @@ def run_rollout(
                     break
             else:
                 preflight(fleet, service, changes, force=force)
-                epoch = rollout.check_pushes().last_epoch(service)
+                epoch = rollout.require_stages_active().last_epoch(service)
                 yield from push_and_wait(fleet, service, changes, notes, seen_epoch=epoch, timeout_s=timeout_s)
         except ObjectionError:
             warn(stopped)

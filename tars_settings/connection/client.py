@@ -319,7 +319,7 @@ class Client:
             self._handle(event)
         if self._session:
             if self.peer.is_connected:
-                self._session.publish((*self._outbox, *self._handler.farewell()))
+                self._session.publish((*self._outbox, *self._handler.closing_messages()))
             self._session.connection.close()
         if self._next_save_s < math.inf:
             self._save()
@@ -442,7 +442,7 @@ class Client:
             with self.signal.lock:
                 messages, self._outbox = self._outbox, []
             session.subscribe(self._handler, self._may_subscribe)
-            session.publish((*messages, *self._handler.announcements()))
+            session.publish((*messages, *self._handler.pending_messages()))
 
     def _compute_state(self, has_peer_problems: bool) -> State:
         if not self.peer.is_connected:

@@ -3,7 +3,7 @@
 Client threads stop before a fork, and new ones start afterwards. Otherwise a lock held by a thread would stay locked in
 the child, and Python would warn about forking a multi-threaded process.
 
-C code can fork without running Python's hooks. Such a child receives no updates until `notice_fork` is called.
+C code can fork without running Python's hooks. Such a child receives no updates until `recover_from_fork` is called.
 """
 
 import atexit
@@ -24,7 +24,7 @@ process_lock = threading.RLock()
 _process_id = os.getpid()
 
 
-def notice_fork() -> None:
+def recover_from_fork() -> None:
     """Restart the clients if this process was forked without Python's hooks. Otherwise do nothing."""
     if os.getpid() == _process_id:
         return

@@ -51,11 +51,11 @@ class ClientHandler:
     def receive(self, message: Received) -> None:
         """Handle a message that is not for the peer."""
 
-    def announcements(self) -> Iterable[Publish]:
+    def pending_messages(self) -> Iterable[Publish]:
         """Return the messages to publish now. Called after each batch of events."""
         return ()
 
-    def farewell(self) -> Iterable[Publish]:
+    def closing_messages(self) -> Iterable[Publish]:
         """Return the messages to publish before the connection is closed."""
         return ()
 

@@ -52,7 +52,7 @@ def restore_lines(
     ]  # `--json` is an array.
     entries = [(number, _parse_entry(text)) for number, text in enumerate(texts, 1) if text.strip()]
     known, problems = replica.load(), []
-    scopes = topics.find_scopes((*(entry.topic for _, entry in entries if entry), *known))
+    scopes = topics.scopes_in((*(entry.topic for _, entry in entries if entry), *known))
     export = JournalStore(replace(fleet_key, later_roots=()), topics, scopes)
     # Load the trust documents first: they list the keys that verify the journals.
     for number, entry in sorted(entries, key=lambda item: item[1] is None or item[1].topic != topics.trust):

@@ -19,7 +19,7 @@ from tars_settings.errors import ConfigurationError
 from tars_settings.fleet.credentials import (
     ROOT_KEY_FILE,
     save_operator_config,
-    without_login,
+    without_credentials,
     worker_environment,
 )
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
@@ -97,7 +97,7 @@ def create_fleet(broker: str, worker_broker: str | None = None, writer: str = "o
     root_path, path = ((new / name).replace(directory / name) for name in (ROOT_KEY_FILE, ENVIRONMENT_FILE))
     new.rmdir()
     return NewFleet(
-        worker_environment(worker_broker or without_login(broker), keys.fleet, config.prefix),
+        worker_environment(worker_broker or without_credentials(broker), keys.fleet, config.prefix),
         {PREFIX + "WRITER_KEY": str(keys.writer)},
         {
             str(path): "your keys for this fleet",

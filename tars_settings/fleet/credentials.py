@@ -39,7 +39,7 @@ def worker_environment(broker: str, fleet_key: FleetKey, prefix: str) -> dict[st
     return environment | ({} if prefix == DEFAULT_TOPIC_PREFIX else {PREFIX + "PREFIX": prefix})
 
 
-def without_login(url: str) -> str:
+def without_credentials(url: str) -> str:
     """Return a broker URL without its credentials, so that workers do not receive an operator's."""
     return re.sub("//[^/?]*@", "//", url)
 
@@ -52,7 +52,7 @@ def login_name() -> str:
         return ""
 
 
-def load_writer_key(config: FleetConfig) -> Signer:
+def require_writer_key(config: FleetConfig) -> Signer:
     """Return the key that signs pushes. Raises ConfigurationError if none is configured."""
     if config.writer_key is None:
         raise ConfigurationError(

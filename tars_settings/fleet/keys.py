@@ -16,7 +16,7 @@ from tars_settings.errors import BrokerError, ConfigurationError, NotOpenError, 
 from tars_settings.fleet.credentials import (
     ROOT_KEY_FILE,
     load_root_key,
-    load_writer_key,
+    require_writer_key,
     save_operator_config,
 )
 from tars_settings.fleet.history.roster import Roster
@@ -143,7 +143,7 @@ class Keys:
         self._remove(writer, f"revoke {name}")
         for scope, deltas in former.items():
             if deltas:
-                write_journal(self._observer, load_writer_key(self._config), scope, deltas)
+                write_journal(self._observer, require_writer_key(self._config), scope, deltas)
         self._client.catch_up(TIMEOUT_S)  # The next journal must include these deltas.
         for scope, epoch in last_epochs.items():
             self._reserve_revision(scope, epoch)
@@ -279,7 +279,7 @@ class Keys:
         for scope in store.scopes:
             taken = take_over(store, scope, writer, remaining, own_id, int(self._client.runtime.clock.time()))
             if taken.deltas:
-                signer = load_writer_key(self._config)
+                signer = require_writer_key(self._config)
                 write_journal(self._observer, signer, scope, (), taken)
                 topics.append(store.topics.journal(scope, signer.key_id))
         self._client.catch_up(TIMEOUT_S)
@@ -304,7 +304,7 @@ class Keys:
         """Keep a scope's next revision above the dropped *epoch*, if this operator is allowed to push there."""
         if last_epoch(self._store.journals(scope)) < epoch:
             with suppress(ConfigurationError, PushError):
-                signer = load_writer_key(self._config)
+                signer = require_writer_key(self._config)
                 check_grants(self._store, scope, signer, [REVISION_KEY])
                 write_journal(self._observer, signer, scope, [Delta(epoch, 0)])
 

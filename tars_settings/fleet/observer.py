@@ -102,7 +102,7 @@ class Observer(ClientHandler):
         """Return the reasons why the reports may be incomplete or misleading, one sentence each."""
         full = f"the fleet has more than {MAX_MESSAGES} workers: the others are missing here, and in answers to a push"
         with self.client.signal.lock:
-            clock_problem = find_wrong_clock(self._clock_skews_s)
+            clock_problem = describe_clock_skew(self._clock_skews_s)
         problems = (self._is_full and full, clock_problem, *self.snapshot().pushes.order_problems)
         return [problem for problem in problems if problem]
 
@@ -180,7 +180,7 @@ class Observer(ClientHandler):
         self.update_settings()  # The broker may have confirmed one of our pushes since the last update.
         self._history.log.save()
 
-    def announcements(self) -> Iterable[Publish]:
+    def pending_messages(self) -> Iterable[Publish]:
         """Subscribe to newly discovered scopes. An operator has no messages of its own to announce."""
         if self._new_scopes:
             self.client.add_scopes(self._new_scopes)
@@ -188,7 +188,7 @@ class Observer(ClientHandler):
         return ()
 
 
-def find_wrong_clock(skews_s: Mapping[str, float]) -> str:
+def describe_clock_skew(skews_s: Mapping[str, float]) -> str:
     """Describe significant clock skew, or return an empty string. *skews_s* is how far each worker is ahead."""
     wrong = {name: abs(skew_s) for name, skew_s in skews_s.items() if abs(skew_s) > MAX_SILENCE_S}
     if not wrong:

@@ -16,7 +16,7 @@ from tars_settings.errors import BrokerError, ObjectionError, PushError
 from tars_settings.fleet.fleet import Fleet, departures, require_snapshot
 from tars_settings.fleet.history.log import CANARY_MARGIN_S, Changes
 from tars_settings.fleet.push.result import PushResult
-from tars_settings.fleet.snapshot.notes import Note, read_report
+from tars_settings.fleet.snapshot.notes import Note, status_notes
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.merge import Assignment, PushId, look_up
@@ -125,7 +125,7 @@ class Rollout:
                 )
         return result
 
-    def check_pushes(self) -> FleetSnapshot:
+    def require_stages_active(self) -> FleetSnapshot:
         """Return the current snapshot. Raises PushError if a stage has expired or another push has changed its keys."""
         snapshot = self._fleet.snapshot(*self._stages)
         values = [value for scope in self._stages for value in self._assignments(snapshot, scope)]
@@ -154,7 +154,8 @@ class Rollout:
     def watch(self, duration_s: float, on_progress: Callable[[float], object]) -> list[Note]:
         """Bake for *duration_s*, and return new problems as soon as any appear. Empty if all workers stay healthy.
 
-        *on_progress* is called with the remaining seconds. Raises BrokerError, or PushError as `check_pushes` does.
+        *on_progress* is called with the remaining seconds. Raises BrokerError, or PushError as `require_stages_active`
+        does.
         """
         problems = self._refused or self._bake(duration_s, on_progress)
         if problems:
@@ -166,13 +167,13 @@ class Rollout:
     def _bake(self, duration_s: float, on_progress: Callable[[float], object]) -> list[Note]:
         end_s, news = time.monotonic() + duration_s, None
         while (remaining_s := end_s - time.monotonic()) > 0:
-            snapshot = self.check_pushes()
+            snapshot = self.require_stages_active()
             if problems := find_new_problems(self._before, self._workers(snapshot), self._stages, self._clean_exits()):
                 return problems
             on_progress(remaining_s)
             news = self._fleet.wait_for_news(news, min(remaining_s, PROGRESS_INTERVAL_S))
         self._fleet.refresh()  # The connection may have dropped during the bake time.
-        snapshot = self.check_pushes()
+        snapshot = self.require_stages_active()
         workers = self._workers(snapshot)
         online = {worker.name for worker in workers if worker.is_online}
         lost = [name for name, worker in self._before.items() if worker.is_online and name not in online]
@@ -204,12 +205,12 @@ def find_new_problems(
     A restart is a problem unless the worker's name is in *may_restart*.
     """
     restarted = [worker.name for worker in workers if has_restarted(before.get(worker.name, worker), worker)]
-    known = {_fingerprint(note) for worker in before.values() for note in read_report(worker)}
+    known = {_fingerprint(note) for worker in before.values() for note in status_notes(worker)}
     return [Note(name, "restarted") for name in restarted if name not in may_restart] + [
         note
         for worker in workers
         if worker.is_online
-        for note in read_report(worker)
+        for note in status_notes(worker)
         if (note.kind == "refused" and pushes.get(note.scope) == note.epoch)
         or (note.kind == "reported" and _fingerprint(note) not in known)
     ]

@@ -35,7 +35,7 @@ class Session:
         self.roster = Roster(Replica(config.fleet_dir / "record.db", sync=sync), topics.trust)
         archive = JournalArchive(config.fleet_dir / "log", sync=sync)
         self._backup_problems = restore_lines(backup, config.fleet_key, topics, replica, archive) if backup else []
-        scopes = topics.find_scopes(replica.load())  # The broker may have lost these scopes.
+        scopes = topics.scopes_in(replica.load())  # The broker may have lost these scopes.
         self.client = Client(address, "operator", config.fleet_key, topics, scopes, replica, runtime)
         self.observer = Observer(self.client, LocalHistory(archive, self.roster, replica))
         self.publisher = Publisher(self.observer, config)

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Generic, Self, TypeVar, cast
 
 from tars_settings.config import FleetConfig
-from tars_settings.connection.fork import notice_fork
+from tars_settings.connection.fork import recover_from_fork
 from tars_settings.connection.notifier import Notifier
 from tars_settings.errors import NotReady
 from tars_settings.live.binding import Binding, log_error
@@ -50,7 +50,7 @@ class Live(Generic[S]):
             require_mutable_settings(self._instance)
         self._model = model if isinstance(model, type) else type(model)
         self._notifier = Notifier()
-        self._joined: Binding[S] | None = None
+        self._binding: Binding[S] | None = None
         self._worker: LocalWorker | None = None
         self._has_waited = False
 
@@ -64,7 +64,7 @@ class Live(Generic[S]):
             ConfigurationError: a `TARS_SETTINGS_*` environment variable or a key file is unusable.
             ValidationError: the local settings are invalid or incomplete.
         """
-        if self._joined:
+        if self._binding:
             raise RuntimeError("these settings were started before: call join() again")
         binding = Binding(self._model, self._replace_current, self._instance, self._config)
         if binding.config.follows_fleet:
@@ -77,7 +77,7 @@ class Live(Generic[S]):
             if binding.config.has_fleet:
                 frozen = FrozenWorker(binding.config, binding.service, binding.runtime)
                 frozen.client.start(frozen)
-        self._joined = binding
+        self._binding = binding
         try:
             binding.update(is_first=True)
             binding.mark_in_use()
@@ -101,13 +101,13 @@ class Live(Generic[S]):
         is_success = error is None or (isinstance(error, SystemExit) and not error.code)
         is_graceful = is_success or isinstance(error, KeyboardInterrupt)
         if self._worker and (is_graceful or isinstance(error, asyncio.CancelledError | GeneratorExit)):
-            self._worker.process.note_end()
-        if self._joined:
-            self._joined.close()
+            self._worker.process.record_exit()
+        if self._binding:
+            self._binding.close()
             self._notifier.notify()
             if self._worker:
                 # A crash elsewhere also cancels tasks, and runs `atexit` handlers after the main thread has stopped.
-                leave_worker(self._worker, self._joined, is_clean=is_graceful and threading.main_thread().is_alive())
+                leave_worker(self._worker, self._binding, is_clean=is_graceful and threading.main_thread().is_alive())
 
     def __enter__(self) -> Self:
         return self.start()
@@ -137,8 +137,8 @@ class Live(Generic[S]):
         threading.Thread(target=self._reload, name="tars-settings-reload", daemon=True).start()
 
     def _reload(self) -> None:
-        if self._joined:
-            self._joined.reload()
+        if self._binding:
+            self._binding.reload()
         if self._worker:
             self._worker.client.wake()  # The reload may have set or cleared a problem.
 
@@ -170,7 +170,7 @@ class Live(Generic[S]):
     @property
     def status(self) -> Status:
         """The status that this worker reports to operators: its state, problems, and rejected and overridden values."""
-        notice_fork()
+        recover_from_fork()
         return self._worker.status() if self._worker else Status("offline")
 
     def wait_until_ready(self, timeout_s: float | None = None) -> bool:
@@ -206,7 +206,7 @@ class Live(Generic[S]):
                 try:
                     callback(change)
                 except Exception as error:  # One failed call must not prevent later ones.
-                    log_error("a callback for changed settings failed", [self._joined] if self._joined else [])
+                    log_error("a callback for changed settings failed", [self._binding] if self._binding else [])
                     problem = f"failed with {type(error).__name__}, so new settings may have no effect: look at the log"
                 if problem != reported:
                     self.set_problem(subject, problem)
@@ -216,10 +216,10 @@ class Live(Generic[S]):
 
     def _require_binding(self) -> Binding[S]:
         """Return the binding. Raises RuntimeError before `start`."""
-        if self._joined is None:
+        if self._binding is None:
             raise RuntimeError(_NOT_STARTED)
-        notice_fork()
-        return self._joined
+        recover_from_fork()
+        return self._binding
 
     def _is_ready(self) -> bool:
         return self._worker is None or self._worker.client.state == "ready"

@@ -11,7 +11,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from tars_settings.config import CompleteConfig, FleetConfig, note_host
+from tars_settings.config import CompleteConfig, FleetConfig, record_host
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.client import Client
 from tars_settings.connection.fork import process_lock
@@ -23,7 +23,7 @@ from tars_settings.live.responder import Responder
 from tars_settings.protocol.events import Disconnected, Publish, Received
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import Topics
-from tars_settings.protocol.status import Status, encode_status, parse_status, shorten_texts
+from tars_settings.protocol.status import Status, encode_status, parse_status, truncate_strings
 from tars_settings.settings.model import Settings
 from tars_settings.settings.stored_values import (
     fill_gaps,
@@ -68,7 +68,7 @@ class LocalWorker(ClientHandler):
         self._read_keys = config.fleet_key.read_key_ids if config.fleet_key else ()
         self._claim_process_name()
         has_values = any(map(self.client.peer.store.journals, self.client.peer.store.scopes))
-        self.must_catch_up_first = self.process.note_start() and has_values
+        self.must_catch_up_first = self.process.record_start() and has_values
         """Whether the previous process appears to have crashed. A pushed value may be the cause and the broker may hold
         the fix, so this process catches up before it uses the cached values."""
 
@@ -104,11 +104,11 @@ class LocalWorker(ClientHandler):
             journals=tuple(store.journal_ids(sorted(store.scopes))),
             refused=tuple(refused)[:MAX_STATUS_ITEMS],
             shadowed=shadowed if len(shadowed) <= MAX_SHADOWS else None,
-            hidden=shorten_texts(hidden, MAX_STATUS_KEYS),
-            assigned=shorten_texts(assigned, MAX_STATUS_KEYS),
-            unknown=shorten_texts(unknown, MAX_STATUS_KEYS),
-            restart=shorten_texts([key for binding in bindings for key in binding.restart_keys()], MAX_STATUS_KEYS),
-            problems=shorten_texts((*self._own_problems(), *problems, *store.skipped_pushes())),
+            hidden=truncate_strings(hidden, MAX_STATUS_KEYS),
+            assigned=truncate_strings(assigned, MAX_STATUS_KEYS),
+            unknown=truncate_strings(unknown, MAX_STATUS_KEYS),
+            restart=truncate_strings([key for binding in bindings for key in binding.restart_keys()], MAX_STATUS_KEYS),
+            problems=truncate_strings((*self._own_problems(), *problems, *store.skipped_pushes())),
             schemas=tuple(dict.fromkeys(binding.schema_hash for binding in self.bindings if binding.schema_hash)),
             release=VERSION,
             read_keys=self._read_keys,
@@ -172,7 +172,7 @@ class LocalWorker(ClientHandler):
         # No timestamp, because the time of the disconnect is not known in advance.
         return self._offline_message(problems=("the connection was lost",))
 
-    def farewell(self) -> Iterable[Publish]:
+    def closing_messages(self) -> Iterable[Publish]:
         """Return the last messages of this process. After a clean exit, they acknowledge the latest pushes (H6)."""
         now = int(self.client.runtime.clock.time())
         last = self._offline_message(at=now)
@@ -202,7 +202,7 @@ class LocalWorker(ClientHandler):
         for binding in self.bindings:
             binding.save(self._last_known_good)
 
-    def announcements(self) -> Iterator[Publish]:
+    def pending_messages(self) -> Iterator[Publish]:
         """Yield the status and schemas when they change, and after each catch-up in case the broker has lost them."""
         if self.client.state not in ("ready", "degraded") or self.client.peer.store.trust.document is None:
             return  # With another fleet's key, this worker would overwrite the schemas of the workers on this broker.
@@ -253,7 +253,7 @@ class LocalWorker(ClientHandler):
     def _claim_process_name(self) -> None:
         name, sync = self.config.instance, self.client.runtime.sync_to_disk
         self.process = claim_process_number(self.config.state_dir, f"{self.service}@{name}")
-        note_host(self.config.state_dir, name, sync=sync)
+        record_host(self.config.state_dir, name, sync=sync)
         self.turn = self.process.number - 1
         process = name if self.process.number == 1 else f"{name}~{self.process.number}"
         topics = self.client.peer.store.topics
@@ -279,13 +279,13 @@ class LocalWorker(ClientHandler):
 class FrozenWorker(LocalWorker):
     """A worker that is frozen on its cached values. It connects once to report that to operators."""
 
-    def announcements(self) -> Iterator[Publish]:
+    def pending_messages(self) -> Iterator[Publish]:
         """Disconnect before any journal arrives."""
         if self.client.state != "offline":
             self.client.end()
         return iter(())
 
-    def farewell(self) -> Iterable[Publish]:
+    def closing_messages(self) -> Iterable[Publish]:
         """Return an offline status that gives the reason."""
         return [self._offline_message(at=int(self.client.runtime.clock.time()), problems=(FROZEN_MESSAGE,))]
 

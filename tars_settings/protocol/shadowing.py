@@ -7,11 +7,11 @@ from typing import Any
 
 from msgspec import UNSET
 
-from tars_settings.protocol.merge import Assignment, find_origins, look_up, merge_effective, origins_at
+from tars_settings.protocol.merge import Assignment, build_origins, look_up, merge_effective, origins_at
 from tars_settings.protocol.names import overlap
 
 
-def find_shadowed(assignments: Sequence[Assignment]) -> list[tuple[Assignment, Assignment]]:
+def shadowed_values(assignments: Sequence[Assignment]) -> list[tuple[Assignment, Assignment]]:
     """Return each shadowed assignment, paired with the assignment that overrides it."""
     scopes = [list(group) for _, group in groupby(assignments, attrgetter("scope"))]
     result = []
@@ -22,7 +22,7 @@ def find_shadowed(assignments: Sequence[Assignment]) -> list[tuple[Assignment, A
         if not contested:
             continue
         wanted, in_effect = merge_effective(contested), merge_effective([*contested, *others])
-        origins, places = find_origins([*contested, *others]), {a.push: n for n, a in enumerate(others)}
+        origins, places = build_origins([*contested, *others]), {a.push: n for n, a in enumerate(others)}
         for assignment in contested:
             if not _contains(look_up(in_effect, assignment.key), look_up(wanted, assignment.key)):
                 winners = [a for a in origins_at(origins, assignment.key).values() if a.push in places]

@@ -109,6 +109,6 @@ def hash_schema(content: bytes) -> str:
     return hashlib.sha256(content).hexdigest()[:16]
 
 
-def shorten_texts(texts: Collection[str], limit: int = MAX_STATUS_ITEMS) -> tuple[str, ...]:
+def truncate_strings(texts: Collection[str], limit: int = MAX_STATUS_ITEMS) -> tuple[str, ...]:
     """Truncate strings to fit in a status: at most *limit* items of at most 300 characters."""
     return tuple(text[:MAX_STATUS_TEXT_LENGTH] for text in list(texts)[:limit])

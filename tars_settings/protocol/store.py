@@ -116,7 +116,7 @@ class JournalStore:
         changed = [topic for topic, journals in self._journals.items() if journals != older._journals.get(topic, ())]
         return changed if self.trust == older.trust else [self.topics.trust, *changed]
 
-    def find_replaced(self, older: "JournalStore") -> Iterator[tuple[str, Journal, int]]:
+    def superseded_journals(self, older: "JournalStore") -> Iterator[tuple[str, Journal, int]]:
         """Yield `(topic, journal, epoch)` for each journal in *older* with pushes that this store no longer has.
 
         *epoch* is that of the last such push. A partly compacted push also counts as missing.

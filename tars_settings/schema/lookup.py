@@ -51,7 +51,7 @@ def suggest(name: str, known: Iterable[str]) -> str:
     return f" Did you mean {by_name[similar[0]]}?" if similar else ""
 
 
-def assign_variables(schema: Schema, texts: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
+def resolve_variables(schema: Schema, texts: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
     """Map the variables of a .env file to keys, as the settings class would. Setting keys are valid names too.
 
     Returns the strings by key, and the names that match no setting.

@@ -110,7 +110,7 @@ class Schema(Struct, frozen=True, rename="camel", omit_defaults=True):
         return self.enum if self.const is UNSET else (self.const,)
 
     @property
-    def can_sound_secret(self) -> bool:
+    def can_mask_by_name(self) -> bool:
         """Whether a secret-sounding name makes the setting secret. It does not for a path, duration or choice."""
         return self.secret is not False and any(
             option.format in ("", "binary") and not option.choices for option in self.options
@@ -118,7 +118,7 @@ class Schema(Struct, frozen=True, rename="camel", omit_defaults=True):
 
     def secret_name(self, key: str) -> str:
         """Return the part of a key to test for a secret-sounding name. Empty if the name is irrelevant."""
-        if not any(part.can_sound_secret for part in self.find(key)):
+        if not any(part.can_mask_by_name for part in self.find(key)):
             return ""
         parent, _, name = key.rpartition(".")
         is_public_dict = bool(parent) and all(
@@ -174,7 +174,7 @@ def mask_defaults(schema: Schema, secret_keys: Container[str] = (), key: str = "
     if schema.secret or key in secret_keys:
         default = UNSET
     else:
-        default = mask_value(schema.default, key=key if schema.can_sound_secret else "")
+        default = mask_value(schema.default, key=key if schema.can_mask_by_name else "")
     return structs.replace(
         schema,
         default=default,

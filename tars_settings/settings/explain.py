@@ -13,7 +13,7 @@ from dotenv import dotenv_values
 from pydantic_core import PydanticUndefined
 
 from tars_settings.limits import LATEST_UNIX_S
-from tars_settings.protocol.merge import Assignment, find_origins, look_up, merge, origins_at
+from tars_settings.protocol.merge import Assignment, build_origins, look_up, merge, origins_at
 from tars_settings.protocol.names import join_names, keys_above, overlap
 from tars_settings.settings.fields import Field, input_at, path_to, require_field, variables
 from tars_settings.settings.local_files import LocalFiles
@@ -139,7 +139,7 @@ def _iter_fleet_origins(assignments: Iterable[Assignment], key: str) -> Iterator
     """Yield the value from each scope that sets a key, highest precedence first."""
     by_scope = [list(group) for _, group in groupby(assignments, key=lambda assignment: assignment.scope)]
     for of_scope in reversed(by_scope):
-        if causes := origins_at(find_origins(of_scope), key):
+        if causes := origins_at(build_origins(of_scope), key):
             cause = max(causes.values(), key=attrgetter("push"))
             value = look_up(merge(of_scope), key)
             yield Origin(FLEET, value, cause.scope, cause.epoch, cause.writer, cause.by, cause.at, cause.reason)

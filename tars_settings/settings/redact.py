@@ -9,7 +9,7 @@ from pydantic import BaseModel, ValidationError
 from pydantic_core import InitErrorDetails, PydanticCustomError, to_jsonable_python
 from pydantic_core.core_schema import ErrorType
 
-from tars_settings.mask import MASK, mask_passwords, mask_value, sounds_secret
+from tars_settings.mask import MASK, has_secret_name, mask_passwords, mask_value
 from tars_settings.settings.fields import Field, all_types_in, fields_of, is_secret, path_to, types_in
 
 if TYPE_CHECKING:
@@ -143,7 +143,7 @@ def iter_secrets(annotation: Any, value: Any, key: str = "") -> Iterator[str]:
         for field in fields:
             for name in {field.name, *field.inputs} & values.keys():
                 yield from iter_field_secrets(field, values[name], f"{key}.{field.name}" if key else field.name)
-    elif is_secret(annotation) or sounds_secret(key):
+    elif is_secret(annotation) or has_secret_name(key):
         yield from _strings(value)
     elif isinstance(values, Mapping):
         for name, inner in values.items():
@@ -162,12 +162,12 @@ def _item_type(annotation: Any) -> Any:
 
 def iter_field_secrets(field: Field, value: Any, key: str) -> Iterator[str]:
     """Yield the secrets in a field's value as strings."""
-    return iter_secrets(field.annotation, value, key if field.can_sound_secret else "")
+    return iter_secrets(field.annotation, value, key if field.can_mask_by_name else "")
 
 
 def secret_name(path: Sequence[Field], key: str) -> str:
     """Return the name that decides whether a key looks secret. Mirrors `Schema.secret_name` for a path of fields."""
-    if not path[-1].can_sound_secret:
+    if not path[-1].can_mask_by_name:
         return ""
     is_in_public_dict = len(path) > 1 and path[-2].is_public and path[-1].info is None
     return path[-1].name if is_in_public_dict else key

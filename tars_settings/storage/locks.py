@@ -63,7 +63,7 @@ class ProcessNumber:
         self.number = number
         self._lock = lock
 
-    def note_start(self) -> bool:
+    def record_start(self) -> bool:
         """Record a start. Return whether the number's previous holder started recently and exited uncleanly."""
         if self._lock is None:
             return False
@@ -74,7 +74,7 @@ class ProcessNumber:
             return False
         return last.st_size > 0 and abs(time.time() - last.st_mtime) < MAX_RESTART_S
 
-    def note_end(self) -> None:
+    def record_exit(self) -> None:
         """Record a graceful shutdown."""
         if self._lock is not None:
             with suppress(OSError):

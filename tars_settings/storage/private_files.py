@@ -111,7 +111,7 @@ def replace_file(file: Path, path: Path) -> Path:
     return file.replace(path)
 
 
-def move_aside(path: Path) -> None:
+def quarantine(path: Path) -> None:
     """Quarantine a corrupt file as `NAME.damaged`, overwriting any earlier one. Raises OSError.
 
     SQLite deletes a leftover rollback journal itself when it creates the new database.

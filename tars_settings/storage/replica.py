@@ -15,7 +15,7 @@ from urllib.parse import quote
 
 from tars_settings.errors import StorageError
 from tars_settings.limits import MAX_STORED_PAYLOAD_BYTES
-from tars_settings.storage.private_files import move_aside, private_directory
+from tars_settings.storage.private_files import private_directory, quarantine
 
 BUSY_TIMEOUT_S = 1.0
 DAYS_KEPT = 30
@@ -99,7 +99,7 @@ class Replica:
             except sqlite3.Error as error:
                 if not _is_corruption(error):
                     raise
-                move_aside(self._path)
+                quarantine(self._path)
                 self._write(messages)
         except (sqlite3.Error, OSError) as error:
             raise StorageError(f"{self._path} cannot be written: {error}") from error
@@ -133,7 +133,7 @@ class Replica:
                 return self._select("mode=rw", query, parameters)
             except sqlite3.Error as error:
                 if _is_corruption(error):
-                    move_aside(self._path)
+                    quarantine(self._path)
                     return []
             # The file is locked by another process, or needs a rollback on a read-only disk. Reading without locks can
             # return a torn payload, which decryption detects.

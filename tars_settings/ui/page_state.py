@@ -6,10 +6,10 @@ from typing import Any
 from msgspec.structs import asdict, replace
 
 from tars_settings.errors import ConfigurationError, ObjectionError, PushError
-from tars_settings.fleet.credentials import without_login
+from tars_settings.fleet.credentials import without_credentials
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.history.log import for_all_at
-from tars_settings.fleet.snapshot.notes import Note, to_note
+from tars_settings.fleet.snapshot.notes import Note, override_note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment
@@ -65,7 +65,7 @@ def describe_page(
     resets = [value for value in snapshot.assignments(scope) if value.is_unset]
     return more | {
         "fleet": fleet.config.fleet_key.fleet_id if fleet.config.fleet_key else "",
-        "broker": without_login(fleet.config.broker or ""),
+        "broker": without_credentials(fleet.config.broker or ""),
         "scope": scope,
         "epoch": snapshot.last_epoch(scope),
         "services": list_services(snapshot, all_workers),
@@ -73,7 +73,9 @@ def describe_page(
         "workers": search_workers(workers, search, MAX_WORKERS),
         "worker_problems": group_notes(n for n in notes if n.is_problem and n.worker not in lost)[:MAX_PROBLEMS],
         "lost_workers": sorted(lost),
-        "setting_notes": group_notes([*own_notes, *_query_kept_values(fleet, own_notes), *map(to_note, overrides)]),
+        "setting_notes": group_notes(
+            [*own_notes, *_query_kept_values(fleet, own_notes), *map(override_note, overrides)]
+        ),
         "settings": list_settings(snapshot, scope, in_use),
         "compared": list_settings(snapshot, other, in_use_there) if other else [],
         "history": history,

@@ -171,7 +171,7 @@ def test_it_accuses_nobody_if_the_values_have_ended_while_the_computer_slept(
         change_runtime(tars_fleet, clock=SkewedClock(3600))
         tars_fleet.refresh()
         with pytest.raises(PushError, match="the time of the values of stt-worker@canary is over, as if this computer"):
-            trial.check_pushes()
+            trial.require_stages_active()
 
 
 def test_a_push_of_another_setting_does_not_stop_it(

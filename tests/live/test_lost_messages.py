@@ -111,7 +111,7 @@ def pause_at_next_push(broker: Mosquitto, monkeypatch: pytest.MonkeyPatch) -> No
         write(client, *arguments)
 
     write = Client.write
-    monkeypatch.setattr(push, "REPEAT_AFTER_S", 0.1)
+    monkeypatch.setattr(push, "REPUBLISH_AFTER_S", 0.1)
     monkeypatch.setattr(Client, "write", pause_and_write)
 
 
@@ -166,7 +166,7 @@ def test_a_push_that_stays_because_the_connection_has_ended_can_be_taken_back_as
             is_cut.wait(30)
         is_pushing.set()
 
-    monkeypatch.setattr(push, "REPEAT_AFTER_S", 0.1)
+    monkeypatch.setattr(push, "REPUBLISH_AFTER_S", 0.1)
     with fleet.operator("colleague") as colleague, serve(forward) as port:
         colleague.push("web", {"volume": 6}, force=True)
         with fleet.operator(port=port) as operator, pytest.raises(BrokerError, match="may be in force") as caught:
@@ -182,7 +182,7 @@ def test_a_push_that_stays_because_the_connection_has_ended_can_be_taken_back_as
 def test_a_push_that_workers_use_is_not_taken_back_when_the_broker_loses_it(
     fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(push, "REPEAT_AFTER_S", 0.1)
+    monkeypatch.setattr(push, "REPUBLISH_AFTER_S", 0.1)
     lost = push.PushResult("web", 1, is_stored=False, applied=("web@pi-3",))
     with fleet.operator() as operator:
         with (
@@ -196,7 +196,7 @@ def test_a_push_that_workers_use_is_not_taken_back_when_the_broker_loses_it(
 def test_a_push_is_not_taken_back_because_the_broker_is_slow(
     fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(push, "REPEAT_AFTER_S", 0.2)
+    monkeypatch.setattr(push, "REPUBLISH_AFTER_S", 0.2)
     write, catch_up = Client.write, Client.catch_up
 
     def pause_and_write(client: Client, *arguments: Any) -> None:
@@ -216,7 +216,7 @@ def test_a_push_is_not_taken_back_because_the_broker_is_slow(
 
 
 def test_a_push_that_the_broker_does_not_accept_is_taken_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(push, "REPEAT_AFTER_S", 0.2)
+    monkeypatch.setattr(push, "REPUBLISH_AFTER_S", 0.2)
     with Mosquitto(options=["message_size_limit 3000"]) as broker:
         fleet = BrokerFleet(broker, tmp_path)
         with fleet.operator() as operator:
@@ -319,7 +319,7 @@ def test_only_the_first_push_after_a_loss_leaves_numbers_for_unknown_ones(fleet:
 def test_a_push_is_repeated_if_a_worker_did_not_get_it(
     fleet: BrokerFleet, start_worker: Callable[..., WorkerProcess], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(push, "REPEAT_AFTER_S", 0.2)
+    monkeypatch.setattr(push, "REPUBLISH_AFTER_S", 0.2)
     loses_next = threading.Event()
     with lose_messages(fleet.broker.port, loses_next) as port, fleet.operator() as operator:
         start_worker(WebSettings, TARS_SETTINGS_BROKER=f"mqtt://127.0.0.1:{port}")

@@ -394,7 +394,7 @@ def test_the_form_says_that_a_push_can_end_the_trial_of_somebody_else(page: Page
         expect(page.get_by_role("form")).to_have_count(0)
         wait_until(lambda: ben.values("stt-worker").get("vad_threshold") == 0.75)
         with pytest.raises(PushError, match="has changed vad_threshold of stt-worker meanwhile"):
-            trial.check_pushes()
+            trial.require_stages_active()
 
 
 def test_the_log_has_the_changes_of_all_services_with_former_values(page: Page, ben: Fleet) -> None:

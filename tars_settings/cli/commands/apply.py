@@ -21,8 +21,8 @@ from tars_settings.errors import PushError, StorageError
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.snapshot.diff import diff_values, keys_to_prune
-from tars_settings.fleet.snapshot.masking import find_masked
-from tars_settings.fleet.snapshot.notes import read_report
+from tars_settings.fleet.snapshot.masking import masked_keys
+from tars_settings.fleet.snapshot.notes import status_notes
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import KeySet, is_scope, overlap
 
@@ -67,7 +67,7 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, yes:
                 yield result
             if any(exit_codes):
                 raise PushError(f"stopped after {scope}. Correct the files, or type this again to continue")
-        worker_notes = (note for worker in fleet.workers() for note in read_report(worker))
+        worker_notes = (note for worker in fleet.workers() for note in status_notes(worker))
         refused = [note for note in worker_notes if note.kind == "refused" and note.scope in desired]
     text = f"{'The' if differences else 'Nothing to do: the'} fleet has the values of {path}."
     data = {"refused": list(dict.fromkeys(note.worker for note in refused))}
@@ -96,7 +96,7 @@ def _compare(
         )
     assignments = snapshot.assignments(scope)
     surplus = keys_to_prune(assignments, desired) if prune else {}
-    kept = find_masked(snapshot, scope, surplus)
+    kept = masked_keys(snapshot, scope, surplus)
     return Changes(diff_values(assignments, desired), [key for key in surplus if key not in kept]), kept
 
 

@@ -10,7 +10,7 @@ from tars_settings.cli.formats.load import SUFFIXES, parse_dotenv, parse_object
 from tars_settings.cli.output import Result, is_standard_output
 from tars_settings.errors import StorageError
 from tars_settings.fleet.snapshot.diff import keys_to_prune
-from tars_settings.fleet.snapshot.masking import find_masked
+from tars_settings.fleet.snapshot.masking import masked_keys
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment, look_up, merge
@@ -42,7 +42,7 @@ def save_values(snapshot: FleetSnapshot, scope: str, name: str, *, reveal: bool)
         [scope] if scope else sorted(snapshot.scopes())
     ):  # Sorted, because the snapshot's order depends on the current workers.
         values = dict(sorted(keys_to_prune(snapshot.assignments(saved), ()).items()))
-        secret = set() if reveal else find_masked(snapshot, saved, values)
+        secret = set() if reveal else masked_keys(snapshot, saved, values)
         notes += [
             f"{saved} {key} is not in the file, because it is secret, or no worker knows it." for key in sorted(secret)
         ]
@@ -83,7 +83,7 @@ def _key_by_variable(snapshot: FleetSnapshot, scope: str, values: Values, *, rev
     """Key the values by environment variable. A field without its own is written as part of its parent object."""
     schema, result = snapshot.schema(scope), {}
     shown = {setting.info.key: setting.value for setting in snapshot.settings(scope) if not setting.info.secret}
-    secret = set() if reveal else find_masked(snapshot, scope, shown)
+    secret = set() if reveal else masked_keys(snapshot, scope, shown)
     # Workers mask secret defaults, so not even --reveal can write those.
     shown = {key: value for key, value in shown.items() if key not in secret and MASK not in str(value)}
     for key, value in values.items():

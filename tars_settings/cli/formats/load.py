@@ -18,7 +18,7 @@ from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_FILE_BYTES, MAX_FILE_VALUES
 from tars_settings.protocol.lines import is_nested_too_deeply
 from tars_settings.protocol.names import keys_above
-from tars_settings.schema.lookup import assign_variables
+from tars_settings.schema.lookup import resolve_variables
 from tars_settings.schema.model import Schema
 from tars_settings.schema.parsing import Number, parse_value
 from tars_settings.storage.text_file import read_text_file
@@ -110,7 +110,7 @@ def _read_variables(snapshot: FleetSnapshot, schema: Schema, scope: str, content
     """Return a .env file's unparsed values by settings key. Raises ValueError."""
     texts = parse_dotenv(content)
     if schema.properties:
-        texts, skipped = assign_variables(schema, texts)
+        texts, skipped = resolve_variables(schema, texts)
         if unclear := snapshot.find_ambiguous(scope, texts):
             raise ValueError(f"{unclear[0]} Remove its lines, and push the key itself")
         if skipped:

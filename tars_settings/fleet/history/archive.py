@@ -17,7 +17,7 @@ from tars_settings.protocol.crypto import decrypt, encrypt
 from tars_settings.protocol.journal import Journal
 from tars_settings.protocol.store import JournalStore
 from tars_settings.storage.locks import exclusive
-from tars_settings.storage.private_files import move_aside, private_directory, write_private_file
+from tars_settings.storage.private_files import private_directory, quarantine, write_private_file
 from tars_settings.storage.replica import Replica
 
 RETENTION_MONTHS = 13
@@ -59,7 +59,7 @@ class JournalArchive:
 
     def follow(self, store: JournalStore) -> None:
         """Archive the pushes that *store* has dropped since the last call. Pass only broker-confirmed stores."""
-        for topic, journal, epoch in store.find_replaced(self.followed) if self.followed else ():
+        for topic, journal, epoch in store.superseded_journals(self.followed) if self.followed else ():
             if epoch > max((last for name, last in map(_split_name, self._names) if name == topic), default=0):
                 self.add(topic, journal)
         self.followed = store  # Assigned last: another thread may read this store and the archive together.
@@ -134,7 +134,7 @@ class JournalArchive:
                     return key
                 # Move the key last, so that the next process finishes the job if this one is killed.
                 for unreadable in (*self._paths(), path):
-                    move_aside(unreadable)
+                    quarantine(unreadable)
                 key = os.urandom(KEY_BYTES)
                 private_directory(self._directory)
                 write_private_file(path, key.hex().encode(), sync=self._sync)

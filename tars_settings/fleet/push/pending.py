@@ -22,7 +22,7 @@ from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import undo_marker
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 
-REPEAT_AFTER_S = 3.0
+REPUBLISH_AFTER_S = 3.0
 """How long to wait for acknowledgements before republishing. A broker cluster can lose messages during a failover."""
 
 
@@ -50,7 +50,7 @@ class PendingPush:
         concurrently with the same writer key and the two journals do not fit in one message (W5).
         """
         self._previous = write_journal(self._observer, self._signer, self._scope, [self._delta])
-        self._client.signal.wait(lambda: self._is_message_too_large() or self.result().is_stored, REPEAT_AFTER_S)
+        self._client.signal.wait(lambda: self._is_message_too_large() or self.result().is_stored, REPUBLISH_AFTER_S)
         if self._is_message_too_large():
             self._merge_journals()
 
@@ -66,7 +66,7 @@ class PendingPush:
         except PushError as error:
             self._push_previous_values()
             with suppress(BrokerError, PushError):  # The other host may be rolling back concurrently.
-                self._client.catch_up(REPEAT_AFTER_S)
+                self._client.catch_up(REPUBLISH_AFTER_S)
                 if self._is_message_too_large():
                     write_journal(self._observer, self._signer, self._scope, ())
             raise PushError(
@@ -105,13 +105,13 @@ class PendingPush:
         Raises BrokerError if the push may be in effect although the broker has not confirmed it.
         """
         start_s = time.monotonic()
-        result = self._report_progress(min(start_s + REPEAT_AFTER_S, start_s + timeout_s), on_progress)
-        if not result.is_complete and timeout_s > REPEAT_AFTER_S:
+        result = self._report_progress(min(start_s + REPUBLISH_AFTER_S, start_s + timeout_s), on_progress)
+        if not result.is_complete and timeout_s > REPUBLISH_AFTER_S:
             self._client.write(self._topic, self._client.peer.store.lines(self._topic))
             result = self._report_progress(start_s + timeout_s, on_progress)
         if not result.is_stored:
             try:
-                self._client.catch_up(timeout_s + REPEAT_AFTER_S)
+                self._client.catch_up(timeout_s + REPUBLISH_AFTER_S)
             except BrokerError as error:
                 self._revert()
                 raise BrokerError(
@@ -144,7 +144,7 @@ class PendingPush:
             is_on_broker, snapshot = self._client.peer.is_stored(self._topic), self._observer.snapshot()
         store, workers = snapshot.pushes.store, snapshot.workers(self._scope)
         journals = [journal for journal in store.journals(self._scope) if self._delta in journal.deltas]
-        is_early = time.monotonic() < self._start_s + REPEAT_AFTER_S
+        is_early = time.monotonic() < self._start_s + REPUBLISH_AFTER_S
         offline = {worker.name for worker in workers if not (worker.is_online or (is_early and worker.is_silent))}
         online = [worker for worker in workers if worker.name not in offline]
         online_names = {worker.name for worker in online}

@@ -45,7 +45,7 @@ def prepare_delta(
     schema.check_masks(values)
     # A cancellation is dated 0, so that it has expired on arrival whatever a worker's clock says.
     at, pushed_at = (0, int(now_unix_s)) if changes.for_s == CANCEL_TTL_S else (int(now_unix_s), 0)
-    secrets = schema.find_secrets_to_sign({*values, *(assignment.key for assignment in snapshot.assignments(scope))})
+    secrets = schema.secrets_to_sign({*values, *(assignment.key for assignment in snapshot.assignments(scope))})
     return Delta(0, at, by or login_name(), changes.reason, values, removed, changes.for_s, pushed_at, secrets)
 
 

@@ -6,7 +6,7 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from tars_settings.fleet.snapshot.notes import Note, read_report
+from tars_settings.fleet.snapshot.notes import Note, status_notes
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment
@@ -127,7 +127,7 @@ def classify_acks(workers: Collection[Worker], scope: str, push: Delta, others: 
     *others* are additional notes that the workers do not report themselves.
     """
     keys = KeySet(push.keys)
-    notes = [*others, *(note for worker in workers for note in read_report(worker))]
+    notes = [*others, *(note for worker in workers for note in status_notes(worker))]
     answers = {
         kind: tuple(
             WorkerKey(note.worker, note.key, note.message)

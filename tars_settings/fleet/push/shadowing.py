@@ -14,12 +14,12 @@ from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.merge import effective, look_up, merge
 from tars_settings.protocol.names import overlap, service_of
 from tars_settings.protocol.query import Answer
-from tars_settings.protocol.shadowing import find_shadowed
+from tars_settings.protocol.shadowing import shadowed_values
 from tars_settings.protocol.status import Refusal, Shadow
 from tars_settings.text import to_text
 
 
-def add_hidden_values(
+def add_env_overrides(
     result: PushResult, workers: Iterable[Worker], ask: Callable[..., Mapping[str, Answer]]
 ) -> PushResult:
     """Return *result* with the environment values that override the push. *ask* is `Fleet.ask`."""
@@ -49,7 +49,7 @@ def add_shadowing(
         renamed = effective(snapshot.with_current_names(accepted, result.scope))
         names = snapshot.current_names(result.scope, keys)
         as_pushed = {names.get(key, key): key for key in keys}
-        return [Shadow(a.scope, as_pushed.get(a.key, a.key), by.scope, by.epoch) for a, by in find_shadowed(renamed)]
+        return [Shadow(a.scope, as_pushed.get(a.key, a.key), by.scope, by.epoch) for a, by in shadowed_values(renamed)]
 
     @cache
     def describe(shadow: Shadow) -> str:

@@ -9,7 +9,7 @@ import msgspec
 from msgspec import UNSET
 
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.protocol.merge import Assignment, find_origins, look_up, merge, origins_at
+from tars_settings.protocol.merge import Assignment, build_origins, look_up, merge, origins_at
 from tars_settings.protocol.names import KeySet, keys_above, quote_name
 from tars_settings.schema.encoding import encode_value
 
@@ -30,7 +30,7 @@ def keys_to_prune(assignments: Iterable[Assignment], wanted: Iterable[str]) -> d
     An object and the entries later pushed into it count as one value, unless one of its entries is wanted.
     """
     permanent = [assignment for assignment in assignments if not assignment.for_s]
-    current, origins, wanted_keys = merge(permanent), find_origins(permanent), KeySet(wanted)
+    current, origins, wanted_keys = merge(permanent), build_origins(permanent), KeySet(wanted)
     keys: dict[str, None] = {}
     for assignment in permanent:
         if not (assignment.is_unset or wanted_keys.overlaps(assignment.key)):

@@ -1,7 +1,7 @@
 """Notes on workers: their problems, and the reasons why they do not apply a pushed value.
 
 The CLI, the metrics and the web UI count and group notes by kind. To add a kind, add its message to `PROBLEMS` or
-`REMARKS`, and yield it from `read_report` if it comes from a field of `Status`.
+`REMARKS`, and yield it from `status_notes` if it comes from a field of `Status`.
 """
 
 from collections.abc import Iterable, Iterator
@@ -71,12 +71,12 @@ class Note(Struct, frozen=True):
         return sentence.format(key=self.key or "the whole push", message=message, variable=self.variable)
 
 
-def to_note(value: Assignment) -> Note:
+def override_note(value: Assignment) -> Note:
     """Return a note that an assignment to a group or worker overrides the service's value."""
     return Note(value.scope, "own entries" if isinstance(value.value, dict) else "own value", value.key)
 
 
-def read_report(worker: Worker) -> Iterator[Note]:
+def status_notes(worker: Worker) -> Iterator[Note]:
     """Yield the notes that follow directly from a worker's status."""
     name, status = worker.name, worker.status
     if worker.is_silent:
@@ -93,7 +93,7 @@ def find_notes(worker: Worker, store: JournalStore, now_unix_s: float) -> Iterat
     """Yield all notes on a worker, problems first. See `Fleet.notes`."""
     journals = [journal for scope in worker.scopes for journal in store.journals(scope)]
     late = [journal for journal in journals if not 0 <= now_unix_s - journal.changed_at < GRACE_PERIOD_S]
-    report = list(read_report(worker))
+    report = list(status_notes(worker))
     yield from (note for note in report if note.is_problem)
     if worker.is_online and store.cipher.read_key_id not in worker.status.read_keys:
         if not _reports_key_problem(worker.status):  # Avoid a duplicate.

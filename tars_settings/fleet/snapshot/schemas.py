@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from tars_settings.errors import ObjectionError, PushError
 from tars_settings.fleet.snapshot.workers import Worker
-from tars_settings.mask import MASK, mask_value, sounds_secret
+from tars_settings.mask import MASK, has_secret_name, mask_value
 from tars_settings.protocol.names import ALL, KeySet, service_of
 from tars_settings.protocol.status import hash_schema
 from tars_settings.schema.lookup import find_keys, suggest
@@ -73,7 +73,7 @@ class ScopeSchema:
         secret = self.secret_keys(values)
         return {key: mask_value(value, key in secret, self.schema.secret_name(key)) for key, value in values.items()}
 
-    def find_undeclared(self, values: Mapping[str, Any]) -> tuple[str, ...]:
+    def undeclared_secrets(self, values: Mapping[str, Any]) -> tuple[str, ...]:
         """Return the keys that are masked only because of their name. Their class should declare them explicitly."""
         secret = self.secret_keys(values)
         strings = (key for key, value in values.items() if isinstance(value, str) and value)
@@ -81,14 +81,14 @@ class ScopeSchema:
 
     def is_secret_by_name(self, key: str) -> bool:
         """Return whether strings at a key are masked because the key sounds like a secret."""
-        return sounds_secret(self.schema.secret_name(key))
+        return has_secret_name(self.schema.secret_name(key))
 
-    def find_secrets_to_sign(self, keys: Collection[str]) -> tuple[str, ...]:
+    def secrets_to_sign(self, keys: Collection[str]) -> tuple[str, ...]:
         """Return the keys that a push must sign as secret, given the keys that have values in the scope.
 
         A setting that no worker has described yet is classified by its name.
         """
-        unknown = {key for key in keys if sounds_secret(key) and not self._known_keys.overlaps(key)}
+        unknown = {key for key in keys if has_secret_name(key) and not self._known_keys.overlaps(key)}
         return KeySet(keys).overlapping(self._get_secret_keys(self._service) | unknown)
 
     @cached_property

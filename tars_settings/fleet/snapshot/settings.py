@@ -9,14 +9,14 @@ from msgspec.structs import replace
 
 from tars_settings.protocol.merge import (
     Assignment,
+    build_origins,
     effective,
-    find_origins,
-    find_whole_keys,
     look_up,
     merge,
+    order_by_specificity,
     origins_at,
     overlay,
-    put_own_last,
+    whole_keys_of,
 )
 from tars_settings.protocol.names import KeySet, overlap, service_of
 from tars_settings.schema.model import Schema, SettingInfo
@@ -52,13 +52,13 @@ def build_settings(
     without_value = {key for key in common.values() if not any(overlap(a.key, key) for a in current if not a.is_unset)}
     known = {key: info for key, info in infos.items() if key.partition(".")[0] not in without_value}
     current = _expand_shared_names(current, {key: name for key, name in common.items() if key != name})
-    values, origins = merge(current), find_origins(current)
+    values, origins = merge(current), build_origins(current)
     known_keys = KeySet(known)
     for assignment in current:  # A value in `_all` applies only to services that define the setting.
         is_own = service_of(assignment.scope) == service and not assignment.is_unset
         if is_own and not known_keys.overlaps(assignment.key):
             known[assignment.key] = SettingInfo(assignment.key, "unknown")
-    whole_keys = find_whole_keys(effective(current))
+    whole_keys = whole_keys_of(effective(current))
 
     def effective_value(key: str, default: Any) -> Any:
         value = look_up(values, key)
@@ -85,7 +85,7 @@ def _expand_shared_names(current: Sequence[Assignment], common: Mapping[str, str
     if not common:
         return current
     result = []
-    for assignment in put_own_last(current, common):
+    for assignment in order_by_specificity(current, common):
         name, dot, rest = assignment.key.partition(".")
         own = [key for key, shared in common.items() if shared == name]
         result += [assignment, *(replace(assignment, key=key + dot + rest) for key in own)]

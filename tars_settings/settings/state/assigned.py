@@ -9,7 +9,7 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from tars_settings.protocol.merge import Assignment, find_origins, origins_at
+from tars_settings.protocol.merge import Assignment, build_origins, origins_at
 from tars_settings.protocol.names import join_names
 from tars_settings.settings.provenance import Assigned, Provenance
 from tars_settings.settings.state.object_tree import (
@@ -30,7 +30,7 @@ def record_assigned(
     """Return *known* plus the fields in which *settings* differs from what was *built* from the fleet's assignments."""
     result = dict(known)
     if paths := list(changed_fields(built, settings)):
-        origins = find_origins(assignments)
+        origins = build_origins(assignments)
         in_effect = active(known, origins)
         for changed in paths:
             # A change inside a value that the application has assigned as a whole updates that value.
@@ -43,7 +43,7 @@ def record_assigned(
 def active(assigned: Mapping[Path, Assigned], origins: Mapping[str, Any]) -> dict[Path, list[Assignment]]:
     """Return where assigned values apply, each with the later pushes that change only a part of it.
 
-    *origins* is a result of `find_origins`.
+    *origins* is a result of `build_origins`.
     """
     result = {}
     for path, it in assigned.items():
@@ -69,7 +69,7 @@ def overwritten_keys(settings: BaseModel) -> list[str]:
     if provenance is None:
         return []
     recent = [] if provenance.built is None else list(changed_fields(provenance.built, settings))
-    origins = find_origins(provenance.assignments) if recent or provenance.pinned else {}
+    origins = build_origins(provenance.assignments) if recent or provenance.pinned else {}
     keys = {key for path in recent for key in origins_at(origins, join_names(path))}
     return sorted(keys.union(overridden_leaves(provenance.local.assigned, provenance.pinned, origins)))
 

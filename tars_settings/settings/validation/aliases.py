@@ -12,7 +12,7 @@ from functools import lru_cache
 from msgspec.structs import replace
 from pydantic import BaseModel
 
-from tars_settings.protocol.merge import Assignment, put_own_last
+from tars_settings.protocol.merge import Assignment, order_by_specificity
 from tars_settings.protocol.names import join_names
 from tars_settings.settings.fields import fields_of, path_to, variables
 
@@ -53,10 +53,10 @@ def field_key(model: type[BaseModel], key: str) -> str:
 
 
 def resolve_shared_names(model: type[BaseModel], assignments: Sequence[Assignment]) -> Sequence[Assignment]:
-    """Apply `put_own_last` if any assignment addresses a field by its environment variable."""
+    """Apply `order_by_specificity` if any assignment addresses a field by its environment variable."""
     names = _fields_by_variable(model)
     has_variable_keys = any(assignment.key.partition(".")[0] in names for assignment in assignments)
-    return put_own_last(assignments, names) if has_variable_keys else assignments
+    return order_by_specificity(assignments, names) if has_variable_keys else assignments
 
 
 @lru_cache(maxsize=512)

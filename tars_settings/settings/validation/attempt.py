@@ -12,12 +12,12 @@ from tars_settings.limits import MAX_STATUS_TEXT_LENGTH
 from tars_settings.protocol.merge import (
     Assignment,
     PushId,
+    build_origins,
     effective,
-    find_origins,
-    find_whole_keys,
     merge,
     merge_effective,
     origins_at,
+    whole_keys_of,
 )
 from tars_settings.protocol.names import is_at_or_above, keys_above, names_in, quote_name
 from tars_settings.protocol.status import Refusal
@@ -60,7 +60,7 @@ class Attempt(Generic[S]):
     ) -> None:
         self.kept = kept
         self.assignments = tuple(effective(assignments))
-        whole_keys = find_whole_keys(self.assignments)
+        whole_keys = whole_keys_of(self.assignments)
         self.input = build_input(model, merge_effective(self.assignments), local, whole_keys)
         assigned = active(local.assigned, self._origins) if local.assigned else {}
         own = {path: detached(local.assigned[path].value) for path in assigned}
@@ -182,7 +182,7 @@ class Attempt(Generic[S]):
 
     @cached_property
     def _origins(self) -> dict[str, Any]:
-        return find_origins(self.assignments)
+        return build_origins(self.assignments)
 
     def _assignments_at(self, key: str) -> list[Assignment]:
         """Return the assignments at or below a key that are part of the validated input."""

@@ -22,7 +22,7 @@ from dataclasses import dataclass, field, replace
 from typing import Generic
 
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.shadowing import find_shadowed
+from tars_settings.protocol.shadowing import shadowed_values
 from tars_settings.protocol.status import Refusal, Shadow
 from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.validation.aliases import PushedNames, resolve_shared_names, use_field_names
@@ -116,7 +116,7 @@ def _for_status(snapshot: Snapshot[S], names: PushedNames) -> Snapshot[S]:
     refused = tuple(Refusal(r.scope, r.epoch, names.key(r.scope, r.epoch, r.key), r.message) for r in snapshot.refused)
     shadowed = tuple(
         Shadow(value.scope, names.key(value.scope, value.epoch, value.key), by.scope, by.epoch)
-        for value, by in find_shadowed(snapshot.assignments)
+        for value, by in shadowed_values(snapshot.assignments)
     )
     return replace(snapshot, refused=refused, hidden=names.with_aliases(snapshot.hidden), shadowed=shadowed)
 

@@ -252,7 +252,7 @@ def test_an_old_report_of_a_broker_that_lost_its_power_does_not_show_a_worker_as
     ],
 )
 def test_the_time_of_most_computers_is_the_right_one(errors_min: tuple[int, ...], expected: str) -> None:
-    problem = observer.find_wrong_clock({f"w{i}": 60.0 * minutes for i, minutes in enumerate(errors_min)})
+    problem = observer.describe_clock_skew({f"w{i}": 60.0 * minutes for i, minutes in enumerate(errors_min)})
     assert problem.startswith(expected)
     assert bool(problem) == bool(expected)
 
