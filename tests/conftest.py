@@ -9,7 +9,7 @@ from typing import Any
 import hypothesis
 import pytest
 
-from tars_settings.connection import client
+from tars_settings.connection import backoff
 from tars_settings.connection.runtime import resolve_runtime, use_runtime
 from tars_settings.protocol import repair
 from tests.support.brokers import Mosquitto
@@ -57,9 +57,9 @@ def _no_defects(request: pytest.FixtureRequest) -> Iterator[None]:
 @pytest.fixture
 def short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let the members of a fleet reconnect and repair soon."""
-    monkeypatch.setattr(client, "FIRST_DELAY_S", 0.05)
-    monkeypatch.setattr(client, "MAX_RECONNECT_DELAY_S", 0.05)
-    monkeypatch.setattr(client, "MAX_UNSTABLE_DELAY_S", 0.05)
+    monkeypatch.setattr(backoff, "FIRST_DELAY_S", 0.05)
+    monkeypatch.setattr(backoff, "MAX_RECONNECT_DELAY_S", 0.05)
+    monkeypatch.setattr(backoff, "MAX_UNSTABLE_DELAY_S", 0.05)
     monkeypatch.setattr(repair, "MAX_WAIT_S", 0.2)
 
 

@@ -12,6 +12,7 @@ from functools import partial
 from random import SystemRandom
 
 from tars_settings.connection.address import BrokerAddress
+from tars_settings.connection.backoff import Backoff
 from tars_settings.connection.fork import clients, diagnose_fork, process_lock
 from tars_settings.connection.handler import ClientHandler, Subscriptions
 from tars_settings.connection.notifier import Notifier
@@ -48,13 +49,6 @@ from tars_settings.storage.replica import Replica
 
 CONNECT_TIMEOUT_S = 4.0
 CLOSE_TIMEOUT_S = 0.5
-FIRST_DELAY_S = 1.0
-MAX_RECONNECT_DELAY_S = 4.0
-"""The backoff cap while the broker is unreachable. All workers reconnect within 10 s even if one attempt fails."""
-MAX_UNSTABLE_DELAY_S = 60.0
-"""The backoff cap while authentication fails or sessions are short-lived."""
-STABLE_SESSION_S = 5.0
-"""The session length that resets the backoff. Some proxies close connections after 10 idle seconds."""
 STAGGER_S = 0.002
 MAX_STAGGER_STEPS = 50
 SAVE_RETRY_S = 60.0
@@ -107,8 +101,7 @@ class Client:
         """The Unix timestamp at which the connection was lost, or 0."""
         self._save_problem = ""
         self._logged_problems: frozenset[str] = frozenset()
-        self._backoff_s = FIRST_DELAY_S
-        """The reconnect delay after the next failure, before jitter and the cap for that kind of failure."""
+        self._backoff = Backoff()
         self._session_drops: Counter[str] = Counter()
         """By optional topic, how often the session was dropped while its subscription was unacknowledged."""
         self._next_attempt_s = 0.0
@@ -330,21 +323,18 @@ class Client:
             self._session = Subscriptions(self.runtime.transport(self.address, client_id, self._handler.last_will()))
             self._session.connection.open(CONNECT_TIMEOUT_S)
         except (BrokerError, OSError) as error:
-            is_refused = isinstance(error, LoginRefusedError)
-            self._disconnect(error, MAX_UNSTABLE_DELAY_S if is_refused else MAX_RECONNECT_DELAY_S)
+            self._disconnect(error, is_unreachable=not isinstance(error, LoginRefusedError))
 
-    def _disconnect(self, error: Exception, max_delay_s: float) -> None:
-        """Drop the connection and schedule a reconnect with exponential backoff, which a stable session resets."""
+    def _disconnect(self, error: Exception, *, is_unreachable: bool) -> None:
+        """Drop the connection and schedule a reconnect."""
         session, self._session = self._session, None
         if session:
             self._session_drops.update({*self._handler.optional_topics()}.intersection(session.connection.unanswered))
             session.connection.abandon()
-            if time.monotonic() - session.started_s > STABLE_SESSION_S:
-                self._backoff_s = FIRST_DELAY_S
         self._connect_problem = str(error)
         self.disconnected_at = self.disconnected_at or self.runtime.clock.time()
-        self._next_attempt_s = time.monotonic() + min(self._backoff_s, max_delay_s) * (0.5 + _random.random() / 2)
-        self._backoff_s = max(self._backoff_s, min(2 * self._backoff_s, max_delay_s))
+        session_s = time.monotonic() - session.started_s if session else None
+        self._next_attempt_s = time.monotonic() + self._backoff.next_delay_s(session_s, is_unreachable=is_unreachable)
 
     def _wait_for_events(self) -> list[Event]:
         """Block for the next events: queued ones first, then those from the broker, or else `TimerElapsed`."""
@@ -371,7 +361,7 @@ class Client:
                 self._session.receive(event)
             case Disconnected(reason) if self._session:
                 error = BrokerError(f"the connection to {self.address} ended, and begins again: {reason}")
-                self._disconnect(error, MAX_UNSTABLE_DELAY_S)
+                self._disconnect(error, is_unreachable=False)
         with self.signal.lock:
             effects = self.peer.handle(event, self.runtime.now())
         self._execute(effects)

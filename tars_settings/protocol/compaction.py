@@ -6,8 +6,8 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from tars_settings.protocol.journal import Delta, encode_delta, parse_epoch
+from tars_settings.protocol.last_write import LastWriteIndex
 from tars_settings.protocol.names import KeySet, to_journal_key
-from tars_settings.protocol.precedence import LastWriteIndex
 
 EpochAndKey = tuple[int, str]
 

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from tars_settings.limits import MAX_CONTENT_BYTES, MAX_INTEGER, MAX_JOURNALS, MAX_TOPIC_BYTES
 from tars_settings.protocol.crypto import sealed_size
+from tars_settings.protocol.last_write import LastWriteIndex
 from tars_settings.protocol.lines import (
     MARK,
     VERSION,
@@ -20,7 +21,6 @@ from tars_settings.protocol.lines import (
     replace_marks,
 )
 from tars_settings.protocol.names import ENTRY, from_journal_key, is_entry, is_key, to_journal_key
-from tars_settings.protocol.precedence import LastWriteIndex
 from tars_settings.protocol.trust import Writer
 
 Count = Annotated[int, Meta(ge=0, le=MAX_INTEGER)]

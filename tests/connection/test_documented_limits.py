@@ -5,7 +5,8 @@
 
 import pytest
 
-from tars_settings.connection.client import MAX_CLIENT_NAME_LENGTH, MAX_UNSTABLE_DELAY_S, STABLE_SESSION_S
+from tars_settings.connection.backoff import MAX_UNSTABLE_DELAY_S, STABLE_SESSION_S
+from tars_settings.connection.client import MAX_CLIENT_NAME_LENGTH
 from tars_settings.connection.mqtt import KEEPALIVE_S
 from tars_settings.limits import MAX_JOURNAL_BYTES, MAX_PROCESSES, MAX_SCHEMA_BYTES
 from tars_settings.protocol.catchup import TOPICS_PER_PACKET

@@ -15,7 +15,7 @@ import pytest
 from pydantic import ValidationError, model_validator
 
 from tars_settings import Settings, join
-from tars_settings.connection import client, handler
+from tars_settings.connection import backoff, client, handler
 from tars_settings.connection.handler import ClientHandler, Subscriptions
 from tars_settings.connection.mqtt import Connection
 from tars_settings.errors import BrokerError
@@ -44,7 +44,7 @@ class NeedySettings(Settings, service="stt-worker"):
 def test_a_worker_follows_again_after_a_thousand_failed_connections(
     fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(client, "MAX_RECONNECT_DELAY_S", 0.0)
+    monkeypatch.setattr(backoff, "MAX_RECONNECT_DELAY_S", 0.0)
     attempts = []
     connect = Connection.open
     monkeypatch.setattr(Connection, "open", lambda *args: (attempts.append(1), connect(*args)))
@@ -74,8 +74,8 @@ def test_a_worker_with_the_key_of_another_fleet_changes_nothing(
 def test_a_broker_that_hangs_up_at_once_is_tried_less_and_less_often(
     fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(client, "FIRST_DELAY_S", 1.0)
-    monkeypatch.setattr(client, "MAX_RECONNECT_DELAY_S", 60.0)
+    monkeypatch.setattr(backoff, "FIRST_DELAY_S", 1.0)
+    monkeypatch.setattr(backoff, "MAX_RECONNECT_DELAY_S", 60.0)
     sessions = []
     with serve(sessions.append) as port:
         monkeypatch.setenv("TARS_SETTINGS_BROKER", f"mqtt://127.0.0.1:{port}")
@@ -85,8 +85,8 @@ def test_a_broker_that_hangs_up_at_once_is_tried_less_and_less_often(
 
 
 def test_after_a_stable_session_a_worker_reconnects_soon(fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(client, "MAX_RECONNECT_DELAY_S", 60.0)
-    monkeypatch.setattr(client, "STABLE_SESSION_S", 0.0)
+    monkeypatch.setattr(backoff, "MAX_RECONNECT_DELAY_S", 60.0)
+    monkeypatch.setattr(backoff, "STABLE_SESSION_S", 0.0)
     sessions = []
     with serve(sessions.append) as port:
         monkeypatch.setenv("TARS_SETTINGS_BROKER", f"mqtt://127.0.0.1:{port}")
@@ -110,8 +110,8 @@ def test_problems_that_alternate_are_logged_once(
 
 
 def test_a_refused_login_is_tried_rarely(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(client, "FIRST_DELAY_S", 1.0)
-    monkeypatch.setattr(client, "MAX_UNSTABLE_DELAY_S", 60.0)
+    monkeypatch.setattr(backoff, "FIRST_DELAY_S", 1.0)
+    monkeypatch.setattr(backoff, "MAX_UNSTABLE_DELAY_S", 60.0)
     with Mosquitto(password="secret") as broker:
         for name, value in BrokerFleet(broker, tmp_path).environment().items():
             monkeypatch.setenv(name, value.replace("secret", "guess"))

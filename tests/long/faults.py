@@ -20,7 +20,7 @@ from typing import NamedTuple
 from unittest.mock import patch
 
 from tars_settings import Fleet, Settings
-from tars_settings.connection import client
+from tars_settings.connection import backoff
 from tars_settings.errors import BrokerError, PushError
 from tars_settings.protocol import repair
 from tests.simulator.fleet import DAY_S
@@ -187,8 +187,8 @@ def run(seed: int, steps: int = STEPS) -> None:
     with (
         tempfile.TemporaryDirectory() as directory,
         Mosquitto() as broker,
-        patch.object(client, "MAX_RECONNECT_DELAY_S", 0.1),
-        patch.object(client, "MAX_UNSTABLE_DELAY_S", 0.1),
+        patch.object(backoff, "MAX_RECONNECT_DELAY_S", 0.1),
+        patch.object(backoff, "MAX_UNSTABLE_DELAY_S", 0.1),
         patch.object(repair, "MAX_WAIT_S", 0.2),
     ):
         faults = Faults(seed, broker, Path(directory))

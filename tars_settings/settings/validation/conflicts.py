@@ -16,8 +16,8 @@ from operator import attrgetter
 from types import MappingProxyType
 from typing import Generic
 
+from tars_settings.protocol.last_write import LastWriteIndex
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.precedence import LastWriteIndex
 from tars_settings.protocol.status import Refusal
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.settings.validation.attempt import AssignmentId, Attempt, S, assignment_id, top_level_field

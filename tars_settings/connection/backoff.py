@@ -1,0 +1,29 @@
+"""The delay before a reconnect: exponential backoff with jitter."""
+
+from random import SystemRandom
+
+FIRST_DELAY_S = 1.0
+MAX_RECONNECT_DELAY_S = 4.0
+"""The cap while the broker is unreachable. All workers reconnect within 10 s even if one attempt fails."""
+MAX_UNSTABLE_DELAY_S = 60.0
+"""The cap while authentication fails or sessions are short-lived."""
+STABLE_SESSION_S = 5.0
+"""The session length that resets the backoff. Some proxies close connections after 10 idle seconds."""
+
+_random = SystemRandom()
+
+
+class Backoff:
+    """The delays between one client's connection attempts."""
+
+    def __init__(self) -> None:
+        self._delay_s = FIRST_DELAY_S
+
+    def next_delay_s(self, session_s: float | None, *, is_unreachable: bool) -> float:
+        """Return how long to wait after a failure. *session_s* is how long the session lasted, if there was one."""
+        if session_s is not None and session_s > STABLE_SESSION_S:
+            self._delay_s = FIRST_DELAY_S
+        cap_s = MAX_RECONNECT_DELAY_S if is_unreachable else MAX_UNSTABLE_DELAY_S
+        delay_s = min(self._delay_s, cap_s) * (0.5 + _random.random() / 2)
+        self._delay_s = max(self._delay_s, min(2 * self._delay_s, cap_s))
+        return delay_s
