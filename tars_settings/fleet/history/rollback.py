@@ -39,6 +39,8 @@ class RollbackPlanner:
 
         Raises PushError if the push is unknown, no longer has an effect, or the values before it are unknown.
         """
+        if epoch is not None and to is not None:
+            raise PushError("pass either the revision to undo or `to`, not both")
         pushes = [push for push in self.history if not push.is_revoked]
         if not pushes:
             raise PushError(f"nothing was pushed to {self.scope}")

@@ -34,6 +34,8 @@ def prepare_delta(
     values, unset = make_compatible(snapshot, scope, changes.values, changes.unset, writer)
     if not (values or unset):
         raise PushError("there is nothing to change")
+    if not isinstance(changes.for_s, int) or changes.for_s < 0:
+        raise PushError(f"invalid TTL {changes.for_s!r}: expected an integer number of seconds, or 0 for no expiry")
     for name, text in {"reason": changes.reason, "name of the person": by}.items():
         if len(text) > MAX_REASON_LENGTH:
             raise PushError(f"the {name} has {len(text)} characters: write at most {MAX_REASON_LENGTH}")

@@ -5,6 +5,7 @@ other, and none of them sends a message, waits for the network or writes a file.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from copy import deepcopy
 from functools import partial
 from itertools import islice
 from typing import Any
@@ -106,11 +107,11 @@ class FleetSnapshot:
 
     def values(self, scope: str) -> dict[str, Any]:
         """Return the effective pushed values of a scope, including inherited ones, as nested dicts."""
-        return merge(self._assignments(self.scopes_above(scope)))
+        return deepcopy(merge(self._assignments(self.scopes_above(scope))))
 
     def inherited(self, scope: str) -> dict[str, Any]:
         """Return the values that would apply if the scope set none itself, as nested dicts."""
-        return merge(self._assignments(self.scopes_above(scope)[:-1]))
+        return deepcopy(merge(self._assignments(self.scopes_above(scope)[:-1])))
 
     def settings(self, scope: str) -> list[Setting]:
         """Return the settings that the scope's classes define, plus any unknown keys that have a value."""
@@ -155,7 +156,10 @@ class FleetSnapshot:
         return self.pushes.last_epoch(scope)
 
     def history(self, scope: str) -> list[PastPush]:
-        """Return up to a year of the pushes to a scope that this host has seen, newest first."""
+        """Return up to a year of the pushes to a scope that this host has seen, newest first.
+
+        The pushes are cached and shared, so do not modify their values.
+        """
         return self.pushes.history(scope, self.current_names(scope, self.pushes.history_keys(scope)))
 
     def history_gaps(self, scope: str) -> list[str]:
