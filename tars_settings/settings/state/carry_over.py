@@ -17,11 +17,11 @@ from tars_settings.settings.state.dependencies import EVERYTHING, attribute_depe
 from tars_settings.settings.state.object_tree import (
     MISSING,
     Path,
+    Tree,
     are_equal,
     cached_names,
     differences,
     leaves,
-    models,
     set_child,
     value_at,
 )
@@ -52,10 +52,10 @@ class CarryOver(Generic[M]):
         rebuild: Callable[[], M | None],
         displaced: Mapping[Path, Any],
     ) -> None:
-        self._old = old
-        self._models = models(new)
+        self._old, self._new = Tree(old), Tree(new)
+        self._models = self._new.models
         self._fields_set = {path: set(model.model_fields_set) for path, model in self._models.items()}
-        before, after = leaves(old), leaves(new)
+        before, after = self._old.leaves, self._new.leaves
         different = {path: inputs(path) for path in differences(before, after)}
         # What each path would hold if it turns out to be generated.
         candidates = {path: before[path] for path, pair in different.items() if path in before and are_equal(*pair)}
@@ -82,11 +82,12 @@ class CarryOver(Generic[M]):
         for path, value in self._candidates.items():
             if (present := value_at(new, path)) is not MISSING and present is not value and not self._is_stale(path):
                 set_child(value_at(new, path[:-1]), path[-1], value)
-        old_models, new_models = models(self._old), models(new)
+        final = Tree(new) if self._candidates else self._new
+        old_models, new_models = self._old.models, final.models
         for path, model in new_models.items():
             object.__setattr__(model, "__pydantic_fields_set__", self._fields_set.get(path, model.model_fields_set))
         cached = [(path, name) for path, model in old_models.items() for name in cached_names(model)]
-        changed = differences(leaves(self._old), leaves(new)) if cached else set()
+        changed = differences(self._old.leaves, final.leaves) if cached else set()
         for path, name in cached:
             old = old_models[path]
             if type(new_models.get(path)) is type(old) and not is_cache_stale(type(old), path, name, changed):

@@ -6,7 +6,7 @@ fields, extras and private attributes, but not its cached properties.
 
 import copy
 import dataclasses
-from collections.abc import Iterator, Mapping, Set
+from collections.abc import Mapping, Set
 from functools import cached_property
 from typing import Any, TypeVar
 
@@ -17,6 +17,8 @@ Path = tuple[str, ...]
 T = TypeVar("T")
 
 MISSING: Any = PydanticUndefined
+_SCALARS = frozenset({str, int, float, bool, bytes, type(None)})
+"""Most values have one of these types, so checking for them first keeps large classes fast."""
 
 
 def are_equal(value: Any, other: Any) -> bool:
@@ -37,7 +39,8 @@ def are_same(value: Any, other: Any) -> bool:
 
 def cached_names(model: BaseModel) -> list[str]:
     """Return the cached properties of a model that hold a value."""
-    return [name for name in tuple(vars(model)) if isinstance(getattr(type(model), name, None), cached_property)]
+    others = vars(model).keys() - model.__pydantic_fields__.keys()
+    return [name for name in others if isinstance(getattr(type(model), name, None), cached_property)]
 
 
 def children(value: Any) -> Mapping[str, Any]:
@@ -46,46 +49,53 @@ def children(value: Any) -> Mapping[str, Any]:
         return dict(value) if all(type(name) is str for name in tuple(value)) else {}
     if isinstance(value, BaseModel) and not isinstance(value, RootModel):
         result = {**vars(value), **(value.model_extra or {}), **(value.__pydantic_private__ or {})}
-        return {name: inner for name, inner in result.items() if not _is_cached(type(value), name)}
+        for name in cached_names(value):
+            result.pop(name, None)
+        return result
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {field.name: getattr(value, field.name, MISSING) for field in dataclasses.fields(value)}
     return {}
 
 
-def _is_cached(model: type[BaseModel], name: str) -> bool:
-    return name not in model.__pydantic_fields__ and isinstance(getattr(model, name, None), cached_property)
-
-
-def walk(value: Any, path: Path = (), above: tuple[int, ...] = ()) -> Iterator[tuple[Path, Any, bool]]:
-    """Yield the path of every node and leaf, its value, and whether it is a leaf.
+class Tree:
+    """The leaves and the models of an object, by path.
 
     A private attribute is a leaf whatever it holds, and so is a reference back to a node above it.
     """
-    inner = {} if id(value) in above or (path and path[-1].startswith("_") and path[-1] != "_") else children(value)
-    yield path, value, not inner
-    for name, child in inner.items():
-        yield from walk(child, (*path, name), (*above, id(value)))
+
+    def __init__(self, root: Any) -> None:
+        self.leaves: dict[Path, Any] = {}
+        self.models: dict[Path, BaseModel] = {}
+        self._add(root, children(root), (), ())
+
+    def _add(self, node: Any, values: Mapping[str, Any], path: Path, above: tuple[int, ...]) -> None:
+        above, is_model = (*above, id(node)), isinstance(node, BaseModel)
+        if is_model:
+            self.models[path] = node
+        for name, value in values.items():
+            is_leaf = type(value) in _SCALARS or id(value) in above or (is_model and name.startswith("_"))
+            if not is_leaf and (inner := children(value)):
+                self._add(value, inner, (*path, name), above)
+            else:
+                self.leaves[(*path, name)] = value
 
 
 def leaves(value: Any) -> dict[Path, Any]:
     """Return all leaves by path."""
-    return {path: leaf for path, leaf, is_leaf in walk(value) if is_leaf and path}
-
-
-def models(value: Any) -> dict[Path, BaseModel]:
-    """Return all models in a tree by path, the root included."""
-    return {path: node for path, node, is_leaf in walk(value) if isinstance(node, BaseModel) and not is_leaf}
+    return Tree(value).leaves
 
 
 def differences(old: Mapping[Path, Any], new: Mapping[Path, Any]) -> set[Path]:
     """Return the paths at which two results of `leaves` differ."""
-    return {path for path in old.keys() | new.keys() if not are_same(old.get(path, MISSING), new.get(path, MISSING))}
+    rebuilt = (path for path, value in new.items() if old.get(path, MISSING) is not value)
+    return {path for path in rebuilt if not are_same(old.get(path, MISSING), new[path])} | (old.keys() - new.keys())
 
 
 def value_at(value: Any, path: Path) -> Any:
     """Return the value at a path, or MISSING."""
     for name in path:
-        value = children(value).get(name, MISSING)
+        is_field = isinstance(value, BaseModel) and name in value.__pydantic_fields__
+        value = (value if type(value) is dict else vars(value) if is_field else children(value)).get(name, MISSING)
     return value
 
 
@@ -106,6 +116,8 @@ def detached(value: T, copies: dict[int, Any] | None = None) -> T:
 
     Other objects are shared, because a lock or a connection cannot be copied.
     """
+    if type(value) in _SCALARS:
+        return value
     copies = {} if copies is None else copies
     if id(value) in copies:
         return copies[id(value)]  # type: ignore[no-any-return]
@@ -121,5 +133,6 @@ def detached(value: T, copies: dict[int, Any] | None = None) -> T:
     else:
         inner = {**vars(value), **children(value)} if isinstance(value, BaseModel) else children(value)
         for name, child in inner.items():
-            set_child(result, name, detached(child, copies))
+            if type(child) not in _SCALARS:
+                set_child(result, name, detached(child, copies))
     return result  # type: ignore[no-any-return]
