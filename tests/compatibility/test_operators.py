@@ -54,7 +54,7 @@ class PriceSettings(Settings, service="shop"):
 OLD_SCHEMA = """
 from decimal import Decimal
 from tars_settings import Settings
-from tars_settings.schema.model import encode_schema
+from tars_settings.settings.schema import encode_schema
 
 class PriceSettings(Settings, service="shop"):
     price: Decimal = Decimal(1)
@@ -63,7 +63,7 @@ print(encode_schema(PriceSettings).decode())
 """
 OLD_CHECK = """
 import sys
-from tars_settings.schema.model import parse_schema
+from tars_settings.settings.schema import parse_schema
 from tars_settings.settings.values import check_value
 
 print(check_value(parse_schema(sys.stdin.buffer.read()), "price", "2.50"))
