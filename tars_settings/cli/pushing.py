@@ -31,7 +31,7 @@ def preflight(fleet: Fleet, scope: str, changes: Changes, *, force: bool = False
     except ObjectionError as error:
         if not force:
             if not error.is_mistake:
-                error.add_note("To push it anyway, add --yes.")
+                error.add_note("To push it anyway, add --force.")
             raise
         notes = [str(error)]
     if changes.keys and fleet.config.writer_key:  # Users without a writer key can still preview changes.

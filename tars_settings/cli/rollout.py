@@ -1,4 +1,4 @@
-"""`push --first`: runs a canary rollout and reports its progress."""
+"""`push --canary`: runs a canary rollout and reports its progress."""
 
 import signal
 from collections.abc import Iterator, Sequence

@@ -7,7 +7,7 @@ import click
 from tars_settings.cli.registry import COMMANDS
 from tars_settings.schema.lookup import suggest
 
-OPTION_HINTS = {"--force": "--yes", "-y": "--yes", "-m": "--reason", "--message": "--reason"}
+OPTION_HINTS = {"--force": "--yes", "-y": "--yes", "--ttl": "--for", "-m": "--reason", "--message": "--reason"}
 """Options that users know from other tools, and their equivalents here."""
 COMMAND_HINTS = {
     "set": "push SERVICE KEY=VALUE",
@@ -21,6 +21,9 @@ COMMAND_HINTS = {
     "diff": "push SERVICE KEY=VALUE --dry-run",
     "workers": "status",
     "services": "list",
+    "backup": "export FILE",
+    "restore": "import FILE",
+    "completion": "--install-completion",
     "help": "--help",
     "version": "--version",
     "keys delete": "keys remove NAME",

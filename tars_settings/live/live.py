@@ -161,7 +161,7 @@ class Live(Generic[S]):
     def set_problem(self, subject: str, text: str | None) -> None:
         """Report a health problem to operators, such as `("microphone", "not connected")`. Pass None to clear it.
 
-        A canary rollout (`--first`) aborts if one of its workers reports a new problem. Has no effect without a fleet.
+        A canary rollout (`--canary`) aborts if one of its workers reports a new problem. Has no effect without a fleet.
         """
         self._require_binding().set_problem(subject, text)
         if self._worker:

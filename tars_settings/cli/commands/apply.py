@@ -11,9 +11,9 @@ from tars_settings.cli.display import notes_table
 from tars_settings.cli.formats.key_value import parse_duration_option
 from tars_settings.cli.formats.load import SUFFIXES, read_object_file, read_values
 from tars_settings.cli.options import (
+    force_option,
     reason_option,
     timeout_option,
-    yes_option,
 )
 from tars_settings.cli.output import EXIT_DIFFERENT, Result, Table
 from tars_settings.cli.pushing import describe_diff, diff_rows, preflight, push_and_wait
@@ -33,8 +33,8 @@ from tars_settings.protocol.names import KeySet, is_scope, overlap
 @option("--prune", is_flag=True, help="Remove values that the files do not have, except secrets.")
 @reason_option
 @timeout_option
-@yes_option
-def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, yes: bool) -> Iterator[Result]:
+@force_option
+def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, force: bool) -> Iterator[Result]:
     """Push the diff between the desired state and the fleet, one scope at a time."""
     timeout_s = parse_duration_option("--timeout", timeout)
     with tars_settings.Fleet() as fleet:
@@ -52,7 +52,7 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, yes:
         problems = {}
         for scope, changes in differences.items():  # Validate every scope before pushing to any.
             try:
-                problems[scope] = preflight(fleet, scope, changes, force=yes, ask=not dry_run)
+                problems[scope] = preflight(fleet, scope, changes, force=force, ask=not dry_run)
             except PushError as error:
                 error.add_note(f"Nothing was pushed. The mistake is at {scope} in {path}.")
                 raise

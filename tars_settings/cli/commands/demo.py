@@ -74,7 +74,7 @@ def play() -> Iterator[Result]:
         yield report(fleet.push(SERVICE, {"vad_threshold": 0.6}))
         yield _show(workers, 0.6)
 
-        yield _say("The worker in the attic has an older release.", "push stt-worker vad_threshold=0.9 --yes")
+        yield _say("The worker in the attic has an older release.", "push stt-worker vad_threshold=0.9 --force")
         yield replace(report(fleet.push(SERVICE, {"vad_threshold": 0.9}, force=True)), exit_code=0)
         yield _say("So you take the push back.", "rollback stt-worker")
         yield report(fleet.roll_back(SERVICE))

@@ -1,6 +1,7 @@
 """`push`, `unset` and `rollback`: the commands that change individual settings."""
 
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from typing import Any
 
 import tars_settings
@@ -15,10 +16,10 @@ from tars_settings.cli.formats.key_value import (
 from tars_settings.cli.options import (
     complete_changes,
     complete_keys,
+    force_option,
     reason_option,
     service_argument,
     timeout_option,
-    yes_option,
 )
 from tars_settings.cli.output import UNCHANGED, Result, confirm, is_interactive, warn
 from tars_settings.cli.pushing import preflight, preview, push_and_wait
@@ -47,41 +48,53 @@ from tars_settings.protocol.temporary import CANCEL_TTL_S
 @reason_option
 @option("--for", "for_", metavar="TIME", default="", help="End the values by themselves after 10m, 2h...")
 @option(
-    "--first", metavar="GROUPS", multiple=True, help="Roll out to these groups first, in order. Repeat to add stages."
+    "--canary",
+    "--first",
+    "canary",
+    metavar="GROUPS",
+    multiple=True,
+    help="Roll out to these groups first, in order. Repeat to add stages.",
 )
-@option("--after", metavar="TIME", help="How long each group tries them. Without it, 10m.")
+@option("--bake", "--after", "bake", metavar="TIME", help="Bake time per canary group. [default: 10m]")
 @option("--dry-run", is_flag=True, help="Only show the present and the new values.")
-@option("--expect-epoch", metavar="PUSH", type=int, help="Refuse unless the last push has this number.")
+@option(
+    "--expect-revision",
+    "--expect-epoch",
+    "expect_epoch",
+    metavar="REVISION",
+    type=int,
+    help="Push only if this is still the latest revision.",
+)
 @timeout_option
-@yes_option
+@force_option
 def push(
     service: str,
     changes: Sequence[str],
     file: Sequence[str],
     reason: str,
     for_: str,
-    first: Sequence[str],
-    after: str | None,
+    canary: Sequence[str],
+    bake: str | None,
     dry_run: bool,
     expect_epoch: int | None,
     timeout: str,
-    yes: bool,
+    force: bool,
 ) -> Iterator[Result]:
     """Validate and publish changes, directly or as a canary rollout."""
     reject_misplaced_change(service, changes)
     timeout_s = parse_duration_option("--timeout", timeout)
     for_s = _parse_ttl(for_)
-    after_s = parse_duration_option("--after", "10m" if after is None else after)
-    names = [name for option in first for name in option.split(",")]
+    after_s = parse_duration_option("--bake", "10m" if bake is None else bake)
+    names = [name for option in canary for name in option.split(",")]
     groups = list(dict.fromkeys(name.strip().removeprefix(f"{service}@") for name in names))
-    if "" in groups or (after is not None and not groups):  # Never fall back to pushing to all workers.
-        raise UsageError("name the groups that try the values: --first canary,berlin")
+    if "" in groups or (bake is not None and not groups):  # Never fall back to pushing to all workers.
+        raise UsageError("name the groups that try the values: --canary canary,berlin")
     if groups and (for_s or expect_epoch is not None or "@" in service or service == ALL):
-        raise UsageError("--first needs a service, and cannot be combined with --for or --expect-epoch")
+        raise UsageError("--canary needs a service, and cannot be combined with --for or --expect-revision")
     with tars_settings.Fleet() as fleet:
         parts = [split_change(change) for change in changes]
-        if is_interactive() and not yes:  # Reject unknown keys before prompting for their values.
-            preflight(fleet, service, Changes(unset=[name for name, operator, _ in parts if not operator]))
+        if is_interactive() and not force:  # Reject unknown keys before prompting for their values.
+            _check_prompted_keys(fleet, service, parts)
         snapshot, values = fleet.snapshot(), dict[str, Any]()
         if file:
             from tars_settings.cli.formats.load import read_value_files  # Rarely needed, so imported lazily.
@@ -96,7 +109,7 @@ def push(
         new = Changes(values, reason=reason, for_s=for_s)
         is_rollout = bool(groups and diff_values(fleet.assignments(service), values))
         # A rollout exposes only its first group to unchecked values, and validates before each later stage.
-        notes = preflight(fleet, service, new, force=yes, ask=not (dry_run or is_rollout))
+        notes = preflight(fleet, service, new, force=force, ask=not (dry_run or is_rollout))
         for key in [key for key, value in values.items() if isinstance(value, str) and value.lower() == "null"]:
             warn(f"{key} becomes the text {values[key]}. For no value, write {key}:=null")
         if dry_run:
@@ -104,9 +117,20 @@ def push(
         elif is_rollout:
             from tars_settings.cli.rollout import run_rollout  # Rarely needed, so imported lazily.
 
-            yield from run_rollout(fleet, service, new, groups, after_s, notes, timeout_s, force=yes)
+            yield from run_rollout(fleet, service, new, groups, after_s, notes, timeout_s, force=force)
         else:
             yield from push_and_wait(fleet, service, new, notes, expect_epoch=expect_epoch, timeout_s=timeout_s)
+
+
+def _check_prompted_keys(fleet: tars_settings.Fleet, service: str, parts: Sequence[tuple[str, str, str]]) -> None:
+    """Raise an error for an unknown bare key. After another bare key, it is probably the value in `KEY VALUE`."""
+    bare = [name for name, operator, _ in parts if not operator]
+    snapshot = fleet.snapshot()
+    for key, following in pairwise(bare):
+        known = snapshot.find_keys(service, [following])[following]
+        if snapshot.workers(service) and not snapshot.schema(service).find(known):
+            raise UsageError(f"expected KEY=VALUE. Did you mean {key}=VALUE, without a space?", hint="")
+    preflight(fleet, service, Changes(unset=bare))
 
 
 def _parse_ttl(text: str) -> int:
@@ -120,8 +144,8 @@ def _parse_ttl(text: str) -> int:
 @option("--all", "all_", is_flag=True, help="Remove all values that were pushed to this service or group.")
 @option("--for", "for_", metavar="TIME", default="", help="Bring the values back by themselves after 10m, 2h...")
 @reason_option
-@yes_option
-def unset(service: str, keys: Sequence[str], all_: bool, for_: str, reason: str, yes: bool) -> Iterator[Result]:
+@force_option
+def unset(service: str, keys: Sequence[str], all_: bool, for_: str, reason: str, force: bool) -> Iterator[Result]:
     """Remove pushed values from a scope."""
     reject_values(service, keys)
     if bool(keys) == all_:
@@ -131,11 +155,11 @@ def unset(service: str, keys: Sequence[str], all_: bool, for_: str, reason: str,
         current = [assignment.key for assignment in snapshot.assignments(service) if not assignment.is_unset]
         keys = current if all_ else list(snapshot.find_keys(service, keys).values())
         changes = Changes({}, keys, reason, _parse_ttl(for_))
-        notes = preflight(fleet, service, changes, force=yes)
+        notes = preflight(fleet, service, changes, force=force)
         if not any(map(KeySet(current).overlaps, keys)):
             yield Result(None, [f"Nothing to do: {service} does not set {', '.join(keys) or 'anything'}."])
             return
-        if all_ and is_interactive() and not yes:
+        if all_ and is_interactive() and not force:
             yield preview(fleet, service, changes)
             if not confirm("Remove these values?"):
                 yield Result(None, [UNCHANGED])

@@ -32,7 +32,7 @@ def test_a_typing_error_pushes_nothing(ann: Person, join: Join, arguments: list[
 
 
 def test_a_service_that_does_not_exist_yet_can_be_prepared(ann: Person) -> None:
-    assert "To push it anyway, add --yes." in ann.type("push", "new-worker", "volume=7", exit_code=1)
+    assert "To push it anyway, add --force." in ann.type("push", "new-worker", "volume=7", exit_code=1)
     output = ann.type("push", "new-worker", "volume=7", "--yes")
     assert "no worker is online" in output
     assert "no worker of new-worker has ever joined" in output
