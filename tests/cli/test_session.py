@@ -1,6 +1,6 @@
-"""What a new operator types on the first day. The documentation shows this session.
+"""A new operator's first CLI session, compared with the transcript in session.txt.
 
-`tox -e pictures` renews it.
+`tox -e pictures` regenerates the transcript.
 """
 
 import os
@@ -15,7 +15,7 @@ from tests.support.clocks import fixed_clock
 from tests.support.command_line import Person, SttSettings, TtsSettings, Workers, read_status
 from tests.support.waiting import wait_until
 
-FILE = Path(__file__).parents[2] / "docs" / "session.txt"
+FILE = Path(__file__).with_name("session.txt")
 CHANGING_TEXT = {
     r"mqtt://127\.0\.0\.1:\d+": "mqtt://localhost:1883",
     r"/\S+/(ann|bob)/": "/home/\\1/.local/state/tars-settings/",

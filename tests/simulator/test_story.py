@@ -1,6 +1,6 @@
-"""One push, a broker that loses everything, and a new worker: what each member sends. The documentation shows it.
+"""A message trace of one push, a broker that loses everything, and a new worker, compared with story.txt.
 
-`tox -e pictures` renews the file.
+`tox -e pictures` regenerates the file.
 """
 
 import os
@@ -12,7 +12,7 @@ from tars_settings.protocol.names import scopes_above
 from tests.simulator.fleet import CIPHER, Fleet, shortcuts
 from tests.simulator.world import SERVICE, TOPICS, World
 
-FILE = Path(__file__).parents[2] / "docs" / "story.txt"
+FILE = Path(__file__).with_name("story.txt")
 
 
 class Narrator(World):
