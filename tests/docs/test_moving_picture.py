@@ -1,4 +1,4 @@
-"""The README's moving picture of a push. `tox -e pictures` renews it."""
+"""The overview's animation of the README example. `tox -e pictures` regenerates it."""
 
 import os
 from html import escape
@@ -42,7 +42,7 @@ def draw_terminal(y: int, title: str, lines: list[str]) -> str:
 
 def draw_push() -> str:
     """Draw what the README shows of a push: the terminals of the worker and of the operator."""
-    blocks = read_blocks(DOCS.parent / "README.rst", "Use it")
+    blocks = read_blocks(DOCS.parent / "README.rst", "Example")
     start, push, change = (block.text.splitlines() for block in blocks if block.language == "console")
     typed = len(push[0]) * CHARACTER
     worker = [draw_line(line, number) for number, line in enumerate(start[1:], 1)]
