@@ -1,4 +1,7 @@
-"""Announce each push in a chat and in Grafana: `tars-settings watch --json | python announce.py`."""
+"""Post each push to a chat webhook and to Grafana.
+
+Usage: tars-settings watch --json | python announce.py
+"""
 
 import json
 import sys
@@ -19,7 +22,7 @@ def send(url, message, **headers):
 
 for line in sys.stdin:
     push = json.loads(line)
-    if "epoch" in push:  # The other lines are about workers.
+    if "epoch" in push:  # Lines without a revision are worker events.
         changes = [f"{key}={value}" for key, value in push["values"].items()]
         changes += [f"unset {key}" for key in push["unset"]]
         reason = push["reason"] or "no reason"

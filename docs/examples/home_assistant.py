@@ -1,4 +1,4 @@
-"""Show some settings as a device in Home Assistant, and push what people change there."""
+"""Expose selected settings as a Home Assistant device, and push changes made there."""
 
 import json
 from urllib.parse import unquote, urlsplit
@@ -14,7 +14,7 @@ TOPIC = f"tars-settings/{SERVICE}"
 
 
 def describe(info):
-    """Return the kind of entity that fits a setting, and its options."""
+    """Return the Home Assistant entity type and options for a setting."""
     if info.type == "boolean":
         return "switch", {"payload_on": "True", "payload_off": "False"}
     if info.type == "choice":
@@ -57,7 +57,7 @@ def on_connect(_, __, ___, reason, ____):
 
 def on_message(_, __, message):
     if message.retain:
-        return  # It is an old one, and somebody can have pushed a newer value.
+        return  # A retained command is stale and could overwrite a newer value.
     texts = {message.topic.split("/")[-2]: message.payload.decode(errors="replace")}
     try:
         fleet.push(SERVICE, fleet.parse(SERVICE, texts), reason="Home Assistant")

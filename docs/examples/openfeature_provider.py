@@ -1,4 +1,4 @@
-"""Let code that uses OpenFeature read the settings of a worker."""
+"""An OpenFeature provider that exposes a worker's settings as feature flags."""
 
 from functools import reduce
 from operator import getitem

@@ -1,4 +1,4 @@
-"""List and change settings with routes of your own: `uvicorn own_admin_page:app`."""
+"""Custom endpoints that list and change settings. Run with `uvicorn own_admin_page:app`."""
 
 from contextlib import asynccontextmanager
 

@@ -1,6 +1,6 @@
 """Security for the web UI: authentication, CSRF protection, response headers and the audit log.
 
-The audit log records revealed secrets and denied requests. `docs/change/web-page.rst` lists its fields.
+The audit log records revealed secrets and denied requests. `docs/change/web-ui.rst` lists its fields.
 """
 
 import logging

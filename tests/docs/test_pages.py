@@ -25,7 +25,7 @@ PAGES = [
     for page in (ROOT / "README.rst", *sorted(DOCS.rglob("*.rst")))
     if any(block.language == "console" for block in read_blocks(page))
     and page != FRAMEWORKS
-    and page.stem not in ("home-assistant", "monitoring")  # test_recipes.py follows them, with a server for messages
+    and page.stem != "integrations"  # test_recipes.py runs this page, with a mock webhook server
 ]
 CELERY_QUEUE = """"filesystem://", changes={
     "broker_transport_options": {"data_folder_in": "/home/ann/queue", "data_folder_out": "/home/ann/queue"}

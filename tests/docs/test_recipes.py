@@ -87,7 +87,7 @@ def test_openfeature_reads_pushed_values(tars_fleet: InMemoryFleet, monkeypatch:
         assert client.get_string_details("old_engine", "unknown").error_message == "there is no setting old_engine"
         wait_until(lambda: events)
 
-    run_program("program/frameworks.rst", "with_openfeature.py", run)
+    run_program("change/integrations.rst", "with_openfeature.py", run)
     api.shutdown()
 
 
@@ -149,8 +149,7 @@ def test_programs_announce_pushes_and_connect_home_assistant(broker: Mosquitto, 
             fleet = {name: str(value) for name, value in dotenv_values(tmp_path / ".env").items()}
             with Workers(fleet, broker, tmp_path) as workers:
                 live = workers.join("kitchen")
-                reader.follow(DOCS / "run" / "monitoring.rst")
-                reader.follow(DOCS / "change" / "home-assistant.rst")
+                reader.follow(DOCS / "change" / "integrations.rst")
 
                 # What Home Assistant would do:
                 device = "tars-settings/stt-worker"

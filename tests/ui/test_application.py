@@ -43,7 +43,7 @@ Start = Callable[..., AbstractContextManager[tuple[subprocess.Popen[bytes], str]
 def start(fleet: BrokerFleet, workers: object, tmp_path_factory: pytest.TempPathFactory) -> Start:
     """Starts the application with options of uvicorn, and yields its process and the address of the page."""
     directory = tmp_path_factory.mktemp("admin")
-    (directory / "admin.py").write_text(read_file("program/admin-page.rst", "admin.py"))
+    (directory / "admin.py").write_text(read_file("change/web-ui.rst", "admin.py"))
     variables = os.environ | fleet.environment("server") | {"TARS_SETTINGS_WRITER_KEY": str(fleet.writers[0])}
 
     @contextmanager

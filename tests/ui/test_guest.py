@@ -32,7 +32,7 @@ from tests.support.web import serve_app
 from tests.ui.conftest import control, push
 from tests.ui.robot import TtsSettings
 
-ADMIN_PAGE = DOCS / "program" / "admin-page.rst"
+ADMIN_PAGE = DOCS / "change" / "web-ui.rst"
 DJANGO_SITE = """
 import django
 from django.conf import settings
@@ -222,7 +222,7 @@ def test_the_page_is_beside_an_application_that_cannot_mount_it(
 
 def test_a_login_of_django_opens_the_page(tmp_path: Path) -> None:
     pytest.importorskip("django")
-    (tmp_path / "django_login.py").write_text(read_file("program/admin-page.rst", "django_login.py"))
+    (tmp_path / "django_login.py").write_text(read_file("change/web-ui.rst", "django_login.py"))
     (tmp_path / "shop.py").write_text(DJANGO_SITE)
     output = subprocess.check_output([sys.executable, tmp_path / "shop.py"], cwd=tmp_path, text=True)
     assert output.splitlines() == ["ann", "/admin/login/?next=/settings/", "/admin/login/?next=/settings/"]
