@@ -11,7 +11,7 @@ from benchmarks.goals import MEASUREMENTS, measure
 from benchmarks.measuring import INSTALLED
 from benchmarks.peers import PEERS
 
-TABLE = Path(__file__).parents[1] / "docs" / "reference" / "performance.csv"
+TABLE = Path(__file__).parent / "performance.csv"
 
 
 def main() -> None:
@@ -24,7 +24,7 @@ def main() -> None:
     for name, peer in PEERS.items():
         if name not in INSTALLED:
             print(f"{name} is left out. To include it: {peer.install}")
-    table = [("What you notice", "Goal", "Measured", "Details")]
+    table = [("Metric", "Goal", "Measured", "Details")]
     # A new process for each, so that none of them inherits threads or memory from another.
     with get_context("spawn").Pool(1, maxtasksperchild=1) as pool:
         for rows in pool.imap(partial(measure, is_quick=is_quick), range(len(MEASUREMENTS))):

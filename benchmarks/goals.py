@@ -78,14 +78,14 @@ def _shorten(value: float) -> str:
     return f"{value:,.0f}" if value >= 10 else f"{value:.2g}"
 
 
-_IN_PYTHON = "a worker verifies, merges and validates in Python, and after a pause the processor's caches lack its code"
-_CORES = "the same, and all workers share two processor cores"
-_ROUND_TRIPS = "a worker reads who may write, then the settings, then checks that nothing is missing"
-_MODULES = "the modules that decrypt, verify and merge the stored values have to be loaded"
-_DISK = "half of it saves the new values, so that a power cut does not damage them"
+_IN_PYTHON = "a worker verifies, merges and validates in Python, with cold CPU caches after being idle"
+_CORES = "a worker verifies, merges and validates in Python, and all workers share two cores"
+_ROUND_TRIPS = "a worker reads the trust document, then the journals, then confirms that nothing is missing"
+_MODULES = "the modules that decrypt, verify and merge the local cache must be imported"
+_DISK = "half of the time goes to writing the new values so that they survive a power loss"
 _REPORTS = "workers report only after all others on their host had time to take the values"
 _ATTRIBUTES = "these are two attributes"
-_SIMULATOR = "all simulated workers are in one process, and do not fit into the processor's caches"
+_SIMULATOR = "all simulated workers run in one process and do not fit in the CPU caches"
 _COMMANDS = "half of the time loads the libraries for MQTT and cryptography"
 
 push_1000 = partial(measure_pushes, size=1000)
@@ -99,32 +99,34 @@ type_help, press_tab = partial(measure_command, line="--help"), partial(measure_
 GOALS = [
     Goal("Reading ``live.current.x``", measure_reads, 10, "ns", "ns", 1.1, truediv, "a pydantic attribute",
          _ATTRIBUTES),
-    Goal("Start without the network", measure_starts, 30, "time", "ms", 20, sub, "pydantic-settings", _MODULES),
+    Goal("Startup without the network", measure_starts, 30, "time", "ms", 20, sub, "pydantic-settings", _MODULES),
     Goal("Delivery to one worker",
          measure_pushes, 50, "time", "ms", 1.6, truediv, "bare worker", _IN_PYTHON),
-    Goal("... processor time, saving included", measure_pushes, 50, "processor", "ms", 4, reason=_DISK),
-    Goal("... with 1,000 settings", push_1000, 20, "processor", "ms", 7, reason=_IN_PYTHON),
-    Goal("... the last of 10", push_to_10, 30, "time", "ms", 1.6, truediv, "bare worker", _CORES),
-    Goal("... the last of 50", push_to_50, 10, "time", "ms", 1.6, truediv, "bare worker", _CORES),
-    Goal("The answer of ``Fleet.push``, one worker", measure_answers, 20, "time", "ms", 50, reason=_REPORTS),
-    Goal("``tars-settings get``, from the key to the prompt",
-         type_get, 20, "time", "ms", 8, truediv, "an empty Python", _COMMANDS),
-    Goal("... ``push``, with the answer of a worker",
-         type_push, 20, "time", "ms", 8, truediv, "an empty Python", _COMMANDS),
-    Goal("... ``--help``", type_help, 20, "time", "ms", 11, truediv, "an empty Python", _COMMANDS),
-    Goal("... the Tab key", press_tab, 20, "time", "ms", 8, truediv, "an empty Python", _COMMANDS),
-    Goal("Joining, with 50 settings",
-         measure_joins, 30, "time", "ms", 1.1, truediv, "the fastest of the others", _ROUND_TRIPS),
-    Goal("... with 1,000 settings",
-         join_1000, 20, "time", "ms", 1, truediv, "the fastest of the others", _ROUND_TRIPS),
-    Goal("Memory of a worker", measure_memory, 5, "memory", "MB", 8, sub, "pydantic-settings and paho"),
-    Goal("A worker that waits: processor", measure_idle, 30, "processor", "% of a core", 0.1),
-    Goal("... network", measure_idle, 30, "network", "bytes a second", 100),
-    Goal("... disk", measure_idle, 30, "disk", "bytes a second", 0),
-    Goal("What a worker receives for a push", measure_idle, 30, "push", "bytes", 1500),
-    Goal("Work of each of 100,000 workers (simulated)",
-         measure_growth, 100, "events", "events", 1.1, truediv, "among 1,000"),
-    Goal("... processor time", measure_growth, 100, "processor", "ms", 1.1, truediv, "among 1,000", _SIMULATOR),
+    Goal("Worker CPU time per push, including the disk write",
+         measure_pushes, 50, "processor", "ms", 4, reason=_DISK),
+    Goal("Worker CPU time per push, 1,000 settings", push_1000, 20, "processor", "ms", 7, reason=_IN_PYTHON),
+    Goal("Delivery to the last of 10 workers", push_to_10, 30, "time", "ms", 1.6, truediv, "bare worker", _CORES),
+    Goal("Delivery to the last of 50 workers", push_to_50, 10, "time", "ms", 1.6, truediv, "bare worker", _CORES),
+    Goal("``Fleet.push`` until one worker acknowledges", measure_answers, 20, "time", "ms", 50, reason=_REPORTS),
+    Goal("``tars-settings get``, wall time",
+         type_get, 20, "time", "ms", 8, truediv, "bare interpreter startup", _COMMANDS),
+    Goal("``tars-settings push``, including the acknowledgement",
+         type_push, 20, "time", "ms", 8, truediv, "bare interpreter startup", _COMMANDS),
+    Goal("``tars-settings --help``", type_help, 20, "time", "ms", 11, truediv, "bare interpreter startup", _COMMANDS),
+    Goal("Shell completion", press_tab, 20, "time", "ms", 8, truediv, "bare interpreter startup", _COMMANDS),
+    Goal("Joining, 50 settings",
+         measure_joins, 30, "time", "ms", 1.1, truediv, "the fastest other system", _ROUND_TRIPS),
+    Goal("Joining, 1,000 settings",
+         join_1000, 20, "time", "ms", 1, truediv, "the fastest other system", _ROUND_TRIPS),
+    Goal("Worker memory", measure_memory, 5, "memory", "MB", 8, sub, "pydantic-settings and paho"),
+    Goal("Idle worker, CPU", measure_idle, 30, "processor", "% of a core", 0.1),
+    Goal("Idle worker, network", measure_idle, 30, "network", "bytes/s", 100),
+    Goal("Idle worker, disk", measure_idle, 30, "disk", "bytes/s", 0),
+    Goal("Bytes received per push", measure_idle, 30, "push", "bytes", 1500),
+    Goal("Events per worker, 100,000 simulated workers",
+         measure_growth, 100, "events", "events", 1.1, truediv, "a fleet of 1,000"),
+    Goal("CPU time per worker, 100,000 simulated workers",
+         measure_growth, 100, "processor", "ms", 1.1, truediv, "a fleet of 1,000", _SIMULATOR),
 ]
 # fmt: on
 

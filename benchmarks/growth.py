@@ -24,7 +24,7 @@ class BusyHost(Host):
 def measure_growth(_: Path, thousands: int) -> Samples:
     """Return the events and the processor time of each worker among so many workers, and among 1,000."""
     few = _simulate(1000)  # first: deleting the objects of the others takes time, too
-    return {"tars-settings": [_simulate(1000 * thousands)], "among 1,000": [few]}
+    return {"tars-settings": [_simulate(1000 * thousands)], "a fleet of 1,000": [few]}
 
 
 def _simulate(number: int) -> Cost:

@@ -98,7 +98,7 @@ def measure_command(directory: Path, rounds: int, line: str) -> Samples:
             os.environ |= TAB
         cases = {
             "tars-settings": lambda: run(COMMAND, *line.replace("VALUE", str(next(values))).split()),
-            "an empty Python": partial(run, "-c", "pass"),
+            "bare interpreter startup": partial(run, "-c", "pass"),
         }
         return take_turns(cases, rounds)
 

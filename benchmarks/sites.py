@@ -22,16 +22,16 @@ from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet
 from tests.support.processes import fork
 
-TABLE = Path(__file__).parents[1] / "docs" / "reference" / "large-fleets.csv"
+TABLE = Path(__file__).parent / "large-fleets.csv"
 NUMBER, SITES = 3_000, 40
 WORKERS = {f"g{n:04}": (f"site-{n % SITES:02}", *(["canary"] if n % 100 == 0 else [])) for n in range(NUMBER)}
 REPOSITORY = "gateway: {poll_s: 30}\n" + "".join(f"gateway@site-{n:02}: {{poll_s: {n + 10}}}\n" for n in range(SITES))
 COMMANDS = {
     "push to one site, 75 workers": ("push gateway@site-07 poll_s=20", 0),
     "push to all workers": ("push gateway log_level=DEBUG", 0),
-    "careful push that the group ``canary`` stops": ("push gateway log_level=TRACE --first canary", 1),
+    "aborted canary rollout": ("push gateway log_level=TRACE --first canary", 1),
     "``apply`` with a value for each site": ("apply fleet.yaml", 0),
-    "``apply`` again": ("apply fleet.yaml", 0),
+    "``apply`` without changes": ("apply fleet.yaml", 0),
     "``status``": ("status", 0),
 }
 
@@ -68,7 +68,7 @@ def main() -> None:
         pid = fork(lambda: crowd.run(lambda: sender.send(None)))
         try:
             receiver.recv()
-            rows = [("Command", "Time", "Processor time")]
+            rows = [("Command", "Time", "CPU time")]
             for text, (command, exit_code) in COMMANDS.items():
                 rows.append((text, *measure(command, exit_code, directory, variables)))
                 print(*rows[-1], sep="  ", flush=True)
