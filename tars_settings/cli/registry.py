@@ -24,7 +24,7 @@ SECTIONS = {
     "Set up": {
         "init": Entry("init.init", "Create a fleet, and show the variables that its workers need."),
         "doctor": Entry("doctor.doctor", "Find out what is wrong, and what to do about it."),
-        "demo": Entry("demo.demo", "Watch five workers follow changes. This takes half a minute and needs no broker."),
+        "demo": Entry("demo.demo", "Run an example voice assistant on an in-memory fleet. Needs no broker."),
     },
     "Read": {
         "list": Entry("read.list_settings", "Show the settings of a service: values, types, and who set them."),

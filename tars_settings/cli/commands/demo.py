@@ -1,96 +1,116 @@
-"""`demo`: a scripted scenario with five workers, an attacker and an in-memory broker."""
+"""`demo`: runs the example voice assistant on an in-memory fleet, as a scripted scenario or with the web UI."""
 
 import os
 import shutil
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack
-from pathlib import Path
-from tempfile import TemporaryDirectory
-from unittest.mock import patch
+from collections.abc import Callable, Iterator
 
 import msgspec
 from msgspec.structs import replace
 from pydantic import Field
 
-from tars_settings.cli.command import command
+from tars_settings.cli.command import command, option
 from tars_settings.cli.output import Result, is_interactive
 from tars_settings.cli.pushing import report
-from tars_settings.live.live import Live, join
+from tars_settings.cli.usage import UsageError
+from tars_settings.live.live import Live
 from tars_settings.protocol.crypto import Cipher, Signer
 from tars_settings.protocol.events import Publish
 from tars_settings.protocol.lines import sign_line
 from tars_settings.protocol.names import Topics
-from tars_settings.settings.model import Settings
 from tars_settings.testing.fleet import InMemoryFleet
+from tars_settings.testing.voice_assistant import SERVICES, SttSettings
 
 TIMEOUT_S = 20.0
 SERVICE = "stt-worker"
+ROOMS = ("kitchen", "hall", "office", "garage")
 
-
-class SttSettings(Settings, service=SERVICE, env_prefix="DEMO_"):
-    """Speech to text."""
-
-    vad_threshold: float = Field(default=0.5, ge=0, le=1, description="Speech probability that opens the gate")
+Workers = dict[str, Live[SttSettings]]
+"""The speech-to-text workers by host."""
 
 
 class OldSttSettings(SttSettings, service=SERVICE):
     """An older version of the same service, with a tighter constraint."""
 
-    vad_threshold: float = Field(default=0.5, ge=0, le=0.8, description="Speech probability that opens the gate")
+    vad_threshold: float = Field(
+        default=0.5, ge=0, le=0.8, description=SttSettings.model_fields["vad_threshold"].description
+    )
 
 
-@command("demo", example="tars-settings demo")
-def demo() -> Iterator[Result]:
-    """Play the demo scenario, pausing between steps on a terminal."""
+@command("demo", example="tars-settings demo --ui")
+@option("--ui", is_flag=True, help="Serve the web UI on the demo fleet instead of playing the scenario.")
+@option("--browser/--no-browser", default=True, help="With --ui, open the web UI in a browser. [default: --browser]")
+def demo(ui: bool, browser: bool) -> Iterator[Result]:
+    """Serve the web UI until interrupted, or play the scenario, pausing between steps on a terminal."""
+    if ui:
+        from tars_settings.ui.server import serve  # Requires the `ui` extra.
+
+        with InMemoryFleet() as fleet:
+            start_assistant(fleet)
+            push_sample_changes(fleet)
+            serve(fleet, open_browser=browser)
+        return
+    if not browser:
+        raise UsageError("'--no-browser' requires '--ui'")
     for result in play():
         yield result
         if is_interactive():
             time.sleep(1)  # Give the viewer time to read.
 
 
+def start_assistant(fleet: InMemoryFleet) -> Workers:
+    """Start a speech-to-text worker in each of five rooms, and the other services on the host `server`."""
+    for model in SERVICES:
+        if model is not SttSettings:
+            fleet.join(model, instance="server")
+    workers = {room: fleet.join(SttSettings, instance=room) for room in ROOMS}
+    workers["attic"] = fleet.join(OldSttSettings, instance="attic")
+    return workers
+
+
+def push_sample_changes(fleet: InMemoryFleet) -> None:
+    """Give the web UI a change history and a secret to show."""
+    fleet.push("wake-word", {"phrases": ["hey tars", "computer"]}, reason="Guests forget the first phrase")
+    fleet.push("llm-worker", {"api_key": "not-a-real-key"}, reason="The endpoint now requires authentication")
+    fleet.push(SERVICE, {"silence": "PT2S", "microphone.gain": 1.4}, reason="Quiet speakers were cut off")
+
+
 def play() -> Iterator[Result]:
     """Run the scenario, and yield each step's output."""
-    with ExitStack() as stack:
-        directory = Path(stack.enter_context(TemporaryDirectory(prefix="tars-settings-demo-")))
-        fleet = stack.enter_context(InMemoryFleet())
-        workers: dict[str, Live[SttSettings]] = {}
-
-        def start_worker(name: str, model: type[SttSettings] = SttSettings) -> None:
-            """Start a worker with its own name and state directory, as if on a separate host."""
-            own = {"TARS_SETTINGS_INSTANCE": name, "TARS_SETTINGS_STATE_DIR": str(directory / name)}
-            with patch.dict(os.environ, own):
-                workers[name] = stack.enter_context(join(model))
-            workers[name].wait_until_ready(TIMEOUT_S)
-
-        yield _say("Five workers join a new fleet. They recognise speech in five rooms.")
-        for name in ("kitchen", "hall", "office", "garage"):
-            start_worker(name)
-        start_worker("attic", OldSttSettings)
+    with InMemoryFleet() as fleet:
+        yield _say("A voice assistant starts its six services on an in-memory broker.")
+        workers = start_assistant(fleet)
+        services = sorted(fleet.services())
+        yield Result(services, ["   ".join(services)])
+        yield _say("Speech-to-text runs in five rooms. Each worker starts with the default vad_threshold.")
         yield _show(workers, 0.5)
 
-        yield _say("You change a setting. All workers follow at once.", "push stt-worker vad_threshold=0.6")
+        yield _say("Push a new value. The workers apply it without a restart.", "push stt-worker vad_threshold=0.6")
         yield report(fleet.push(SERVICE, {"vad_threshold": 0.6}))
         yield _show(workers, 0.6)
 
-        yield _say("The worker in the attic has an older release.", "push stt-worker vad_threshold=0.9 --force")
+        yield _say(
+            "The attic runs an older version that allows at most 0.8. Force 0.9, and that worker rejects it.",
+            "push stt-worker vad_threshold=0.9 --force",
+        )
         yield replace(report(fleet.push(SERVICE, {"vad_threshold": 0.9}, force=True)), exit_code=0)
-        yield _say("So you take the push back.", "rollback stt-worker")
+        yield _say("Roll back the change.", "rollback stt-worker")
         yield report(fleet.roll_back(SERVICE))
         yield _show(workers, 0.6)
 
-        yield _say("A worker is hacked. It can read the settings, and sends 0.1 in your name.")
+        yield _say("An attacker compromises a worker and uses its fleet key to publish 0.1 in your name.")
         _forge(fleet, 0.1)
         yield _show(workers, 0.6)
-        yield _say("Nothing changes, because your signature is missing.")
+        yield _say("The workers ignore the change, because it is not signed by an authorised operator.")
 
-        yield _say("The broker crashes and forgets everything. Then a sixth worker joins.")
+        yield _say("The broker crashes and loses all its data. Then a new worker starts in the cellar.")
         fleet.broker.crash()
-        start_worker("cellar")
+        workers["cellar"] = fleet.join(SttSettings, instance="cellar")
         yield _show(workers, 0.6)
-        yield _say("The others gave the broker its messages back.")
-        yield _say("Now create your own fleet. It needs an MQTT broker:", "init mqtt://localhost:1883")
+        yield _say("It receives the current value, because the running workers republished the lost messages.")
+        yield _say("To explore this fleet in the web UI:", "demo --ui")
+        yield _say("To create your own fleet, start an MQTT broker and run:", "init mqtt://localhost:1883")
 
 
 def _say(text: str, command: str = "") -> Result:
@@ -104,7 +124,7 @@ def _program() -> str:
     return path if path.endswith(name) and not shutil.which(name) else name
 
 
-def _show(workers: Mapping[str, Live[SttSettings]], expected: float) -> Result:
+def _show(workers: Workers, expected: float) -> Result:
     """Wait for all workers to reach the expected value, and report their values. Exits with 1 on a timeout."""
     is_expected = _wait_until(lambda: {worker.current.vad_threshold for worker in workers.values()} == {expected})
     values = {name: worker.current.vad_threshold for name, worker in workers.items()}

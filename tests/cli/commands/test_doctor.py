@@ -1,9 +1,8 @@
-"""`doctor`, `demo` and `ui`."""
+"""`doctor` and `ui`."""
 
 import re
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -168,18 +167,3 @@ def test_the_link_that_opens_the_browser_works_once(ann: Person, tmp_path: Path)
         process.kill()
     assert address.endswith(first.headers["location"])
     assert second.status_code == 403
-
-
-def test_the_demo_shows_what_it_promises(tmp_path: Path) -> None:
-    output = Person("ann", tmp_path).type("demo")
-    assert "stt-worker@attic  refuses vad_threshold" in output
-    assert "cellar 0.6" in output
-
-
-def test_the_last_line_of_the_demo_can_be_typed_if_the_environment_is_not_active(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(sys, "argv", [".venv/bin/tars-settings", "demo"])
-    monkeypatch.setenv("PATH", str(tmp_path))
-    output = Person("ann", tmp_path).type("demo")
-    assert output.endswith("\n$ .venv/bin/tars-settings init mqtt://localhost:1883\n")
