@@ -59,7 +59,10 @@ def describe_page(
     workers = [worker for worker in all_workers if worker.name in names]
     notes = [note for _, some in notes_by_worker for note in some]
     own_notes = [note for note in notes if note.key and note.worker in names]
-    lost = {worker.name for worker in all_workers if worker.state == "offline" and worker.problems}
+    # A frozen worker disconnects on purpose and dates its last status. A last will has no timestamp.
+    offline = [worker for worker, _ in notes_by_worker if not (worker.is_online or worker.is_silent)]
+    frozen = {worker.name for worker in offline if worker.status.at and worker.status.problems}
+    lost = {worker.name for worker in all_workers if worker.state == "offline" and worker.problems} - frozen
     history, older = list_pushes(snapshot, scope, words, before, pushes)
     overrides = snapshot.overrides(scope)
     resets = [value for value in snapshot.assignments(scope) if value.is_unset]

@@ -64,7 +64,7 @@ def test_the_page_shows_what_it_has_shown_before(page: Page) -> None:
 
     page.get_by_role("link", name="All services").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("All services")
-    page.get_by_label("Find in all changes").fill("slow speakers")  # Pushes of the same second have no order.
+    page.get_by_label("Search all changes").fill("slow speakers")  # Pushes of the same second have no order.
     expect(page.locator(".history ol > li")).to_have_count(1)
     answers.append(describe("All services.", everything))
 
@@ -82,7 +82,7 @@ def test_the_page_shows_what_it_has_shown_before(page: Page) -> None:
     rows = [row(page, key) for key in ("vad_threshold", "beam_size", "api_key")]
     answers.append(describe("Three edits. Two are not valid.", form, *rows))
 
-    page.get_by_label("Discard the change of beam_size").click()
+    page.get_by_label("Discard the change to beam_size").click()
     control(page, "vad_threshold").fill("0.75")
     page.route("**/api/push", expect_old_epoch, times=1)
     push(page)
@@ -90,11 +90,11 @@ def test_the_page_shows_what_it_has_shown_before(page: Page) -> None:
     answers.append(describe("A push that came too late.", result, form))
 
     push(page)
-    expect(result.get_by_role("button", name="Undo")).to_be_visible()
+    expect(result.get_by_role("button", name="Roll back")).to_be_visible()
     answers.append(describe("A push that not all workers use.", result))
 
     open_service(page)
-    page.get_by_role("button", name="Show all 8 pushes").click()
+    page.get_by_role("button", name="Show all 8 revisions").click()
     expect(page.get_by_role("button", name="Show fewer")).to_be_visible()
     answers.append(describe("All pushes.", page.get_by_label("Health"), row(page, "vad_threshold"), others))
 
@@ -107,12 +107,12 @@ def test_the_page_shows_what_it_has_shown_before(page: Page) -> None:
 
 
 def test_the_other_pushes_appear_at_once(page: Page) -> None:
-    button = page.get_by_role("button", name=re.compile("Show all . pushes"))
-    assert "Push 1 by ann" in button.evaluate("button => { button.click(); return document.body.innerText }")
+    button = page.get_by_role("button", name=re.compile("Show all . revisions"))
+    assert "Revision 1 by ann" in button.evaluate("button => { button.click(); return document.body.innerText }")
 
 
 def test_a_push_by_somebody_else_does_not_move_the_focus(page: Page, operators: SmallFleet) -> None:
-    button = page.get_by_role("button", name="Undo push 5")
+    button = page.get_by_role("button", name="Roll back revision 5")
     button.focus()
     operators.bob.type("push", "stt-worker", "prompt=robots")
     expect(control(page, "prompt")).to_have_value("robots")

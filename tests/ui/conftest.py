@@ -37,9 +37,9 @@ def push(page: Page) -> None:
 
 
 def undo(page: Page, name: str) -> None:
-    """Press a button that undoes a push, and confirm what the page shows. "Undo" is that of the last push."""
-    (page.get_by_label("Last push") if name == "Undo" else page).get_by_role("button", name=name).first.click()
-    page.get_by_label("Undo", exact=True).get_by_role("button", name="Undo").click()
+    """Press a button that undoes a push, and confirm what the page shows. "Roll back" is that of the last push."""
+    (page.get_by_label("Last push") if name == "Roll back" else page).get_by_role("button", name=name).first.click()
+    page.get_by_label("Rollback", exact=True).get_by_role("button", name="Roll back").click()
 
 
 def row(page: Page, key: str) -> Locator:

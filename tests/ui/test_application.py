@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import httpx
 import pytest
@@ -222,6 +223,17 @@ def test_a_state_shows_one_moment_whenever_a_colleague_pushes(
     assert [(setting.info.key, state["epoch"]) for setting in state["settings"]] == [("volume", 1)]
 
 
+def test_a_frozen_worker_is_not_listed_as_a_lost_connection(tars_fleet: InMemoryFleet) -> None:
+    class LampSettings(Settings, service="lamp"):
+        is_on: bool = True
+
+    with patch.dict(os.environ, tars_fleet.environment("attic") | {"TARS_SETTINGS_FOLLOW": "no"}), join(LampSettings):
+        wait_until(tars_fleet.workers)
+    state = page_state.describe_page(tars_fleet, "lamp")
+    assert state["lost_workers"] == []
+    assert [list(note.workers) for note in state["worker_problems"]] == [["lamp@attic"]]
+
+
 def test_a_reset_leads_to_the_value_for_all_services_also_if_that_is_off(tars_fleet: InMemoryFleet) -> None:
     class LampSettings(Settings, service="lamp"):
         is_on: bool = True
@@ -284,4 +296,4 @@ def test_the_application_ends_while_a_page_is_open(open_page: OpenPage, start: S
         page = open_page(address, http_credentials={"username": "ann", "password": "kitchen-7"})
         process.send_signal(signal.SIGINT)
         process.wait(10)
-        expect(page.get_by_role("alert")).to_contain_text("This page has lost its server, and tries again.")
+        expect(page.get_by_role("alert")).to_contain_text("Cannot reach the server. Reconnecting")

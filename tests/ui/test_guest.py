@@ -96,7 +96,7 @@ def test_a_push_that_failed_without_the_broker_is_forgotten_when_it_is_back(tab:
             control(tab, "volume").fill("60")
             broker.stop()
             expect(tab.get_by_role("alert")).to_contain_text("cannot connect")
-            expect(tab.get_by_label("Health")).to_contain_text("The connection to the broker ended")
+            expect(tab.get_by_label("Health")).to_contain_text("Lost the connection to the broker")
             expect(tab.get_by_role("heading", name="Workers")).to_have_count(0)
             push(tab)
             failure = tab.get_by_role("heading", name="Nothing was changed")
@@ -139,7 +139,7 @@ def test_edits_survive_the_end_of_a_login(tab: Page, workers: InMemoryFleet, is_
         show(tab, address)
         is_logged_in = False
         control(tab, "volume").fill("60" if is_redirected else "61")
-        expect(tab.get_by_role("alert")).to_contain_text("You are not logged in any more.")
+        expect(tab.get_by_role("alert")).to_contain_text("You are no longer logged in.")
         with tab.expect_popup() as popup:
             tab.get_by_role("link", name="Log in").click()
         expect(popup.value.get_by_role("heading")).to_have_text("Sign in")

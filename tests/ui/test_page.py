@@ -40,7 +40,7 @@ def test_a_change_reaches_all_workers(page: Page, workers: dict[str, WorkerProce
 
 def test_a_value_that_workers_would_refuse_is_pushed_only_on_purpose(page: Page, ben: Fleet) -> None:
     """Workers sign nothing: somebody could have invented the refusal."""
-    epoch, anyway = ben.last_epoch("stt-worker"), page.get_by_role("button", name="Push anyway")
+    epoch, anyway = ben.last_epoch("stt-worker"), page.get_by_role("button", name="Force push")
     control(page, "wake_words").fill("hey tars\nyo")
     expect(page.get_by_role("form")).to_contain_text("yo")
     expect(anyway).to_have_count(0)
@@ -49,13 +49,13 @@ def test_a_value_that_workers_would_refuse_is_pushed_only_on_purpose(page: Page,
     assert ben.last_epoch("stt-worker") == epoch
     anyway.click()
     expect(page.get_by_role("status")).to_contain_text("0 of 3 workers use it")
-    undo(page, "Undo")
+    undo(page, "Roll back")
     control(page, "vad_threshold").fill("7")
     expect(row(page, "vad_threshold")).to_contain_text("must be at most 1")
     expect(page.get_by_role("button", name="Push", exact=True)).to_be_disabled()
     anyway.click()
     expect(row(page, "vad_threshold")).to_contain_text("hallway, kitchen, studio: refuses vad_threshold")
-    undo(page, "Undo")
+    undo(page, "Roll back")
 
 
 def test_a_refusal_is_shown_beside_its_setting_and_can_be_undone(page: Page, fleet: BrokerFleet) -> None:
@@ -63,7 +63,7 @@ def test_a_refusal_is_shown_beside_its_setting_and_can_be_undone(page: Page, fle
         epoch = operator.push("stt-worker", {"wake_words": ["hey tars", "yo"]}, force=True).epoch
     expect(row(page, "wake_words")).to_contain_text("hallway, kitchen, studio: refuses wake_words")
     expect(row(page, "wake_words")).to_contain_text('hallway, kitchen, studio: keeps wake_words = ["hey tars"]')
-    undo(page, f"Undo push {epoch}")
+    undo(page, f"Roll back revision {epoch}")
     expect(row(page, "wake_words")).not_to_contain_text("refuses")
     expect(control(page, "wake_words")).to_have_value("hey tars")
 
@@ -103,7 +103,7 @@ def test_an_error_replaces_the_answers_to_a_push(page: Page) -> None:
     page.route("**/api/push", lambda route: route.fulfill(body=body), times=1)
     control(page, "silence").fill("7")
     push(page)
-    expect(page.get_by_label("Last push")).to_have_text("Push 99 has a problempush 99 may be in forceClose")
+    expect(page.get_by_label("Last push")).to_have_text("Revision 99 has a problempush 99 may be in forceClose")
     expect(page.get_by_role("form")).to_contain_text("→ 7s")
 
 
@@ -143,11 +143,11 @@ def test_discarded_changes_can_be_brought_back(page: Page) -> None:
     control(page, "silence").fill("9")
     page.get_by_role("form").get_by_role("button", name="Discard").click()
     expect(control(page, "silence")).not_to_have_value("9")
-    page.get_by_role("button", name="Bring back").click()
+    page.get_by_role("button", name="Restore").click()
     expect(control(page, "silence")).to_have_value("9")
     page.get_by_role("form").get_by_role("button", name="Discard").click()
     control(page, "vad_threshold").fill("0.8")
-    expect(page.get_by_role("button", name="Bring back")).to_have_count(0)
+    expect(page.get_by_role("button", name="Restore")).to_have_count(0)
 
 
 def test_what_was_typed_is_there_again_when_the_tab_comes_back(page: Page, ben: Fleet) -> None:
@@ -155,7 +155,7 @@ def test_what_was_typed_is_there_again_when_the_tab_comes_back(page: Page, ben: 
     page.get_by_label("Advanced").check()
     control(page, "cloud.key").fill("open-sesame")
     control(page, "cloud.proxy").fill("http://ann:open-sesame@proxy")
-    page.get_by_label("How long").select_option("For 1 hour")
+    page.get_by_label("Expiry").select_option("Expires in 1 hour")
     assert "open-sesame" not in page.evaluate("JSON.stringify({ ...sessionStorage, ...localStorage })")
     page.reload()
     expect(control(page, "silence")).to_have_value("9")
@@ -176,19 +176,19 @@ def test_a_value_outside_of_the_limits_cannot_be_pushed(page: Page) -> None:
 
 def test_a_temporary_value_is_pushed_with_its_duration(page: Page, ben: Fleet) -> None:
     control(page, "silence").fill("5")
-    page.get_by_label("How long").select_option("For 10 minutes")
+    page.get_by_label("Expiry").select_option("Expires in 10 minutes")
     push(page)
-    expect(row(page, "silence")).to_contain_text("Ends in 10 minutes")
+    expect(row(page, "silence")).to_contain_text("Expires in 10 minutes")
     wait_until(lambda: ben.history("stt-worker")[0].for_s == 600)
 
 
 def test_a_failed_push_keeps_its_reason_and_duration(page: Page, ben: Fleet) -> None:
     control(page, "silence").fill("6")
     page.get_by_label("Reason").fill("party")
-    page.get_by_label("How long").select_option("For 1 hour")
+    page.get_by_label("Expiry").select_option("Expires in 1 hour")
     page.route("**/api/push", lambda route: route.abort(), times=1)
     push(page)
-    expect(page.get_by_role("heading", name="No answer")).to_be_visible()
+    expect(page.get_by_role("heading", name="No response")).to_be_visible()
     push(page)
     expect(page.get_by_role("status")).to_contain_text("3 of 3 workers use it")
     assert (ben.history("stt-worker")[0].for_s, ben.history("stt-worker")[0].reason) == (3600, "party")
@@ -213,7 +213,7 @@ def test_a_slow_network_makes_nothing_untrue(page: Page, ben: Fleet) -> None:
     push(page)
     expect(page.get_by_role("status")).to_have_text("Pushing…")
     expect(page.get_by_role("status")).to_have_text("3 of 3 workers use it")
-    undo(page, "Undo")
+    undo(page, "Roll back")
     expect(control(page, "silence")).not_to_have_value("20s")
     network.send("Network.emulateNetworkConditions", slow | {"latency": 0})
 
@@ -232,17 +232,17 @@ def test_whatever_gets_lost_the_page_says_what_is_true(page: Page, ben: Fleet, f
             page.route(f"**/api/{path}", FAULTS[fault], times=1)
         control(page, "silence").fill(value)
         push(page)
-        expect(result).to_have_text("3 of 3 workers use it" if is_pushed else "No answer")
+        expect(result).to_have_text("3 of 3 workers use it" if is_pushed else "No response")
         if not is_pushed:
             assert ben.last_epoch("stt-worker") == epoch
             push(page)
             expect(result).to_have_text("3 of 3 workers use it")
-        expect(page.get_by_text("The answer of the server was lost")).to_have_count(int(is_pushed and not is_answered))
+        expect(page.get_by_text("The server's response was lost")).to_have_count(int(is_pushed and not is_answered))
         expect(page.get_by_role("form")).to_have_count(0)
         expect(control(page, "silence")).to_have_value(value)
         wait_until(lambda epoch=epoch: ben.last_epoch("stt-worker") > epoch)
-        undo(page, "Undo")
-        expect(result).to_have_text("3 of 3 workers use it" if is_pushed else "No answer")
+        undo(page, "Roll back")
+        expect(result).to_have_text("3 of 3 workers use it" if is_pushed else "No response")
         if is_pushed:
             expect(control(page, "silence")).not_to_have_value(value)
     assert len(streams) < 20, "it must not ask again and again"
@@ -252,16 +252,16 @@ def test_the_push_of_somebody_else_is_not_taken_for_a_lost_one(page: Page, ben: 
     control(page, "silence").fill("7")
     page.route("**/api/push", lambda route: route.abort(), times=1)
     push(page)
-    expect(page.get_by_role("heading", name="No answer")).to_be_visible()
+    expect(page.get_by_role("heading", name="No response")).to_be_visible()
     ben.push("stt-worker", {"silence": "PT6S"}, by="ben")
     expect(row(page, "silence")).to_contain_text("changed this to 6s while you were editing")
-    expect(page.get_by_role("heading", name="No answer")).to_be_visible()
+    expect(page.get_by_role("heading", name="No response")).to_be_visible()
 
 
 def test_an_undo_says_what_became_of_it_wherever_the_user_is(page: Page, ben: Fleet) -> None:
     def undo_change(text: str) -> Locator:
-        page.locator(".history li").filter(has_text=text).get_by_role("button", name="Undo").click()
-        return page.get_by_label("Undo", exact=True).get_by_role("button", name="Undo")
+        page.locator(".history li").filter(has_text=text).get_by_role("button", name="Roll back").click()
+        return page.get_by_label("Rollback", exact=True).get_by_role("button", name="Roll back")
 
     page.get_by_role("link", name="All services").click()
     for volume in 30, 31:
@@ -296,7 +296,7 @@ def test_a_comparison_follows_changes_and_stays_with_its_service(page: Page, ben
 
 def test_a_value_of_its_own_is_no_problem(page: Page, ben: Fleet) -> None:
     ben.push("stt-worker", {"language": "de"})
-    expect(row(page, "language")).to_contain_text("studio: has its own value")
+    expect(row(page, "language")).to_contain_text("studio: overridden")
     page.get_by_label("Show", exact=True).select_option("With problems")
     expect(control(page, "language")).to_have_count(0)
 
@@ -305,12 +305,12 @@ def test_a_reset_for_a_time_says_when_the_value_returns(page: Page, ben: Fleet) 
     ben.push("stt-worker", {"microphone.gain": 3})
     expect(control(page, "microphone.gain")).to_have_value("3")
     row(page, "microphone.gain").get_by_role("button", name="Reset").click()
-    page.get_by_label("How long").select_option("For 10 minutes")
-    page.get_by_text("As a command").click()
+    page.get_by_label("Expiry").select_option("Expires in 10 minutes")
+    page.get_by_text("CLI command").click()
     command = page.get_by_role("form").locator("code")
     expect(command).to_have_text("tars-settings unset stt-worker microphone.gain --for 600s")
     push(page)
-    reset = "has reset microphone.gain for a time. Its value returns in 10 minutes."
+    reset = "temporarily reset microphone.gain. The previous value is restored in 10 minutes."
     expect(page.locator(".trials")).to_contain_text(reset)
     page.get_by_role("button", name="Stop microphone.gain of stt-worker").click()
     expect(control(page, "microphone.gain")).to_have_value("3")
@@ -318,7 +318,7 @@ def test_a_reset_for_a_time_says_when_the_value_returns(page: Page, ben: Fleet) 
 
 
 def test_what_nobody_can_see_in_a_secret_is_named(page: Page) -> None:
-    hint = row(page, "cloud.key").get_by_text("begins or ends with a space")
+    hint = row(page, "cloud.key").get_by_text("leading or trailing whitespace")
     control(page, "cloud.key").fill("open sesame")
     expect(hint).to_have_count(0)
     control(page, "cloud.key").fill("open-sesame ")
@@ -348,7 +348,7 @@ def test_the_message_about_a_lost_server_ends_with_the_next_answer(page: Page) -
     for path in ("check", "state"):
         page.route(f"**/api/{path}*", lambda route: route.abort(), times=1)
     control(page, "microphone.gain").fill("3.5")
-    expect(page.get_by_role("alert")).to_contain_text("lost its server")
+    expect(page.get_by_role("alert")).to_contain_text("Cannot reach the server")
     expect(page.get_by_role("alert")).to_have_count(0, timeout=5_000)  # A stream of news has 15 seconds.
 
 
@@ -362,8 +362,8 @@ def test_an_entry_of_the_history_is_undone(page: Page, ben: Fleet) -> None:
     epoch = ben.push("stt-worker", {"microphone.device": "usb"}).epoch
     ben.push("stt-worker", {"language": "de"})
     expect(control(page, "microphone.device")).to_have_value("usb")
-    page.get_by_role("button", name=f"Undo push {epoch}").click()
-    plan = page.get_by_label("Undo", exact=True)
+    page.get_by_role("button", name=f"Roll back revision {epoch}").click()
+    plan = page.get_by_label("Rollback", exact=True)
     expect(plan).to_contain_text("microphone.deviceusb → reset")
     expect(plan).not_to_contain_text("language")
     page.keyboard.press("Enter")
@@ -373,23 +373,25 @@ def test_an_entry_of_the_history_is_undone(page: Page, ben: Fleet) -> None:
 
 def test_a_trial_of_somebody_else_is_shown_and_can_be_stopped(page: Page, ben: Fleet) -> None:
     ben.push("stt-worker@hallway", {"vad_threshold": 0.7}, for_s=600, by="ben")
-    trial = "ben (ops-1) tries vad_threshold = 0.7 in stt-worker@hallway. It ends in 10 minutes."
+    trial = "ben (ops-1) temporarily set vad_threshold = 0.7 in stt-worker@hallway. Expires in 10 minutes."
     expect(page.locator(".trials")).to_contain_text(trial)
     page.get_by_role("button", name="Stop vad_threshold of stt-worker@hallway").click()
     wait_until(lambda: not ben.assignments("stt-worker@hallway"))
 
 
 def test_the_form_says_that_a_push_can_end_the_trial_of_somebody_else(page: Page, ben: Fleet) -> None:
-    warning = page.get_by_role("form").get_by_text("Your push can end this.")
+    warning = page.get_by_role("form").get_by_text("Your push may cancel it.")
     with Rollout(ben, "stt-worker", Changes({"vad_threshold": 0.65}), 20) as trial:
         trial.check("rev-b")
         trial.push("rev-b", 600)
         control(page, "silence").fill("7")
-        expect(page.locator(".trials")).to_contain_text("tries vad_threshold = 0.65 in stt-worker@rev-b")
+        expect(page.locator(".trials")).to_contain_text("a canary of vad_threshold = 0.65 in stt-worker@rev-b")
         expect(warning).to_have_count(0)
         control(page, "vad_threshold").fill("0.75")
-        expect(warning).to_have_text("ben (ops-1) tries vad_threshold in stt-worker@rev-b. Your push can end this.")
-        expect(page.locator(".trials")).to_contain_text("If no worker has a problem, all get it in 10 minutes.")
+        expect(warning).to_have_text(
+            "ben (ops-1) has a canary of vad_threshold in stt-worker@rev-b. Your push may cancel it."
+        )
+        expect(page.locator(".trials")).to_contain_text("If the canary stays healthy, it is promoted in 10 minutes.")
         push(page)
         expect(page.get_by_role("form")).to_have_count(0)
         wait_until(lambda: ben.values("stt-worker").get("vad_threshold") == 0.75)
@@ -400,14 +402,14 @@ def test_the_form_says_that_a_push_can_end_the_trial_of_somebody_else(page: Page
 def test_the_log_has_the_changes_of_all_services_with_former_values(page: Page, ben: Fleet) -> None:
     ben.push("tts-worker", {"volume": 60}, reason="visitors")
     ben.push("tts-worker", {"volume": 40}, reason="neighbours")
-    page.get_by_label("Find in all changes").fill("NEIGHBOURS volume")
-    entries = page.locator(".history").get_by_role("listitem").filter(has_text="Push")
+    page.get_by_label("Search all changes").fill("NEIGHBOURS volume")
+    entries = page.locator(".history").get_by_role("listitem").filter(has_text="Revision")
     expect(entries).to_have_count(1)
-    expect(entries).to_contain_text("to tts-worker by ben")
+    expect(entries).to_contain_text("of tts-worker by ben")
     expect(entries).to_contain_text("60 → 40")
-    undo(page, "Undo push")
+    undo(page, "Roll back revision")
     wait_until(lambda: ben.values("tts-worker")["volume"] == 60)
-    page.get_by_label("Find in all changes").fill("")
+    page.get_by_label("Search all changes").fill("")
     expect(entries.filter(has_text="volume")).to_have_count(0)
     page.get_by_role("link", name="All services").click()
     expect(entries.filter(has_text="volume").first).to_be_visible()
@@ -423,7 +425,7 @@ def test_of_a_long_text_only_the_changed_words_are_shown(page: Page) -> None:
     expect(page.get_by_role("form")).to_contain_text("… the radio are …")
     expect(page.get_by_role("form")).to_contain_text("… the television are …")
     page.get_by_role("button", name="Discard", exact=True).click()
-    undo(page, "Undo")
+    undo(page, "Roll back")
     expect(control(page, "microphone.device")).to_have_value("default")
 
 
@@ -439,27 +441,27 @@ def test_what_changed_has_a_place_that_a_colleague_can_open(page: Page, ben: Fle
     ben.push("tts-worker", {"volume": 61}, reason="guests of ours")
     for volume in range(52):
         ben.push("tts-worker", {"volume": volume}, timeout_s=0)
-    page.get_by_role("link", name="What changed?").click()
+    page.get_by_role("link", name="Change history").click()
     changes = page.locator(".log")
     expect(changes.get_by_role("heading", level=2)).to_have_text(date.today().strftime("%A, %B %-d, %Y"))
     expect(changes.locator("ol > li")).to_have_count(50)
     expect(changes.get_by_text("guests of ours")).to_have_count(0)
-    changes.get_by_role("button", name="older pushes").click()
+    changes.get_by_role("button", name="older revision").click()
     expect(changes.locator("ol > li").nth(52)).to_be_visible()
 
-    page.get_by_label("Find changes").fill("tts-worker guests of ours")
+    page.get_by_label("Search changes").fill("tts-worker guests of ours")
     expect(changes.locator("ol > li")).to_have_count(1)
     expect(changes).to_contain_text("61 %")
-    expect(changes).to_contain_text("Nothing older is known.")
+    expect(changes).to_contain_text("No older revisions.")
     page.reload()
-    expect(page.get_by_label("Find changes")).to_have_value("tts-worker guests of ours")
+    expect(page.get_by_label("Search changes")).to_have_value("tts-worker guests of ours")
     expect(changes.locator("ol > li")).to_have_count(1)
     page.get_by_label("Until").fill("2026-01-31")
-    expect(changes).to_contain_text("No push matches.")
+    expect(changes).to_contain_text("No matching revisions.")
 
     page.get_by_role("link", name="tts-worker").first.click()
-    expect(page.get_by_label("Find in all changes")).to_have_value("")
-    expect(page.locator(".history").get_by_text("Push").first).to_be_visible()
+    expect(page.get_by_label("Search all changes")).to_have_value("")
+    expect(page.locator(".history").get_by_text("Revision").first).to_be_visible()
 
 
 def test_a_worker_is_compared_with_its_service(page: Page, ben: Fleet) -> None:
@@ -481,7 +483,7 @@ def test_edits_are_shown_as_a_command(page: Page) -> None:
     control(page, "wake_words").fill("hey tars\nit's me")
     control(page, "cloud.key").fill("open-sesame")
     page.get_by_label("Reason").fill("party")
-    page.get_by_text("As a command").click()
+    page.get_by_text("CLI command").click()
     command = "tars-settings push stt-worker 'wake_words=hey tars\nit'\\''s me' cloud.key --reason party"
     assert page.get_by_role("form").locator("code").text_content() == command
     expect(page.get_by_role("form")).to_contain_text("wake_words+ it's me")
@@ -490,7 +492,7 @@ def test_edits_are_shown_as_a_command(page: Page) -> None:
 def test_a_long_history_opens_without_losing_the_focus(page: Page, ben: Fleet) -> None:
     for rate in range(8001, 8008):
         ben.push("stt-worker", {"sample_rate": rate})
-    page.get_by_role("button", name=re.compile("Show all .* pushes")).press("Enter")
+    page.get_by_role("button", name=re.compile("Show all .* revisions")).press("Enter")
     assert page.evaluate("document.activeElement.textContent") == "Show fewer", "it must not wait for news"
 
 
@@ -534,7 +536,7 @@ def test_the_last_look_counts_when_two_people_push_at_once(page: Page, ben: Flee
     push(page)
     expect(page.get_by_role("status")).to_contain_text("3 of 3 workers use it")
     page.route("**/api/undo", push_before)
-    undo(page, "Undo")
+    undo(page, "Roll back")
     expect(page.get_by_label("Last push")).to_contain_text("later pushes have replaced all values of push")
     page.unroute("**/api/undo")
     ben.push("stt-worker", unset=["beam_size", "vad_threshold"])
@@ -549,12 +551,12 @@ def test_an_edit_ends_if_somebody_else_pushes_the_same(page: Page, ben: Fleet) -
 
 def test_a_value_that_a_worker_overrides_is_marked(page: Page, ben: Fleet) -> None:
     ben.push("stt-worker", {"language": "fr"})
-    expect(row(page, "language")).to_contain_text("studio: has its own value, from STT_LANGUAGE")
+    expect(row(page, "language")).to_contain_text("studio: overridden by STT_LANGUAGE")
 
 
 def test_a_worker_with_a_value_of_its_own_is_marked(page: Page, ben: Fleet) -> None:
     ben.push("stt-worker@kitchen", {"model": "tiny"})
-    expect(row(page, "model")).to_contain_text("kitchen: has its own value")
+    expect(row(page, "model")).to_contain_text("kitchen: overridden")
     row(page, "model").get_by_role("link", name="kitchen").click()
     expect(control(page, "model")).to_have_value("tiny")
     expect(control(page, "model")).to_be_focused()
@@ -588,12 +590,12 @@ def test_a_push_to_a_group_changes_its_workers(page: Page, workers: dict[str, Wo
         "usb",
     ]
     page.get_by_label("Workers to change").select_option("All workers")
-    expect(row(page, "microphone.device")).to_contain_text("rev-b: has its own value")
-    expect(page.locator("optgroup[label='With own values']")).to_contain_text("Group rev-b")
+    expect(row(page, "microphone.device")).to_contain_text("rev-b: overridden")
+    expect(page.locator("optgroup[label='With overrides']")).to_contain_text("Group rev-b")
 
 
 def test_searching_finds_words_of_descriptions_and_advanced_settings(page: Page) -> None:
-    page.get_by_label("Search").fill("the decoder")  # Others have one of these words.
+    page.get_by_label("Search", exact=True).fill("the decoder")  # Others have one of these words.
     expect(page.locator(".settings").get_by_role("listitem")).to_have_count(1)
     expect(control(page, "beam_size")).to_be_visible()
 
@@ -656,7 +658,7 @@ def test_on_a_phone_a_link_leads_from_another_view_to_its_setting(
 def test_a_link_leads_to_a_setting_that_is_not_shown(page: Page, selection: str) -> None:
     control(page, "microphone.gain").fill("5")
     if selection == "language":
-        page.get_by_label("Search").fill(selection)
+        page.get_by_label("Search", exact=True).fill(selection)
     else:
         page.get_by_label("Show", exact=True).select_option(selection)
     expect(control(page, "microphone.gain")).to_have_count(0)
@@ -773,10 +775,10 @@ def test_a_page_notices_a_silent_server_and_its_end(open_page: OpenPage, ui_comm
         control(page, "microphone.gain").focus()  # This scrolls to the end.
         process.send_signal(signal.SIGSTOP)
         wait_until(lambda: page.clock.run_for(2_000) or page.get_by_role("alert").count())
-        expect(page.get_by_role("alert")).to_contain_text("This page has lost its server")
+        expect(page.get_by_role("alert")).to_contain_text("Cannot reach the server")
         process.send_signal(signal.SIGCONT)
         wait_until(lambda: page.clock.run_for(2_000) or not page.get_by_role("alert").count())
         process.send_signal(signal.SIGINT)
         assert process.wait(10) == 0
-        expect(page.get_by_role("alert")).to_contain_text("Start `tars-settings ui` again")
+        expect(page.get_by_role("alert")).to_contain_text("Run `tars-settings ui` again")
         expect(page.get_by_role("alert")).to_be_in_viewport()

@@ -94,7 +94,7 @@ def test_a_refusal_shows_an_accepted_spelling_before_anything_is_pushed(page: Pa
         expect(row(page, key)).to_contain_text(error)
         expect(page.get_by_role("form")).to_contain_text(f"{key}: {error}")
         expect(page.get_by_role("button", name="Push", exact=True)).to_be_disabled()
-        page.get_by_role("button", name=f"Discard the change of {key}").click()
+        page.get_by_role("button", name=f"Discard the change to {key}").click()
 
 
 def test_no_value_differs_from_an_empty_text(page: Page, workers: dict[str, WorkerProcess]) -> None:

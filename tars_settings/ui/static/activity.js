@@ -7,14 +7,14 @@ import {
   currentText, discard, here, isConflict, isPushed, isPushStored, model, planUndo, pushEdits, search, undo,
 } from "./model.js";
 import { editedPlaces } from "./places.js";
-import { author, count, digits, lasting, overlap, toCommand, toLabel } from "./text.js";
+import { author, count, lasting, overlap, toCommand, toLabel } from "./text.js";
 
-const DURATIONS = { "For good": 0, "For 10 minutes": 600, "For 1 hour": 3600, "For 1 day": 86_400 };
+const DURATIONS = { "No expiry": 0, "Expires in 10 minutes": 600, "Expires in 1 hour": 3600, "Expires in 1 day": 86_400 };
 const SHORT_HISTORY = 6;
 /** The number of words from which a diff elides the unchanged start and end of a string. */
 const LONG_TEXT = 12;
-const UNANSWERED = "Nobody knows yet whether the server has received this. If the history does not show it soon, do it again.";
-const FOUND = "The answer of the server was lost. The history shows that it has received this.";
+const UNANSWERED = "The server may not have received this change. If it does not appear in the history shortly, try again.";
+const FOUND = "The server's response was lost, but the history shows that the change was pushed.";
 
 /** Render the pending edits and the form that pushes them. */
 export function pushForm(state) {
@@ -47,16 +47,17 @@ export function pushForm(state) {
         return difference(setting.info, currentText(setting), isReset ? RESET : meaning);
       }))),
     h("input", { ...reason, ...keep("reason"), maxlength: 1000, autocomplete: "off" }),
-    h("select", { ...keep("duration"), "aria-label": "How long" },
+    h("select", { ...keep("duration"), "aria-label": "Expiry" },
       Object.entries(DURATIONS).map(([label, seconds]) => h("option", { value: seconds }, label))),
     problems.map((setting) => h("p", { key: setting.info.key, class: "error" },
       linkTo(state.scope, setting.info.key), problemOf(setting, edits[setting.info.key]))),
-    state.temporary.filter(({ key }) => edited.some(({ info }) => overlap(key, info.key))).map((trial) =>
-      h("p", { key: `trial ${trial.scope}/${trial.key}`, class: "warning" },
-        quote(author(trial)), " tries ", linkTo(trial.scope, trial.key), ` in ${trial.scope}. Your push can end this.`)),
+    state.temporary.filter(({ key }) => edited.some(({ info }) => overlap(key, info.key))).map((override) =>
+      h("p", { key: `trial ${override.scope}/${override.key}`, class: "warning" },
+        quote(author(override)), ` has a ${override.for_all_at ? "canary" : "temporary override"} of `,
+        linkTo(override.scope, override.key), ` in ${override.scope}. Your push may cancel it.`)),
     h("div", { class: "actions" },
       h("button", { class: "primary", disabled: problems.length > 0 }, "Push"),
-      canForce && quietButton("Push anyway", () => push(true)),
+      canForce && quietButton("Force push", () => push(true)),
       quietButton("Discard", () => focusAfter("main", () => {
         const discarded = { ...edits };
         edited.forEach(discard);
@@ -64,7 +65,7 @@ export function pushForm(state) {
         model.update();
       }))),
     h("details", { key: "command", class: "soft" },
-      h("summary", {}, "As a command"), h("code", {}, toCommand(state.scope, edited, edits, intent))));
+      h("summary", {}, "CLI command"), h("code", {}, toCommand(state.scope, edited, edits, intent))));
 }
 
 /** Close the result of the last push and the rollback confirmation. */
@@ -77,21 +78,21 @@ export function closePanels() {
 
 /** Render the offer to restore discarded edits. */
 export function discardedEdits(edits) {
-  const bringBack = () => {
+  const restore = () => {
     Object.assign(here().edits, edits);
     here().discarded = null;
     model.update();
   };
   return h("p", { key: "discarded", class: "panel" },
-    `${count(Object.keys(edits).length, "change")} discarded.`, button("Bring back", () => focusAfter("reason", bringBack)));
+    `${count(Object.keys(edits).length, "change")} discarded.`, button("Restore", () => focusAfter("reason", restore)));
 }
 
 /** Return why an edit cannot be pushed. */
 function problemOf(setting, { error }) {
-  return isConflict(setting) ? " was changed by somebody else" : error && `: ${error}`;
+  return isConflict(setting) ? " was changed by another operator" : error && `: ${error}`;
 }
 
-const RESET = Symbol("the value of a weaker scope");
+const RESET = Symbol("the inherited value");
 
 /** Elide the common leading and trailing words of two long strings. */
 function shortenEqualWords(from, to) {
@@ -130,7 +131,7 @@ function difference(info, from, to) {
 function changes({ values = {}, former = {}, unset = [], for_s: forS }) {
   return h("ul", {},
     Object.entries(values).map(([key, text]) => (forS === 1
-      ? h("li", { key }, h("strong", {}, key), " ended")
+      ? h("li", { key }, h("strong", {}, key), ": override cancelled")
       : difference(infoOf(key), former[key], text))),
     unset.map((key) => difference(infoOf(key), former[key], RESET)));
 }
@@ -138,9 +139,9 @@ function changes({ values = {}, former = {}, unset = [], for_s: forS }) {
 /** Return a short summary of a push's result. */
 export function resultTitle({ scope, epoch, error, isUnanswered, is_stored: isStored, summary }) {
   const title = () => {
-    if (isUnanswered && !isStored) return "No answer";
-    if (error) return epoch ? `Push ${epoch} has a problem` : "Nothing was changed"; // It may still be in effect.
-    return isStored ? summary ?? `Push ${epoch} was made` : "Pushing…";
+    if (isUnanswered && !isStored) return "No response";
+    if (error) return epoch ? `Revision ${epoch} has a problem` : "Nothing was changed"; // It may still be in effect.
+    return isStored ? summary ?? `Revision ${epoch} pushed` : "Pushing…";
   };
   return scope === model.state.scope ? title() : `In ${scope}: ${title()}`;
 }
@@ -150,7 +151,7 @@ export function otherEdits(scope) {
   const others = editedPlaces().filter(([name]) => name !== scope);
   if (!others.length) return null;
   return h("section", { key: "others", class: "panel", "aria-label": "Other changes" },
-    h("h2", {}, "Not pushed yet"),
+    h("h2", {}, "Pending changes"),
     h("ul", {}, others.map(([other, edits]) => h("li", { key: other },
       h("a", { href: `#${other}` }, other), `: ${count(Object.keys(edits).length, "change")}`))));
 }
@@ -164,12 +165,12 @@ export function pushResult(push) {
   return h("section", { key: "result", id: "result", class: "panel", tabindex: -1, "aria-label": "Last push" },
     h("h2", {}, resultTitle(push)),
     isRunning && waiting.length > 0
-      && h("progress", { max: applied.length + waiting.length, value: applied.length, "aria-label": "Answers" }),
+      && h("progress", { max: applied.length + waiting.length, value: applied.length, "aria-label": "Acknowledgements" }),
     !error && entry && changes(entry),
     paragraphs([isUnanswered && (isStored ? FOUND : UNANSWERED), error, ...texts(true)], "error"),
     !isRunning && paragraphs([...texts(false), ...warnings]),
     !isRunning && h("div", { class: "actions" },
-      entry?.is_in_force && button("Undo", () => planUndo(entry)),
+      entry?.is_in_force && button("Roll back", () => planUndo(entry)),
       quietButton("Close", () => focusAfter("main", closePanels))));
 }
 
@@ -179,11 +180,11 @@ export function undoForm({ scope, epoch, values, plan }) {
     closePanels();
     undo(scope, epoch, plan.seen_epoch);
   });
-  return h("section", { key: "undo", class: "panel", "aria-label": "Undo" },
-    h("h2", {}, `Undo push ${epoch} to ${scope}?`),
+  return h("section", { key: "undo", class: "panel", "aria-label": "Rollback" },
+    h("h2", {}, `Roll back revision ${epoch} of ${scope}?`),
     changes({ ...plan, former: values }),
     h("div", { class: "actions" },
-      h("button", { id: "undo", type: "button", class: "primary", onclick: confirm }, "Undo"),
+      h("button", { id: "undo", type: "button", class: "primary", onclick: confirm }, "Roll back"),
       quietButton("Cancel", () => focusAfter("main", closePanels))));
 }
 
@@ -191,11 +192,12 @@ export function undoForm({ scope, epoch, values, plan }) {
 export function temporaryOverrides({ scope: shown, temporary }) {
   return temporary.map((value) => {
     const { scope, key, text, epoch, at, for_s: forS, for_all_at: forAllAt } = value;
-    const end = forAllAt ? ["If no worker has a problem, all get it ", time(forAllAt)] : ["It ends ", time(at + forS)];
+    const end = forAllAt ? ["If the canary stays healthy, it is promoted ", time(forAllAt)] : ["Expires ", time(at + forS)];
     return h("p", { key: `trial ${scope}/${key}` },
       scope === shown
-        ? [quote(author(value)), " has reset ", linkTo(scope, key), " for a time. Its value returns ", time(at + forS)]
-        : [quote(author(value)), " tries ", linkTo(scope, key), " = ", quote(toLabel(infoOf(key), text)), ` in ${scope}. `, end],
+        ? [quote(author(value)), " temporarily reset ", linkTo(scope, key), ". The previous value is restored ", time(at + forS)]
+        : [quote(author(value)), forAllAt ? " started a canary of " : " temporarily set ", linkTo(scope, key), " = ",
+          quote(toLabel(infoOf(key), text)), ` in ${scope}. `, end],
       ". ",
       button("Stop", () => focusAfter("result", () => undo(scope, epoch)), `Stop ${key} of ${scope}`));
   });
@@ -203,17 +205,17 @@ export function temporaryOverrides({ scope: shown, temporary }) {
 
 /** Render the change history. A push can be rolled back while at least one of its values is in effect. */
 export function historyList({ scope, history, older_pushes: older }) {
-  const { shown, more } = shorten("pushes", history.map((push) => pastPush(push, scope)), SHORT_HISTORY);
+  const { shown, more } = shorten("revisions", history.map((push) => pastPush(push, scope)), SHORT_HISTORY);
   return h("section", { key: "history", class: "history" },
     h("h2", {}, "History"),
     h("input", {
-      type: "search", placeholder: "Find in all changes", "aria-label": "Find in all changes", value: here().selection.words,
+      type: "search", placeholder: "Search all changes", "aria-label": "Search all changes", value: here().selection.words,
       oninput: ({ target }) => search("words", target.value),
     }),
     h("ol", { class: "card" }, shown),
     more,
-    older > 0 && h("p", { class: "empty" }, `There are ${digits(older)} older ones. A search finds them.`),
-    !history.length && h("p", { class: "empty" }, here().selection.words ? "No push matches." : "Nothing was pushed here yet."));
+    older > 0 && h("p", { class: "empty" }, `Search to find ${count(older, "older revision")}.`),
+    !history.length && h("p", { class: "empty" }, here().selection.words ? "No matching revisions." : "No revisions yet."));
 }
 
 /** Render one history entry. */
@@ -222,9 +224,9 @@ export function pastPush(push, currentScope) {
   return h("li", { key: `${scope} ${epoch} ${writer} ${at}`, class: !isInForce && "past" },
     h("div", { class: "line" },
       h("span", { class: "soft" },
-        `Push ${epoch} `, scope !== currentScope && ["to ", h("a", { href: `#${scope}` }, scope), " "],
+        `Revision ${epoch} `, scope !== currentScope && ["of ", h("a", { href: `#${scope}` }, scope), " "],
         "by ", quote(author({ by, writer })), ", ", time(at)),
-      isInForce && button("Undo", () => planUndo(push), `Undo push ${epoch}`)),
+      isInForce && button("Roll back", () => planUndo(push), `Roll back revision ${epoch}`)),
     changes(push),
-    paragraphs([reason, forS > 1 && `for ${lasting(forS)}`], "soft"));
+    paragraphs([reason, forS > 1 && `TTL: ${lasting(forS)}`], "soft"));
 }

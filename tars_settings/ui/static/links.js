@@ -3,7 +3,7 @@
 import { h } from "./dom.js";
 import { digits, MAX_NAMES, shortName } from "./text.js";
 
-/** The route of the "What changed?" view. It is not a valid service name. */
+/** The route of the "Change history" view. It is not a valid service name. */
 export const LOG = "_changes";
 
 /** Return the scope and key in the URL fragment. */

@@ -1,11 +1,11 @@
-/** The "What changed?" view: the fleet's pushes, grouped by day. The search is in the URL, so it can be shared. */
+/** The "Change history" view: the fleet's pushes, grouped by day. The search is in the URL, so it can be shared. */
 
 import { pastPush } from "./activity.js";
 import { button, h } from "./dom.js";
 import { LOG, place } from "./links.js";
 import { search } from "./model.js";
 import { at, SHOWN_PUSHES } from "./places.js";
-import { digits } from "./text.js";
+import { count } from "./text.js";
 
 const day = new Intl.DateTimeFormat("en", { dateStyle: "full" });
 
@@ -34,10 +34,10 @@ export function changeLog({ history: pushes, services, older_pushes: older }) {
   const names = new Set([...services.map(({ name }) => name), ...pushes.map(({ by, writer }) => by || writer)]);
   const days = Map.groupBy(pushes, ({ at }) => day.format(1000 * at));
   return h("section", { key: "log", class: "log" },
-    h("h1", {}, "What changed?"),
+    h("h1", {}, "Change history"),
     h("div", { class: "tools" },
       h("input", {
-        type: "search", placeholder: "Service, person, setting, value or reason", "aria-label": "Find changes", list: "names",
+        type: "search", placeholder: "Service, operator, setting, value or reason", "aria-label": "Search changes", list: "names",
         value: words, oninput: ({ target }) => change("words", target.value),
       }),
       h("datalist", { id: "names" }, [...names].map((name) => h("option", { key: name, value: name }))),
@@ -47,6 +47,6 @@ export function changeLog({ history: pushes, services, older_pushes: older }) {
     [...days].map(([title, some]) => h("section", { key: title },
       h("h2", {}, title), h("ol", { class: "card" }, some.map((push) => pastPush(push, "_all"))))),
     older > 0
-      ? button(`Show more of ${digits(older)} older pushes`, () => search("pushes", pushes.length + SHOWN_PUSHES))
-      : h("p", { class: "empty" }, pushes.length ? "Nothing older is known." : "No push matches."));
+      ? button(`Show more (${count(older, "older revision")})`, () => search("pushes", pushes.length + SHOWN_PUSHES))
+      : h("p", { class: "empty" }, pushes.length ? "No older revisions." : "No matching revisions."));
 }

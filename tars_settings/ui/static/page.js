@@ -25,7 +25,7 @@ function page({ state, problem, isLoggedOut }) {
         serviceLink(service, shown, state), service.name === shown.split("@")[0] && sectionLinks(state),
       ]),
       state?.services.length > 1 && scopeLink("_all", shown, ["All services", h("span", { "aria-hidden": "true" })]),
-      state && scopeLink(LOG, shown, ["What changed?"])),
+      state && scopeLink(LOG, shown, ["Change history"])),
     h("main", { key: "main", id: "main", tabindex: -1, "data-view": view },
       // A live region for screen readers. It omits the counts of a running push, which change constantly in a large
       // fleet.
@@ -72,7 +72,7 @@ function scopeLink(name, scope, content, details) {
   const isCurrent = name === scope.split("@")[0];
   return h("a", {
     key: name, href: `#${name}`, class: isEdited && "edited", "aria-current": isCurrent && "page",
-  }, content, h("span", { class: "spoken" }, details, isEdited && ", with changes that are not pushed yet"));
+  }, content, h("span", { class: "spoken" }, details, isEdited && ", with pending changes"));
 }
 
 function title({ scope, groups, instances, changed }) {
@@ -87,7 +87,7 @@ function title({ scope, groups, instances, changed }) {
   return h("div", { key: "title", class: "title" },
     h("h1", {}, scope === "_all" ? "All services" : service),
     scope !== "_all" && h("select", { "aria-label": "Workers to change", oninput: choose, value: scope },
-      h("option", { value: service }, "All workers"), options("With own values", true), options("Others", false)));
+      h("option", { value: service }, "All workers"), options("With overrides", true), options("Without overrides", false)));
 }
 
 function viewButton(name) {

@@ -1,4 +1,4 @@
-/** The UI state of each route ("place"), which is either a scope or the "What changed?" view. */
+/** The UI state of each route ("place"), which is either a scope or the "Change history" view. */
 
 /** The page size of the history. */
 export const SHOWN_PUSHES = 50;

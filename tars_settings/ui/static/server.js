@@ -23,12 +23,12 @@ export class Unanswered extends Disconnected {}
 /** The user must log in again. */
 export class LoggedOut extends Disconnected {}
 
-const LOGGED_OUT = "You are not logged in any more. Your changes stay here.";
+const LOGGED_OUT = "You are no longer logged in. Your pending changes are kept.";
 
 /** Return the message to show when the server does not respond. */
 const lostServer = () => storage("localStorage")[TOKEN]
-  ? "This page has lost its server. Start `tars-settings ui` again."
-  : "This page has lost its server, and tries again. You can go on when this line disappears.";
+  ? "Cannot reach the server. Run `tars-settings ui` again."
+  : "Cannot reach the server. Reconnecting…";
 
 /**
  * Send a request and return the response. Throws an Error with a user-facing message.
@@ -69,7 +69,7 @@ async function readError(response) {
   }
   if (typeOf(response).startsWith("text/plain") && response.status < 500) return new Error(await response.text());
   // This may be a proxy's timeout, in which case the request can still have succeeded.
-  return new Unanswered("The server could not do this. Its log shows why.");
+  return new Unanswered("The request failed. See the server log for details.");
 }
 
 /** Yield the objects of a JSON Lines response as they arrive. Throws if nothing arrives for `silenceMs`. */

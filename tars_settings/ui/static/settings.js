@@ -19,7 +19,7 @@ export function settingList(state) {
       title && h("h2", { id: `section-${title}`, tabindex: -1 }, title),
       h("ul", { class: "card" }, group.map((setting) => settingRow(setting, state))))),
     !settings.length && h("p", { key: "none", class: "empty" },
-      state.settings.length ? "No setting matches." : "No setting of this service is known."),
+      state.settings.length ? "No matching settings." : "This service has not reported any settings."),
     otherMatches(state),
   ];
 }
@@ -48,23 +48,23 @@ function settingRow(setting, state) {
   return h("li", { key: info.key, class: edited ? "edited" : isSetHere && "set" },
     h("div", {},
       h("label", { for: id, translate: "no" }, names.slice(0, -1).map((name) => h("span", {}, `${name}.`)), names.at(-1)),
-      h("a", { class: "anchor", tabindex: -1, href: `#${state.scope}/${info.key}`, "aria-label": `Link to ${info.key}`, title: "A link for a colleague" }, "#"),
+      h("a", { class: "anchor", tabindex: -1, href: `#${state.scope}/${info.key}`, "aria-label": `Link to ${info.key}`, title: "Link to this setting" }, "#"),
       h("div", { id: `${id}-notes`, class: "notes" },
         paragraphs([info.description], "description"),
         info.help && h("details", { key: "help" }, h("summary", {}, "More"), paragraphs([info.help])),
         paragraphs([
-          info.examples && `For example ${listNames(info.examples)}`,
+          info.examples && `For example: ${listNames(info.examples)}`,
           info.pattern && ["Pattern: ", quote(info.pattern)],
           state.scope === "_all" && services.length > 0
             && ["In ", services.map((service, i) => [i > 0 && ", ", linkTo(service, info.key, service)])],
-          info.restart && "Workers use a new value after a restart",
-          info.local && "Only the environment of each worker sets this",
+          info.restart && "Takes effect after a restart",
+          info.local && "Can be set only in the worker's environment",
           origin(setting, state.scope),
           different && [`${shortName(different.scope, state.scope)}: `, quote(toLabel(info, different.text)), ". ", origin(different, different.scope)],
         ]),
         paragraphs([edited?.error, ...notesOn(setting, state, true)], "error"),
         paragraphs([
-          info.secret && /^\s|\s$/.test(edited?.text ?? "") && "This text begins or ends with a space or a line break",
+          info.secret && /^\s|\s$/.test(edited?.text ?? "") && "This value has leading or trailing whitespace",
           ...notesOn(setting, state, false),
         ], "warning"),
         isConflict(setting) && h("p", { key: "conflict", class: "error", role: "alert" },
@@ -73,7 +73,7 @@ function settingRow(setting, state) {
       info.secret ? secret(setting, text, onEdit, props) : control(info, text, onEdit, props),
       h("span", { class: "links" },
         canClear && button("No value", stay(() => edit(setting, null)), `Set ${info.key} to no value`),
-        edited && button("Discard", stay(discard), `Discard the change of ${info.key}`),
+        edited && button("Discard", stay(discard), `Discard the change to ${info.key}`),
         !edited && isSetHere && resetButton(setting, stay(reset)))));
 }
 
@@ -99,23 +99,23 @@ const origin = ({ source, assignment }, scope) => (source ? `From its ${source}`
 
 function describePush({ scope, by, writer, at, for_s: forS, reason }, currentScope) {
   const place = { [currentScope]: "Set", _all: "Set for all services" }[scope] ?? `Set for ${scope}`;
-  const end = forS > 0 && ["Ends ", time(at + forS), ". "];
+  const end = forS > 0 && ["Expires ", time(at + forS), ". "];
   return [end, `${place} by `, quote(author({ by, writer })), " ", time(at), reason && [": ", quote(reason)]];
 }
 
 /** Render the message that another operator has changed a setting that the user is editing. */
 function conflict({ info, text, assignment }) {
-  return [assignment ? quote(author(assignment)) : "Somebody", " changed this", !info.secret && [" to ", quote(toLabel(info, text))], " while you were editing."];
+  return [assignment ? quote(author(assignment)) : "Another operator", " changed this", !info.secret && [" to ", quote(toLabel(info, text))], " while you were editing."];
 }
 
 /** Shorter messages, by kind, for notes that appear next to their setting. */
-const SHORT_NOTES = { "own value": "has its own value", hidden: "has its own value" };
+const SHORT_NOTES = { "own value": "overridden", hidden: "overridden" };
 
 /** Render the workers' notes on a setting: either the problems or the remarks. */
 function notesOn({ info, source }, { scope, setting_notes: notes }, isProblem) {
   const isKnown = ({ kind }) => kind === "hidden" && source; // Already shown as the value's source.
   return notes.filter((note) => note.is_problem === isProblem && overlap(note.key, info.key) && !isKnown(note)).map((note) => [
     noteOnWorkers({ ...note, text: SHORT_NOTES[note.kind] ?? note.text }, scope),
-    note.kind === "hidden" && info.variable && `, from ${info.variable}`,
+    note.kind === "hidden" && info.variable && ` by ${info.variable}`,
   ]);
 }

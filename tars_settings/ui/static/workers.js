@@ -24,7 +24,7 @@ export function workerList({ scope, workers: { total, workers }, disconnected_at
     h("ul", { class: "card" }, rows.map((some) => workerRow(some, scope))),
     (equal.length > SHORT_LIST || equal.some((same) => same.length > MAX_NAMES)) && toggle("workers", workers.length),
     total > workers.length && h("p", { class: "empty" }, `and ${count(total - workers.length, "more worker")}`),
-    !total && h("p", { class: "empty" }, words ? "No worker matches." : "No worker of this service is known."));
+    !total && h("p", { class: "empty" }, words ? "No matching workers." : "No workers have joined this service."));
 }
 
 /** Return the key by which workers are grouped into rows. */
@@ -50,17 +50,17 @@ export function health({ services, problems: own, worker_problems: problems, los
   const ownProblems = own.length > 0 && h("div", { key: "own", role: "alert" }, paragraphs(own, "problem"));
   if (cutOffAt) {
     return h("section", { key: "health", class: "health bad", "aria-label": "Health" }, ownProblems, h("p", {},
-      "The connection to the broker ended ", time(cutOffAt), ". Workers go on with their settings, and nobody knows more about them."));
+      "Lost the connection to the broker ", time(cutOffAt), ". Workers keep their current settings, but their status is unknown."));
   }
   const [online, offline, affected] = ["online", "offline", "problems"].map((name) =>
     services.reduce((sum, service) => sum + service[name], 0));
   const rows = problems.map(problemRow);
-  if (lost.length) rows.push(h("li", { key: "lost", class: "soft" }, `Lost connections: ${listNames(lost)}`));
+  if (lost.length) rows.push(h("li", { key: "lost", class: "soft" }, `Connection lost: ${listNames(lost)}`));
   const { shown, more } = shorten("problems", rows, SHORT_PROBLEMS);
   const isBad = affected + own.length > 0;
   const summary = [
     !isBad && `No problems, ${count(online, "worker")} online`,
-    own.length > 0 && `${count(own.length, "problem")} of the fleet`,
+    own.length > 0 && count(own.length, "fleet problem"),
     affected > 0 && `${count(affected, "worker")} with problems`,
     offline > 0 && `${digits(offline)} offline`,
   ].filter(Boolean).join(", ");
