@@ -1,4 +1,4 @@
-"""The settings of a voice robot, for tests of the page and for its pictures in the documentation."""
+"""The settings of a voice robot, for the web UI tests."""
 
 from datetime import timedelta
 from typing import Any, Literal

@@ -1,38 +1,44 @@
-"""The pictures in the documentation. `tox -e pictures` renews them."""
+"""The screenshots in the documentation, taken of the demo fleet. `tox -e pictures` regenerates them."""
 
 import os
-import time
+import subprocess
+import sys
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
-from playwright.sync_api import expect
+from playwright.sync_api import Browser, expect
 
-from tars_settings import Fleet
+from tests.support.web import open_browser
 from tests.ui.conftest import OpenPage
 
-HOUR_S = 3600
-PUSHES: list[tuple[int, str, dict[str, Any], str]] = [
-    (70, "ann", {"wake_words": ["hey tars", "computer"]}, "Grandpa forgets the first one"),
-    (26, "ben", {"language": "de", "cloud.key": "open-sesame"}, "Trial month of the cloud service"),
-    (2, "ann", {"silence": "PT3S", "microphone.gain": 1.4}, "Quiet speakers were cut off"),
-]
+
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    """A browser that does not depend on the broker and workers of the other UI tests."""
+    with open_browser() as browser:
+        yield browser
 
 
-def test_the_pictures_fit_into_the_documentation(
-    open_page: OpenPage, address: str, ben: Fleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    now = time.time
-    for hours, author, values, reason in PUSHES:
-        monkeypatch.setenv("LOGNAME", author)
-        monkeypatch.setattr(time, "time", lambda age_s=hours * HOUR_S: now() - age_s)
-        ben.push("stt-worker", values, reason=reason)
+@pytest.fixture
+def address(tmp_path: Path) -> Iterator[str]:
+    """The URL of `tars-settings demo --ui`, run by the user ann."""
+    command = [sys.executable, "-m", "tars_settings", "demo", "--ui", "--no-browser"]
+    environment = os.environ | {"LOGNAME": "ann", "TMPDIR": str(tmp_path)}
+    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout
+        try:
+            yield process.stdout.readline().strip()
+        finally:
+            process.kill()
 
+
+def test_the_pictures_fit_into_the_documentation(address: str, open_page: OpenPage, tmp_path: Path) -> None:
     page = open_page(address, viewport={"width": 1280, "height": 800})
     expect(page.get_by_text("Quiet speakers were cut off").first).to_be_visible()
     page.get_by_label("vad_threshold", exact=True).fill("0.65")
     page.get_by_label("Reason").fill("The dishwasher is running")
-    page.get_by_label("How long").select_option("For 1 hour")
+    page.get_by_label("Expiry").select_option("Expires in 1 hour")
     pictures = Path(os.environ.get("PICTURES", tmp_path))
     page.screenshot(path=pictures / "page.png")
 
