@@ -109,7 +109,7 @@ class CompleteConfig(FleetConfig):
 def _not_set(name: str) -> ConfigurationError:
     return ConfigurationError(
         f"{PREFIX}{name} is not set",
-        "Set it to the value that the other members of the fleet have, or create a new fleet with `tars-settings init`",
+        "Set it to the same value as on the fleet's other hosts, or create a new fleet with `tars-settings init`",
         separator=". ",
     )
 
@@ -134,12 +134,10 @@ def resolve_config(dotenv_variables: Mapping[str, str | None], environ: Mapping[
     state_dir = Path(os.path.expanduser(variables.get("STATE_DIR") or _default_state_dir())).absolute()
     instance = variables.get("INSTANCE") or default_instance(state_dir)
     if not is_name(instance):
-        raise ConfigurationError(
-            f"{PREFIX}INSTANCE is not a valid name: use a-z, 0-9, _ and -, beginning with a letter"
-        )
+        raise ConfigurationError(f"{PREFIX}INSTANCE is not a valid name: use a-z, 0-9, _ and -, starting with a letter")
     prefix = variables.get("PREFIX") or DEFAULT_TOPIC_PREFIX
     if not _TOPIC_PREFIX.fullmatch(prefix):
-        raise ConfigurationError(f"{PREFIX}PREFIX is not a valid topic: use for example system/config")
+        raise ConfigurationError(f"{PREFIX}PREFIX is not a valid topic: expected a prefix such as system/config")
     fleet_key, writer_key = None, None
     if "FLEET_KEY" in variables or "WRITER_KEY" in variables:
         from tars_settings.protocol.crypto import FleetKey, Signer  # Lazy: only a fleet needs it.
@@ -155,7 +153,7 @@ def resolve_config(dotenv_variables: Mapping[str, str | None], environ: Mapping[
 
 def _parse_bool(name: str, text: str) -> bool:
     if text.lower() not in _BOOLEANS:
-        raise ConfigurationError(f"{PREFIX}{name} is not valid: write yes or no")
+        raise ConfigurationError(f"{PREFIX}{name} is invalid: expected yes or no")
     return _BOOLEANS[text.lower()]
 
 
@@ -163,8 +161,8 @@ def _parse_groups(text: str) -> tuple[str, ...]:
     groups = tuple(dict.fromkeys(filter(None, map(str.strip, text.split(",")))))
     if not all(map(is_name, groups)) or len(groups) > MAX_STATUS_ITEMS:
         raise ConfigurationError(
-            f"{PREFIX}GROUPS is not valid: write at most {MAX_STATUS_ITEMS} names with commas between them, such as "
-            "berlin,rev-b. Use a-z, 0-9, _ and -, beginning with a letter"
+            f"{PREFIX}GROUPS is invalid: expected at most {MAX_STATUS_ITEMS} comma-separated names, "
+            "such as berlin,rev-b. Use a-z, 0-9, _ and -, starting with a letter"
         )
     return groups
 

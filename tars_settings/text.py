@@ -29,6 +29,11 @@ def list_names(names: Sequence[str], limit: int) -> str:
     return f"{', '.join(names[:limit])}{more}"
 
 
+def plural(count: int, noun: str) -> str:
+    """Return a count followed by a regular noun, such as `1 worker` or `3 workers`."""
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
 def to_text(value: object) -> str:
     """Format a value as it is written on the command line: strings verbatim, everything else as JSON."""
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)

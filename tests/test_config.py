@@ -158,7 +158,7 @@ def test_a_key_file_that_others_can_read_is_refused(monkeypatch: pytest.MonkeyPa
     [
         ("INSTANCE", "Pi 3", "INSTANCE is not a valid name: use"),
         ("PREFIX", "/a/#", "PREFIX is not a valid topic: use"),
-        ("FOLLOW", "never", "FOLLOW is not valid: write yes or no"),
+        ("FOLLOW", "never", "FOLLOW is invalid: expected yes or no"),
         ("FLEET_KEY", "secret", "FLEET_KEY: not a fleet key"),
         ("WRITER_KEY", "secret", "WRITER_KEY: not a private key"),
         ("WRITER_KEY", "~/missing", "WRITER_KEY: .*missing cannot be read"),

@@ -1,11 +1,12 @@
 """The steps that all writing commands share: pre-flight validation, preview, publishing and reporting."""
 
 from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
 from typing import Any
 
 from msgspec.structs import asdict
 
-from tars_settings.cli.display import notes_table
+from tars_settings.cli.display import format_note, format_value, notes_table
 from tars_settings.cli.output import Result, Table, confirm, format_duration, progress
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.fleet import Fleet, ask_worker
@@ -16,6 +17,7 @@ from tars_settings.fleet.snapshot.notes import Note, override_note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import KeySet, overlap
 from tars_settings.protocol.temporary import CANCEL_TTL_S
+from tars_settings.text import plural
 
 
 def preflight(fleet: Fleet, scope: str, changes: Changes, *, force: bool = False, ask: bool = True) -> list[str]:
@@ -42,7 +44,9 @@ def preflight(fleet: Fleet, scope: str, changes: Changes, *, force: bool = False
 def preview(fleet: Fleet, scope: str, changes: Changes) -> Result:
     """Return a diff of the current and new value of each changed key."""
     rows = describe_diff(fleet, scope, changes)
-    return Result({"scope": scope, "changes": rows}, [Table(("KEY", "NOW", "NEW"), diff_rows(rows))])
+    return Result(
+        {"scope": scope, "changes": rows}, [Table(("KEY", "NOW", "NEW"), diff_rows(fleet.snapshot(), scope, rows))]
+    )
 
 
 def describe_diff(fleet: Fleet, scope: str, changes: Changes) -> list[dict[str, Any]]:
@@ -61,9 +65,13 @@ def describe_diff(fleet: Fleet, scope: str, changes: Changes) -> list[dict[str, 
     ]
 
 
-def diff_rows(changes: Iterable[Mapping[str, Any]]) -> list[tuple[Any, ...]]:
+def diff_rows(snapshot: FleetSnapshot, scope: str, changes: Iterable[Mapping[str, Any]]) -> list[tuple[Any, ...]]:
     """Convert a diff to `(key, current, new)` table rows."""
-    return [(c["key"], c["present"], "(unset)" if c["is_unset"] else c["new"]) for c in changes]
+    text = partial(format_value, snapshot, scope)
+    return [
+        (c["key"], text(c["key"], c["present"]), "(unset)" if c["is_unset"] else text(c["key"], c["new"]))
+        for c in changes
+    ]
 
 
 def push_and_wait(
@@ -78,7 +86,10 @@ def push_and_wait(
     def on_progress(result: PushResult) -> None:
         nonlocal latest
         latest = result
-        show_progress(f"Push {result.epoch}: waiting for {len(result.waiting)} workers. Ctrl-C stops waiting.")
+        show_progress(
+            f"Revision {result.epoch}: waiting for {plural(len(result.waiting), 'worker')}. "
+            "Press Ctrl-C to stop waiting."
+        )
 
     try:
         with progress() as show_progress:
@@ -86,18 +97,20 @@ def push_and_wait(
     except KeyboardInterrupt:
         if latest is None or fleet.last_epoch(scope) < latest.epoch:
             raise  # Nothing was published yet.
-        yield report(latest, f"Stopped waiting. Push {latest.epoch} to {scope} IS published and stays in force.")
+        yield report(latest, f"Stopped waiting. Revision {latest.epoch} of {scope} is published and stays in effect.")
         return
     notes = [*notes, *fleet.find_ambiguous(scope, changes.values), *fleet.problems]
     if changes.for_s > CANCEL_TTL_S and not result.is_unchanged:
         time = format_duration(changes.for_s)
         notes.append(
-            f"The values end in {time}. To keep them, push them without --for."
+            f"The values expire in {time}. To keep them, push them without --for."
             if changes.values
-            else f"The former values return in {time}. To keep them removed, type this without --for."
+            else f"The previous values return in {time}. To remove them permanently, omit --for."
         )
-    yield report(result, *notes, others=_shadowing_notes(fleet.snapshot(), result, changes))
-    if (result.refused or result.left) and not result.is_final and confirm(f"Take push {result.epoch} back?"):
+    snapshot = fleet.snapshot()
+    answers = [*result.notes, *_shadowing_notes(snapshot, result, changes)]
+    yield report(result, *notes, answers=[format_note(snapshot, note) for note in answers])
+    if (result.refused or result.left) and not result.is_final and confirm(f"Roll back revision {result.epoch}?"):
         yield report(fleet.roll_back(scope, result.epoch))
 
 
@@ -111,17 +124,17 @@ def _shadowing_notes(snapshot: FleetSnapshot, result: PushResult, changes: Chang
             yield override_note(value)
 
 
-def report(result: PushResult, *notes: str, others: Iterable[Note] = ()) -> Result:
+def report(result: PushResult, *notes: str, answers: Iterable[Note] | None = None) -> Result:
     """Report which workers applied a push, and why the rest did not. *others* are additional notes for the table."""
     advice = list(result.warnings)
     if not result.online:
-        advice.append("If workers are running, type `tars-settings doctor` to find out why they do not report.")
+        advice.append("If workers are running, run `tars-settings doctor` to find out why they are not reporting.")
     if not (result.is_ok or result.replaced or result.is_final):
-        advice.append(f"To take the push back: tars-settings rollback {result.scope} {result.epoch}")
+        advice.append(f"To roll back, run: tars-settings rollback {result.scope} {result.epoch}")
     text: list[str | Table] = [
-        f"Nothing to push: {result.scope} has these values from push {result.epoch}, and {result.summary}."
+        f"Nothing to push: {result.scope} already has these values from revision {result.epoch}, and {result.summary}."
         if result.is_unchanged
-        else f"Push {result.epoch} to {result.scope}: {result.summary}.",
-        notes_table("ANSWER", [*result.notes, *others]),
+        else f"Revision {result.epoch} of {result.scope}: {result.summary}.",
+        notes_table("NOTE", result.notes if answers is None else answers),
     ]
     return Result(result.to_dict(), text, list(dict.fromkeys((*notes, *advice))), exit_code=0 if result.is_ok else 1)

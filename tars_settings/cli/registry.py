@@ -21,50 +21,47 @@ class Entry(NamedTuple):
 
 
 SECTIONS = {
-    "Set up": {
-        "init": Entry("init.init", "Create a fleet, and show the variables that its workers need."),
-        "doctor": Entry("doctor.doctor", "Find out what is wrong, and what to do about it."),
+    "Setup": {
+        "init": Entry("init.init", "Create a fleet and print the environment variables for its workers."),
+        "doctor": Entry("doctor.doctor", "Diagnose problems with the broker, keys and workers."),
         "demo": Entry("demo.demo", "Run an example voice assistant on an in-memory fleet. Needs no broker."),
     },
-    "Read": {
-        "list": Entry("read.list_settings", "Show the settings of a service: values, types, and who set them."),
-        "get": Entry("read.get", "Show the value of a setting."),
-        "explain": Entry("read.explain", "Show who set a value, and which workers use another one."),
-        "status": Entry("status.status", "Show workers, their problems, and values that will end."),
-        "watch": Entry("history.watch", "Show pushes and the answers of workers live, until Ctrl-C."),
-        "history": Entry("history.history", "Show the pushes to a service, or to all of them, the newest first."),
+    "Inspect settings": {
+        "list": Entry("read.list_settings", "List a service's settings with their values, types and authors."),
+        "get": Entry("read.get", "Print the value of a setting."),
+        "explain": Entry("read.explain", "Show where a value comes from, and which workers override it."),
+        "status": Entry("status.status", "Show workers, their problems, and temporary overrides."),
+        "watch": Entry("history.watch", "Stream pushes and worker status changes."),
+        "history": Entry("history.history", "Show the change history of a service or the fleet, latest first."),
     },
-    "Change": {
-        "push": Entry("push.push", "Change settings, and wait until the workers use them."),
-        "unset": Entry("push.unset", "Remove values, so that those of _all or the defaults apply again."),
-        "rollback": Entry("push.rollback", "Take back a push, or return to former values."),
-        "edit": Entry("edit.edit", "Change settings in your editor, which $EDITOR names."),
-        "apply": Entry("apply.apply", "Push what differs from files with the wanted values."),
+    "Change settings": {
+        "push": Entry("push.push", "Change settings and wait for the workers to apply them."),
+        "unset": Entry("push.unset", "Remove values, restoring the inherited values or defaults."),
+        "rollback": Entry("push.rollback", "Roll back a push, or restore an earlier revision."),
+        "edit": Entry("edit.edit", "Edit a service's settings in $EDITOR."),
+        "apply": Entry("apply.apply", "Sync settings from YAML, TOML or JSON files."),
     },
-    "Release": {
-        "check": Entry("check.check", "Show whether a release accepts the values of the fleet, before you deploy it."),
+    "Deployment": {
+        "check": Entry("check.check", "Check settings classes against the live values before you deploy."),
+        "schema": Entry("schema.schema", "Print a service's JSON Schema, for editors and other tools."),
     },
-    "Keep": {
-        "export": Entry("backup.export", "Save all settings, with their signatures and secrets."),
-        "import": Entry("backup.import_", "Give the broker back what it has lost."),
-        "schema": Entry("schema.schema", "Show the JSON Schema of a service, for editors and other programs."),
+    "Backup": {
+        "export": Entry("backup.export", "Back up all settings, including secrets in plain text."),
+        "import": Entry("backup.import_", "Restore settings from a backup."),
     },
-    "Look": {
-        "ui": Entry("ui.ui", "Open a page with all settings and workers in your browser."),
+    "Web UI": {
+        "ui": Entry("ui.ui", "Open the web UI."),
     },
-    "Keys": {
-        "keys list": Entry("keys.list_keys", "Show who may change settings."),
-        "keys new": Entry("keys.new", "Create a key of your own, so that you can change settings."),
-        "keys add": Entry(
-            "keys.add", "Allow another person or program to change settings. Repeat it to replace what they may change."
-        ),
-        "keys remove": Entry("keys.remove", "Remove a colleague who leaves. All settings keep their values."),
-        "keys revoke": Entry("keys.revoke", "Remove a stolen key at once, with all values that it has set."),
-        "keys rotate": Entry("keys.rotate", "Replace the root key, or the key that decrypts messages."),
+    "Access control": {
+        "keys list": Entry("keys.list_keys", "List operators and their permissions."),
+        "keys new": Entry("keys.new", "Create your own writer key."),
+        "keys add": Entry("keys.add", "Add an operator, or replace an operator's permissions."),
+        "keys remove": Entry("keys.remove", "Remove an operator, keeping the values they pushed."),
+        "keys revoke": Entry("keys.revoke", "Revoke a compromised key and discard the values it set."),
+        "keys rotate": Entry("keys.rotate", "Rotate the root key or the fleet key."),
         "keys worker": Entry(
             "keys.worker",
-            "Show the variables for workers of one service. "
-            "Their key reads only this service, and the values for _all.",
+            "Print worker environment variables with a key limited to one service and _all.",
         ),
     },
 }

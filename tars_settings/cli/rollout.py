@@ -13,6 +13,7 @@ from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.rollout import Rollout
 from tars_settings.fleet.snapshot.notes import Note
+from tars_settings.text import plural
 
 
 def run_rollout(
@@ -31,7 +32,7 @@ def run_rollout(
     *after_s* is the bake time per group. Pre-flight validation runs before each stage after the first, unless *force*
     is set. The other arguments are those of `push_and_wait`.
     """
-    stopped = f"Stopped: nothing was pushed to {service}, and the former values apply again."
+    stopped = f"Rollout aborted and rolled back; {service} is unchanged."
     problems: list[Note] = []
     with Rollout(fleet, service, changes, timeout_s) as rollout:
         try:
@@ -43,9 +44,12 @@ def run_rollout(
                 if stage:
                     preflight(fleet, f"{service}@{group}", changes, force=force)
                 result = rollout.push(group, after_s * (len(groups) - stage))
-                text = f"{result.scope}: {len(result.applied)} workers try the values for {format_duration(after_s)}."
-                following = [f"{service}@{name} tries them too" for name in groups[stage + 1 :]]
-                then = f"Then {following[0] if following else f'all workers of {service} get them'}."
+                text = (
+                    f"Canary {result.scope} ({plural(len(result.applied), 'worker')}): "
+                    f"baking for {format_duration(after_s)}."
+                )
+                following = [f"{service}@{name}" for name in groups[stage + 1 :]]
+                then = f"Next: {following[0] if following else f'all workers of {service}'}."
                 yield Result(report(result).data, [] if result.refused else [f"{text} {then}"])
                 with progress() as show:
                     problems = rollout.watch(after_s, partial(_show_time, show, result.scope))
@@ -68,4 +72,4 @@ def run_rollout(
 
 
 def _show_time(show: Any, scope: str, left_s: float) -> None:
-    show(f"{scope} tries the values for {format_duration(left_s)} more. After Ctrl-C, the former ones return.")
+    show(f"Canary {scope}: {format_duration(left_s)} left. Press Ctrl-C to abort and roll back.")

@@ -48,9 +48,11 @@ class UsageError(click.UsageError):
 
 def unknown_option(name: str, known: Collection[str]) -> UsageError:
     """Return the error for an unknown option, with the closest match among the *known* ones."""
+    if "--force" in known:  # A typo must not lead to skipping validation. Next to --force, --yes is its alias.
+        known = [other for other in known if other not in ("--force", "--yes")]
     equivalent = OPTION_HINTS.get(name)
-    advice = f" Type {equivalent}" if equivalent in known else suggest(name, known)
-    return UsageError(f"there is no option {name}.{advice}")
+    advice = f" Use {equivalent}" if equivalent in known else suggest(name, known)
+    return UsageError(f"unknown option '{name}'.{advice}")
 
 
 def unknown_command(group: str, name: str) -> UsageError:
@@ -59,4 +61,4 @@ def unknown_command(group: str, name: str) -> UsageError:
     siblings = [other for other in COMMANDS if len(other.split()) == len(name.split())]
     advice = "" if name in COMMAND_HINTS else suggest(name, siblings)
     line = COMMAND_HINTS.get(name) or f"{group} --help".strip()
-    return UsageError(f"there is no command '{name}'.{advice or f' Type: tars-settings {line}'}")
+    return UsageError(f"unknown command '{name}'.{advice or f' Run: tars-settings {line}'}")

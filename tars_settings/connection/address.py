@@ -53,11 +53,11 @@ class BrokerAddress:
         try:
             parts = urlsplit(url.strip())
             if "," in parts.netloc.rpartition("@")[2]:  # Some other clients accept a list of hosts.
-                raise _invalid("name one broker, or one DNS name for all")
+                raise _invalid("specify one broker, or one DNS name for the cluster")
             port = parts.port or DEFAULT_PORTS.get(parts.scheme, 0)
         except ValueError:
             raise _invalid(
-                "host or port cannot be read. Write / @ # ? [ % in a password as %2F %40 %23 %3F %5B %25"
+                "cannot parse the host or port. Encode / @ # ? [ % in a password as %2F %40 %23 %3F %5B %25"
             ) from None
         options = dict(parse_qsl(parts.query.replace("+", "%2B"), keep_blank_values=True))
         is_unix = parts.scheme == "mqtt+unix"
@@ -75,13 +75,13 @@ class BrokerAddress:
         )
         files = [file for file in (address.ca, address.cert, address.key) if file is not None]
         problems = {
-            f"it must begin with one of {', '.join(DEFAULT_PORTS)} and ://": (
+            f"it must start with one of {', '.join(DEFAULT_PORTS)} and ://": (
                 parts.scheme not in DEFAULT_PORTS and parts.scheme not in extra_schemes
             ),
-            "write three slashes before the path of a socket": is_unix and (parts.hostname or len(address.host) < 2),
+            "use three slashes before a socket path": is_unix and (parts.hostname or len(address.host) < 2),
             "Python has no Unix sockets on this system. Use mqtt://": is_unix and not hasattr(socket, "AF_UNIX"),
             "the host is missing": not address.host,
-            "only websockets have a path": address.path not in ("", "/") and not address.is_websocket,
+            "only WebSocket URLs can have a path": address.path not in ("", "/") and not address.is_websocket,
             "write # as %23": parts.fragment,
             "only ca=FILE, cert=FILE and key=FILE can follow the question mark": options or "" in files,
             "certificates need mqtts:// or wss://": files and not address.is_encrypted,
@@ -101,7 +101,7 @@ class BrokerAddress:
 
 def _invalid(problem: str) -> ConfigurationError:
     example = "mqtt://user:password@localhost:1883"
-    return ConfigurationError(f"the address of the broker is not valid: {problem}. Example: {example}")
+    return ConfigurationError(f"invalid broker URL: {problem}. Example: {example}")
 
 
 def tls_context(address: BrokerAddress) -> ssl.SSLContext:

@@ -189,7 +189,7 @@ class Client:
                     lambda: self.peer.completed_catch_ups > completed or self._connect_problem, end_s - time.monotonic()
                 )
             if self.peer.completed_catch_ups == completed or self.peer.is_truncated:
-                raise BrokerError(self._connect_problem or f"{self.address} does not answer: {INCOMPLETE_READ}")
+                raise BrokerError(self._connect_problem or f"{self.address} is not responding: {INCOMPLETE_READ}")
         return time.monotonic() - start_s
 
     def add_scopes(self, scopes: Iterable[str]) -> None:
@@ -281,7 +281,7 @@ class Client:
             try:
                 self._step()
             except Exception:  # No bug may kill the thread.
-                _log.exception("tars-settings reconnects after an unexpected error: please report it")
+                _log.exception("tars-settings is reconnecting after an unexpected error: please report it")
                 self._inbox.insert(0, Disconnected("unexpected error"))
                 self.signal.wait(lambda: self._is_closing or self._must_pause, ERROR_DELAY_S)
         try:
@@ -360,7 +360,7 @@ class Client:
             case Subscribed() if self._session:
                 self._session.receive(event)
             case Disconnected(reason) if self._session:
-                error = BrokerError(f"the connection to {self.address} ended, and begins again: {reason}")
+                error = BrokerError(f"the connection to {self.address} was closed, reconnecting: {reason}")
                 self._disconnect(error, is_unreachable=False)
         with self.signal.lock:
             effects = self.peer.handle(event, self.runtime.now())
@@ -398,7 +398,7 @@ class Client:
                 save()
             except Exception as error:  # Anything can fail without free descriptors, but the connection still works.
                 reason = error if isinstance(error, StorageError) else f"settings cannot be saved: {error!r}"
-                problem = f"{reason}. Until this is repaired, a start without the broker uses older settings"
+                problem = f"{reason}. Until this is fixed, starting without the broker uses stale settings"
         if problem:
             # Keep the first message: later failures have the same cause.
             self._save_problem = self._save_problem or problem

@@ -33,7 +33,7 @@ FIRST_FAILURE = 0x80
 QUOTA_EXCEEDED = 0x97
 LIMITS_EXCEEDED = (0x93, 0x95, 0x96, QUOTA_EXCEEDED)
 """MQTT 5 reason codes for an exceeded limit, as opposed to an ACL denial."""
-RAISE_LIMIT = "Raise this limit of the broker"
+RAISE_LIMIT = "Raise this limit on the broker"
 MAX_PACKETS_PER_POLL = 2000
 MAX_INFLIGHT = 20
 """The maximum number of unacknowledged publishes, unless the broker sets a lower limit."""
@@ -214,17 +214,19 @@ class Connection:
         """Raise BrokerError unless the broker accepted the session and supports retained messages and QoS 1."""
         prefix = f"cannot connect to {self._address}"
         if self._answer is None and self._is_open:
-            raise _NoAnswerError(f"{prefix}: the server does not answer. Check that it is an MQTT broker, and its log")
+            raise _NoAnswerError(
+                f"{prefix}: the server is not responding. Check that it is an MQTT broker, and check its log"
+            )
         if self._answer is None:
             need = "a client certificate (?cert=FILE&key=FILE)" if self._address.is_encrypted else "mqtts:// or ws://"
             raise _NoAnswerError(
-                f"{prefix}: the server closes the connection at once. If it is a proxy, the broker behind it may be "
-                f"down. Otherwise it has too many connections, or needs {need}"
+                f"{prefix}: the server closed the connection immediately. If it is a proxy, the broker behind it "
+                f"may be down. Otherwise it has too many connections, or needs {need}"
             )
         if self._answer.value >= FIRST_FAILURE:
             advice = _REFUSALS.get(self._answer.value, "The broker's log may say why")
             raise _REFUSAL_ERRORS.get(self._answer.value, BrokerError)(
-                f"{prefix}: the broker answers '{self._answer}'. {advice}"
+                f"{prefix}: the broker responded '{self._answer}'. {advice}"
             )
         if 0 in (getattr(self._limits, "RetainAvailable", 1), getattr(self._limits, "MaximumQoS", 1)):
             raise BrokerError(f"{prefix}: the broker has retained messages or QoS 1 disabled. Enable them")
@@ -320,7 +322,7 @@ class Connection:
         if flags.is_disconnect_packet_from_server:
             is_limit = reason.value in LIMITS_EXCEEDED
             advice = f". {RAISE_LIMIT}" if is_limit else self._disconnect_hint()
-            self._end(f"the broker ended the session: {reason}{advice}")
+            self._end(f"the broker closed the session: {reason}{advice}")
         else:
             self._end(_LOST.get(reason.value, f"the connection was lost{self._disconnect_hint()}"))
 
@@ -330,7 +332,7 @@ class Connection:
         texts = [f"{verb} {', '.join(topics)}" for verb, topics in requests.items() if topics]
         if texts:
             return f". If this repeats, let this user {' and '.join(texts)}"
-        return ". If this repeats, look for a proxy with a time limit, or a broker that gives a login one client id"
+        return ". If this repeats, check for a proxy timeout, or a broker that uses the username as the client ID"
 
     def _on_message(self, _client: Client, _data: object, message: MQTTMessage) -> None:
         if len(message.payload) <= MAX_PACKET_BYTES:  # MQTT 3.1.1 cannot tell the broker about this limit.
@@ -342,7 +344,7 @@ class Connection:
         topics = self._subscriptions.pop(packet_id)
         denied = tuple(topic for topic, answer in zip(topics, answers, strict=True) if answer.value >= FIRST_FAILURE)
         if any(answer.value == QUOTA_EXCEEDED for answer in answers):
-            self._events.append(Subscribed(topics, denied, "let each client have more subscriptions"))
+            self._events.append(Subscribed(topics, denied, "allow more subscriptions per client"))
         else:
             self._events.append(Subscribed(topics, denied))
 
@@ -378,8 +380,8 @@ def _enable_quickack(connection: Any) -> None:
 
 
 _REFUSALS = {
-    0x86: "Check user name and password in the address",
-    0x87: "Check user name and password in the address, and what the broker allows this user",
+    0x86: "Check the username and password in the URL",
+    0x87: "Check the username and password in the URL, and the broker's ACLs",
     0x88: "Try again later",
     0x89: "Try again later",
 }
@@ -392,7 +394,7 @@ _REFUSAL_ERRORS: dict[int, type[BrokerError]] = {
 }
 
 _LOST = {
-    0x8D: "the broker does not answer any more",  # Keepalive timeout
+    0x8D: "the broker stopped responding",  # Keepalive timeout
     0x82: "the broker sent a malformed packet",  # Protocol error
 }
 """Descriptions of a lost connection, by MQTT 5 reason code."""

@@ -20,13 +20,11 @@ def read_retained(connection: Connection, topic: str, timeout_s: float = TIMEOUT
                 case Received(name, payload, retained) if retained and name == topic:
                     return payload
                 case Subscribed(denied=denied) if denied:
-                    raise BrokerError(f"the broker does not let this user read {topic}. Change its access rules")
+                    raise BrokerError(f"the broker does not let this user read {topic}. Check its ACLs")
                 case PublishDenied(name, reason) if name == topic:
-                    raise BrokerError(
-                        f"the broker does not let this user write to {topic}: {reason}. Change its access rules"
-                    )
+                    raise BrokerError(f"the broker does not let this user write to {topic}: {reason}. Check its ACLs")
                 case Disconnected(reason):
-                    raise BrokerError(f"the broker ended the connection: {reason}")
+                    raise BrokerError(f"the broker closed the connection: {reason}")
     return None
 
 

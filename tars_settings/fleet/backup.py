@@ -57,10 +57,12 @@ def restore_lines(
     # Load the trust documents first: they list the keys that verify the journals.
     for number, entry in sorted(entries, key=lambda item: item[1] is None or item[1].topic != topics.trust):
         if entry is None:
-            problems.append(f"line {number} is not part of an export of tars-settings")
+            problems.append(f"line {number} is not part of a tars-settings export")
         elif not (_add(export, entry) or (export.trust.document is None and entry.topic != topics.trust)):
             place = entry.topic.removeprefix(f"{topics.prefix}/").partition("/")[0]
-            problems.append(f"line {number}, of {place}, was changed after the export, so it was left out: use a copy")
+            problems.append(
+                f"line {number}, of {place}, was modified after the export and was skipped: use another copy"
+            )
     if export.trust.document is None:
         raise ConfigurationError("; ".join(problems[:3]) or "this export belongs to another fleet: use its fleet key")
     store = JournalStore(fleet_key, topics, scopes)

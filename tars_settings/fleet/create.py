@@ -78,7 +78,7 @@ def create_fleet(broker: str, worker_broker: str | None = None, writer: str = "o
     new = directory / "new"  # Keys are staged here, so that `init` can start over if it is killed.
     if (directory / ENVIRONMENT_FILE).exists() or ((directory / ROOT_KEY_FILE).exists() and not new.exists()):
         raise ConfigurationError(
-            f"this host has a fleet already: its keys are in {directory}",
+            f"this host already has a fleet: its keys are in {directory}",
             "`tars-settings keys worker _all` shows the variables for its workers. "
             f"To create another fleet, set {PREFIX}STATE_DIR to another directory",
             separator=". ",
@@ -101,7 +101,7 @@ def create_fleet(broker: str, worker_broker: str | None = None, writer: str = "o
         {PREFIX + "WRITER_KEY": str(keys.writer)},
         {
             str(path): "your keys for this fleet",
-            str(root_path): "adds and removes writers. Keep a copy in a safe place",
+            str(root_path): "adds and removes operators. Keep a copy in a safe place",
         },
     )
 
@@ -113,9 +113,8 @@ def _publish_first(address: BrokerAddress, topic: str, payload: bytes) -> None:
         if read_retained(connection, topic, QUIET_S):
             raise ConfigurationError(
                 f"another fleet uses {topic} on this broker",
-                "To join it, set the variables that "
-                "`tars-settings keys worker _all` shows on the computer of its operator. "
-                f"To create a new one, set {PREFIX}PREFIX to other topics",
+                "To join it, set the variables that `tars-settings keys worker _all` prints on an operator's "
+                f"workstation. To create a new one, set {PREFIX}PREFIX to another topic prefix",
                 separator=". ",
             )
         write_retained(connection, topic, payload)

@@ -57,7 +57,7 @@ def require_writer_key(config: FleetConfig) -> Signer:
     if config.writer_key is None:
         raise ConfigurationError(
             f"{PREFIX}WRITER_KEY is not set: you can read, but not push",
-            "Create a key with `tars-settings keys new`, and ask the owner of the root key to add it",
+            "Create a key with `tars-settings keys new`, and ask the fleet owner to add it",
             separator=". ",
         )
     return config.writer_key

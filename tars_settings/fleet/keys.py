@@ -86,18 +86,18 @@ class Keys:
         PushError if an argument is invalid, the name or key is in use, or the key was removed earlier.
         """
         if not is_name(name):
-            raise PushError(f"{name!r} is not a valid name: use a-z, 0-9, _ and -, beginning with a letter")
+            raise PushError(f"{name!r} is not a valid name: use a-z, 0-9, _ and -, starting with a letter")
         if not re.fullmatch("[0-9a-f]{64}", public_key):
-            raise PushError("this is not a public key", "`tars-settings keys new` prints it, 64 digits and letters a-f")
+            raise PushError("this is not a public key", "`tars-settings keys new` prints it as 64 hexadecimal digits")
         for grant in grants:
             if not is_grant(grant):
-                raise PushError(f"{grant!r} is not a valid grant: write *, a service, service@name or service.key")
+                raise PushError(f"{grant!r} is not a valid grant: expected *, a service, service@name or service.key")
         document, writer = self._document, Writer(name, public_key, tuple(grants))
         former = document.writer(writer.id)
         if former and former.name == name:
             self._take_over(self._get_other_writer(name), writer.grants)
         elif name in {other.name for other in document.writers}:
-            raise PushError(f"there is a writer {name} already, with another key: choose another name")
+            raise PushError(f"operator '{name}' already exists with a different key: choose another name")
         elif former or writer.id in document.removed:
             raise PushError("this key is in use, or it was removed", "create a new one with `tars-settings keys new`")
         others = (other for other in document.writers if other != former)
@@ -182,14 +182,12 @@ class Keys:
         next_key = self._load_next_fleet_key()
         if next_key is None:
             if self._config.fleet_key.service != ALL:
-                raise ConfigurationError(
-                    f"this needs the key of the whole fleet, and {PREFIX}FLEET_KEY is for one service"
-                )
+                raise ConfigurationError(f"this needs the fleet-wide key, and {PREFIX}FLEET_KEY is for one service")
             if len(self._config.fleet_key.read_keys) > 1 and (workers := self.workers_without_next_key()):
                 file, names = self._config.state_dir / ENVIRONMENT_FILE, ", ".join(w.name for w in workers[:MAX_NAMES])
                 raise PushError(
-                    f"the fleet key was replaced, and {names} cannot read new pushes: set {PREFIX}FLEET_KEY there as "
-                    f"in {file}. To replace the key once more, first remove the old one, after the comma, there"
+                    f"the fleet key was rotated, and {names} cannot read new pushes: set {PREFIX}FLEET_KEY there "
+                    f"as in {file}. To rotate again, first remove the old key (after the comma) there"
                 )
             fleet_key = self._config.fleet_key.with_last(self._store.trust.old_read_keys)
             read_keys = (os.urandom(32), fleet_key.read_keys[0])
@@ -215,7 +213,7 @@ class Keys:
         """
         next_key = self._load_next_fleet_key()
         if next_key is None:
-            raise PushError("there is no new key yet", "begin with `tars-settings keys rotate read`")
+            raise PushError("there is no new key yet", "run `tars-settings keys rotate read` first")
         if next_key.read_keys[0] not in self._config.fleet_key.read_keys:
             raise ConfigurationError(
                 f"{PREFIX}FLEET_KEY does not have the new key", "`tars-settings keys rotate read` prints it"
@@ -254,19 +252,21 @@ class Keys:
     def _document(self) -> TrustDocument:
         document = self._store.trust.document
         if document is None:
-            raise BrokerError("this broker has no fleet that your fleet key belongs to", "run `tars-settings init`")
+            raise BrokerError("no fleet on this broker matches your fleet key", "run `tars-settings init`")
         return document
 
     def _get_other_writer(self, name: str) -> Writer:
         """Return another writer by name or ID. Raises PushError if it does not exist or is this operator."""
         writer = next((writer for writer in self.writers if name in (writer.name, writer.id)), None)
         if writer is None:
-            raise PushError(f"there is no writer {name}. The fleet has: {', '.join(w.name for w in self.writers)}")
+            raise PushError(
+                f"unknown operator '{name}'. The fleet's operators are: {', '.join(w.name for w in self.writers)}"
+            )
         if writer not in self.other_writers:
             raise PushError(
-                "this is your own key. Another writer can change or remove it",
-                f"To replace it yourself, delete {PREFIX}WRITER_KEY from {self._config.state_dir / ENVIRONMENT_FILE}, "
-                "and type `tars-settings keys new`",
+                "this is your own key. Another operator can change or remove it",
+                f"To replace it yourself, delete {PREFIX}WRITER_KEY from "
+                f"{self._config.state_dir / ENVIRONMENT_FILE}, and run `tars-settings keys new`",
                 separator=". ",
             )
         return writer
@@ -284,7 +284,7 @@ class Keys:
                 topics.append(store.topics.journal(scope, signer.key_id))
         self._client.catch_up(TIMEOUT_S)
         if not self._client.signal.wait(lambda: all(map(self._client.peer.is_stored, topics)), TIMEOUT_S):
-            raise BrokerError(f"nothing was changed, because the broker does not keep the values of {writer.name}")
+            raise BrokerError(f"nothing was changed, because the broker did not store the values of {writer.name}")
 
     def _deltas_before(self, writer: Writer, scope: str, since: date | None) -> list[Delta]:
         """Return the writer's deltas that this host is known to have held before the day *since*."""
@@ -312,8 +312,8 @@ class Keys:
         store, document = self._store, self._document
         if missing := self.missing_workers():
             self.problems += (
-                f"values of {writer.name} that only {list_names(missing, MAX_NAMES)} had do not apply any more: "
-                "look at the settings there when these workers are online again",
+                f"values of {writer.name} that only {list_names(missing, MAX_NAMES)} had received no longer "
+                "apply: check the settings of those workers when they reconnect",
             )
         # The history needs the writer's journals, but the client saves only those of trusted writers.
         with suppress(StorageError):
@@ -325,9 +325,9 @@ class Keys:
         """Return the root key. Raises ConfigurationError or PushError if this host cannot change the trust document."""
         root_key = load_root_key(self._config)
         if root_key.public_key != self._store.trust.root:
-            raise PushError("this is not the fleet's root key, or it was replaced")
+            raise PushError("this is not the fleet's root key, or it was rotated")
         if self._store.trust.later_lines:
-            raise PushError("a newer release of tars-settings has changed the list of writers: upgrade this one first")
+            raise PushError("the trust document was written by a newer version of tars-settings: upgrade first")
         return root_key
 
     def _publish(self, document: TrustDocument, reason: str, *new_root: Signer) -> None:
@@ -350,4 +350,4 @@ class Keys:
             return trust.root == document.root and trust.version >= document.version
 
         if not self._client.signal.wait(is_in_effect, TIMEOUT_S):
-            raise BrokerError("the broker does not return the new list of writers", "run `tars-settings doctor`")
+            raise BrokerError("the broker did not return the new trust document", "run `tars-settings doctor`")

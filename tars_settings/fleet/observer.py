@@ -19,6 +19,7 @@ from tars_settings.protocol.events import Publish, Received
 from tars_settings.protocol.query import Answer, open_answer
 from tars_settings.protocol.status import hash_schema, parse_status
 from tars_settings.protocol.store import JournalStore
+from tars_settings.text import plural
 
 MAX_MESSAGES = 50_000
 """Bounds memory, since any fleet member can forge workers. Further reports are dropped, and `problems` says so."""
@@ -100,7 +101,7 @@ class Observer(ClientHandler):
 
     def problems(self) -> list[str]:
         """Return the reasons why the reports may be incomplete or misleading, one sentence each."""
-        full = f"the fleet has more than {MAX_MESSAGES} workers: the others are missing here, and in answers to a push"
+        full = f"the fleet has more than {MAX_MESSAGES} workers: the rest are omitted here and from push results"
         with self.client.signal.lock:
             clock_problem = describe_clock_skew(self._clock_skews_s)
         problems = (self._is_full and full, clock_problem, *self.snapshot().pushes.order_problems)
@@ -195,9 +196,11 @@ def describe_clock_skew(skews_s: Mapping[str, float]) -> str:
         return ""
     minutes = round(min(wrong.values()) / 60)
     if len(skews_s) == 1:
-        return f"the clocks of this computer and of {next(iter(wrong))} differ by {minutes} minutes: correct them"
+        return f"the clocks of this host and of {next(iter(wrong))} differ by {plural(minutes, 'minute')}: correct them"
     clocks_s = sorted((0, *skews_s.values()))
     medians_s = clocks_s[(len(clocks_s) - 1) // 2], clocks_s[len(clocks_s) // 2]
     if min(map(abs, medians_s)) > MAX_SILENCE_S:
-        return f"the clock of this computer differs by {minutes} minutes from those of most workers: correct it"
-    return f"the clock of {', '.join(sorted(wrong)[:MAX_NAMES])} is wrong by {minutes} minutes or more: correct it"
+        return f"this host's clock differs by {plural(minutes, 'minute')} from those of most workers: correct it"
+    return (
+        f"the clock of {', '.join(sorted(wrong)[:MAX_NAMES])} is off by {plural(minutes, 'minute')} or more: correct it"
+    )

@@ -1,6 +1,7 @@
 """Querying running workers for their effective values, and pre-flight validation of a push."""
 
 import json
+import re
 import secrets
 import time
 from collections import defaultdict
@@ -38,6 +39,11 @@ def parse_source(text: str) -> Source:
     if text.startswith("fleet, "):
         return Source.FLEET
     return Source.DEFAULT if text == "default" else Source.LOCAL
+
+
+def format_source(text: str) -> str:
+    """Return `InUse.source`, or an item of `InUse.hides`, for display. On the wire, a revision is called a push."""
+    return re.sub(r"(^| from )fleet, push (\d+) to ", r"\1fleet, revision \2 of ", text, count=1)
 
 
 def ask(
@@ -96,11 +102,11 @@ def preflight(observer: Observer, signer: Signer, scope: str, values: Mapping[st
             observer, signer, [worker], timeout_s=end_s - start_s, scope=scope, values=values, removed=removed
         )
         if not answers and any(other.name == worker.name for other in observer.left_since(start_s)):
-            raise ObjectionError(f"{worker.name} went offline or restarted while it tried the new values")
+            raise ObjectionError(f"{worker.name} went offline or restarted while validating the new values")
         if reasons := [f"{r.key or 'the push'}: {r.message}" for answer in answers.values() for r in answer.refused]:
             # An older class may declare a secret as `str`, and its validator may quote the value.
             reason = reduce(lambda text, secret: text.replace(secret, MASK), filter(None, hidden), "; ".join(reasons))
-            raise ObjectionError(f"{worker.name} would refuse {reason}")
+            raise ObjectionError(f"{worker.name} would reject {reason}")
 
 
 def mask_answer(answer: Answer, report: ScopeSchema) -> Answer:

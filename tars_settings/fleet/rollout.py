@@ -65,7 +65,7 @@ class Rollout:
                 if any(value.epoch == epoch for value in present):  # Another push may have superseded it.
                     self._fleet.roll_back(scope, epoch, reason=self._outcome)
             except (BrokerError, PushError) as error:
-                remaining.append(f"{scope} keeps the new values until they end by themselves: {error}")
+                remaining.append(f"{scope} keeps the new values until they expire: {error}")
         if remaining:
             raise BrokerError("; ".join(remaining))
 
@@ -75,14 +75,13 @@ class Rollout:
         snapshot = require_snapshot(self._fleet, scope)
         workers = snapshot.workers(scope)
         if not any(worker.is_online or worker.is_silent for worker in workers):
-            raise PushError(f"no worker of {scope} is online, so none can try the values: name another group")
+            raise PushError(f"no worker of {scope} is online: choose another canary group")
         self._known.update(value.push for value in self._assignments(snapshot, scope))
         for value in snapshot.overrides(self._service):
             if self._keys.overlaps(value.key) and any(worker.belongs_to(value.scope) for worker in workers):
                 raise PushError(
-                    f"{value.scope} has a value of its own for {value.key}, so it cannot try the one of "
-                    f"{self._service}",
-                    f"Type `tars-settings unset {value.scope} {value.key}`, or name another group",
+                    f"{value.scope} overrides {value.key}, so it cannot be a canary for {self._service}",
+                    f"Run `tars-settings unset {value.scope} {value.key}`, or choose another group",
                     separator=". ",
                 )
 
@@ -120,8 +119,8 @@ class Rollout:
         for key in self._changes.values:
             if result.online and result.online == {note.worker for note in unused if overlap(note.key, key)}:
                 raise PushError(
-                    f"no worker of {scope} can try {key}: it has no such setting, its environment sets it, or it uses "
-                    "the value after a restart. Name another group"
+                    f"no worker of {scope} can apply {key}: the setting is unknown, set by the environment, "
+                    "or needs a restart. Choose another group"
                 )
         return result
 
@@ -132,10 +131,10 @@ class Rollout:
         own = {value.push for value in values if self._stages.get(value.scope) == value.epoch}
         ended = self._stages.keys() - {push.scope for push in own}
         new = [value for value in values if value.push not in self._known | own]
-        causes = [f"{author(value)} has changed {value.key} of {value.scope} meanwhile" for value in new]
+        causes = [f"{author(value)} changed {value.key} of {value.scope} during the rollout" for value in new]
         causes += [self._describe_end(snapshot, scope) for scope in ended]
         if causes:
-            raise PushError(f"stopped, because {causes[0]}. Nothing was pushed to {self._service}")
+            raise PushError(f"rollout aborted, because {causes[0]}. Nothing was pushed to {self._service}")
         return snapshot
 
     def _describe_end(self, snapshot: FleetSnapshot, scope: str) -> str:
@@ -143,8 +142,8 @@ class Rollout:
         later = [push for push in snapshot.history(scope) if push.epoch > self._stages[scope]]
         is_rolled_back = any(self._keys.overlaps(key) for push in later for key in (*push.values, *push.unset))
         if is_rolled_back:
-            return f"somebody has ended the values of {scope} meanwhile"
-        return f"the time of the values of {scope} is over, as if this computer had slept"
+            return f"another operator rolled back the canary on {scope}"
+        return f"the canary on {scope} expired (was this host suspended?)"
 
     def _assignments(self, snapshot: FleetSnapshot, scope: str) -> list[Assignment]:
         """Return the assignments of the rollout's keys that apply to the workers of a scope."""
@@ -160,7 +159,7 @@ class Rollout:
         problems = self._refused or self._bake(duration_s, on_progress)
         if problems:
             first = problems[0]  # A rejection message can quote a secret, so keep it out of the history.
-            text = f"refuses {first.key or 'the whole push'}" if first.kind == "refused" else str(first)
+            text = f"rejects {first.key or 'the whole push'}" if first.kind == "refused" else str(first)
             self._outcome = f"{first.worker} {text}"
         return problems
 

@@ -51,13 +51,13 @@ class Session:
         self.client.catch_up(TIMEOUT_S)  # Discovers the scopes, whose journals the publisher then reads.
         if self.observer.store.trust.document is None:
             raise BrokerError(
-                "the broker has no fleet that belongs to your fleet key. Check the broker's address. "
+                "no fleet on this broker matches your fleet key. Check the broker URL. "
                 "If the broker has lost its data, start a worker or import a backup"
             )
         self.publisher.start()
         self.roster.load(self.observer.store.cipher, self.keys.writers, self.snapshot().worker_scopes())
         if is_restore and not self.client.signal.wait(self.publisher.is_stored, TIMEOUT_S):
-            raise BrokerError("the broker does not keep the messages of the backup", "run `tars-settings doctor`")
+            raise BrokerError("the broker did not store the messages from the backup", "run `tars-settings doctor`")
 
     def close(self) -> None:
         """Disconnect from the broker."""
@@ -89,7 +89,9 @@ class Session:
         """Subscribe to the scopes that are new to this session, and block until they are read."""
         for scope in scopes:
             if not is_scope(scope):
-                raise PushError(f"{scope!r} is not a valid service: write stt-worker, stt-worker@name or _all")
+                raise PushError(
+                    f"{scope!r} is not a valid service: expected a name such as stt-worker, stt-worker@name or _all"
+                )
             self.require_readable(scope)
         if new_scopes := set(scopes) - self.observer.store.scopes:
             self.client.add_scopes(new_scopes)
@@ -99,4 +101,4 @@ class Session:
         """Raise PushError if the fleet key is restricted to another service."""
         if not self.config.fleet_key.keys_for(service_of(scope)):
             own = self.config.fleet_key.service
-            raise PushError(f"{scope} is not readable with this fleet key, which is for {own}: use the fleet's own key")
+            raise PushError(f"{scope} is not readable with this fleet key, which is for {own}: use the fleet-wide key")

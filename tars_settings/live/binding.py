@@ -146,7 +146,7 @@ class Binding(Generic[S]):
                 lines = error.errors(include_url=False) if isinstance(error, ValidationError) else []
                 reasons = [": ".join(map(str, (*line["loc"], line["msg"]))) for line in lines]
                 reason = "; ".join(reasons or str(error).splitlines())
-                problem = f"the former ones stay in use, because the new ones are not valid: {reason}"
+                problem = f"keeping the previous values, because the new ones are invalid: {reason}"
                 _log.warning("local settings of %s: %s", self._model.__name__, problem)
         self.set_problem("local settings", problem)
 
@@ -191,8 +191,10 @@ class Binding(Generic[S]):
             try:
                 self._schema = encode_schema(self._model, self._shared_fields)
             except Exception as error:
-                log_error(f"operators see no types and descriptions of {self._model.__name__}", [self])
-                self.set_problem("schema", f"{type(error).__name__}, so operators see no settings: look at the log")
+                log_error(f"operators cannot see the types and descriptions of {self._model.__name__}", [self])
+                self.set_problem(
+                    "schema", f"{type(error).__name__}, so operators cannot see the settings: see the worker's log"
+                )
                 self._schema = b"{}"
             self.schema_hash = hash_schema(self._schema)
             if b'"restart"' in self._schema:

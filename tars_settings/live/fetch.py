@@ -44,7 +44,7 @@ def fetch(model: type[S], timeout_s: float = 5.0) -> S:
     try:
         client.catch_up(timeout_s, max_duration_s=timeout_s)
     except BrokerError as error:
-        _log.warning("the settings of %s may be old: %s", service, error)
+        _log.warning("the settings of %s may be stale: %s", service, error)
     finally:
         client.close()
     assignments = client.peer.store.assignments(config.scopes_of(service))

@@ -39,7 +39,7 @@ def require_mutable_settings(settings: object) -> None:
     """Raise TypeError unless *settings* is a `Settings` instance whose fields can be assigned."""
     name = type(settings).__name__
     if not isinstance(settings, Settings):
-        raise TypeError(f"join() needs a tars_settings.Settings class or an object of one, not {name}")
+        raise TypeError(f"join() needs a tars_settings.Settings class or instance, not {name}")
     if not _is_mutable_model(settings):
         raise TypeError(f"{name} is frozen, so no push can change this object: join({name}), and read live.current")
 

@@ -29,7 +29,7 @@ MAX_STARTUP_WAIT_S = 5.0
 """How long startup waits for the broker at most, if the previous process appears to have crashed."""
 PROBLEM_REPORT_DELAY_S = 1.0
 """The window in which problem updates are batched into one report. A problem may contain a fast-changing number."""
-_NOT_STARTED = "the settings are not loaded yet: write `with join(...) as live:` or call start()"
+_NOT_STARTED = "the settings are not loaded yet: use `with join(...) as live:` or call start()"
 
 
 class Live(Generic[S]):
@@ -65,7 +65,7 @@ class Live(Generic[S]):
             ValidationError: the local settings are invalid or incomplete.
         """
         if self._binding:
-            raise RuntimeError("these settings were started before: call join() again")
+            raise RuntimeError("these settings were already started: call join() again")
         binding = Binding(self._model, self._replace_current, self._instance, self._config)
         if binding.config.follows_fleet:
             self._worker = worker = join_worker(binding)
@@ -207,7 +207,9 @@ class Live(Generic[S]):
                     callback(change)
                 except Exception as error:  # One failed call must not prevent later ones.
                     log_error("a callback for changed settings failed", [self._binding] if self._binding else [])
-                    problem = f"failed with {type(error).__name__}, so new settings may have no effect: look at the log"
+                    problem = (
+                        f"failed with {type(error).__name__}, so new settings may have no effect: see the worker's log"
+                    )
                 if problem != reported:
                     self.set_problem(subject, problem)
                     reported = problem

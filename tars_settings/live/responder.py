@@ -50,7 +50,7 @@ class Responder:
                 try:
                     self._answer(message, client, worker, bindings, config)
                 except Exception:  # User types can raise anything.
-                    log_error(f"an operator gets no answer from {worker}: please report this error", bindings)
+                    log_error(f"{worker} failed to respond to an operator's query: please report this error", bindings)
             self._is_busy = False
             client.wake()  # More queries may have arrived.
 

@@ -23,7 +23,7 @@ from tars_settings.live.responder import Responder
 from tars_settings.protocol.events import Disconnected, Publish, Received
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import Topics
-from tars_settings.protocol.status import Status, encode_status, parse_status, truncate_strings
+from tars_settings.protocol.status import FROZEN_MESSAGE, Status, encode_status, parse_status, truncate_strings
 from tars_settings.settings.model import Settings
 from tars_settings.settings.stored_values import (
     fill_gaps,
@@ -34,7 +34,6 @@ from tars_settings.settings.stored_values import (
 from tars_settings.storage.locks import claim_process_number
 from tars_settings.version import VERSION
 
-FROZEN_MESSAGE = "keeps its stored values and follows no pushes, because of TARS_SETTINGS_FOLLOW"
 MAX_CLOCK_JUMP_S = 60.0
 """A larger clock jump triggers a new status: operators treat a worker as offline once its status is 25 minutes old."""
 
@@ -128,10 +127,10 @@ class LocalWorker(ClientHandler):
             early = self.client.peer.ended_early()
         for scope, values in groupby(early, attrgetter("scope")):
             keys = ", ".join(value.key for value in values)
-            yield f"its clock was wrong, so it has ended temporary values early: push {keys} to {scope} again"
+            yield f"expired temporary overrides early because of clock skew: push {keys} to {scope} again"
         if self._has_name_clash:
-            advice = "give each a name of its own with TARS_SETTINGS_INSTANCE"
-            yield f"another machine has the name {self.config.instance} too: {advice}"
+            advice = "give each a unique name with TARS_SETTINGS_INSTANCE"
+            yield f"another host is also named {self.config.instance}: {advice}"
 
     @property
     def helper(self) -> Thread | None:
@@ -195,7 +194,7 @@ class LocalWorker(ClientHandler):
                     self._outdated.add(binding)
             except Exception as error:  # The other bindings must still be updated.
                 log_error(f"a class of {self.service} keeps its old settings: please report this error", [binding])
-                self._update_problem = f"keeps old settings after an unexpected {type(error).__name__}: look at its log"
+                self._update_problem = f"keeps old settings after an unexpected {type(error).__name__}: see its log"
 
     def save(self) -> None:
         """Save the applied assignments as the last-known-good values."""
@@ -229,7 +228,7 @@ class LocalWorker(ClientHandler):
             if status.forged > self._logged_forged:
                 self._logged_forged = status.forged
                 _log.warning(
-                    "%s or more messages were forged or damaged: find out who writes to the broker", status.forged
+                    "%s or more messages were forged or corrupt: find out who writes to the broker", status.forged
                 )
             self._published = status
             yield self._encrypt(
@@ -293,10 +292,11 @@ class FrozenWorker(LocalWorker):
 def log_no_live_updates(model: type[Settings], config: FleetConfig) -> None:
     """Log why a class receives no live updates."""
     if config.has_fleet:
-        _log.warning("%s %s", model.__name__, FROZEN_MESSAGE)
+        _log.warning("%s is frozen by TARS_SETTINGS_FOLLOW: using cached values, without live updates", model.__name__)
     else:
         _log.warning(
-            "%s uses local settings only. To follow a fleet, set TARS_SETTINGS_BROKER and TARS_SETTINGS_FLEET_KEY",
+            "%s uses local settings only. To receive live updates, "
+            "set TARS_SETTINGS_BROKER and TARS_SETTINGS_FLEET_KEY",
             model.__name__,
         )
 

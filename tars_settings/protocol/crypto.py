@@ -98,7 +98,7 @@ class Signer:
         label, _, encoded = text.strip().partition(":")
         seed = _from_base64(encoded) if label == "private" else b""
         if len(seed) != 32:
-            raise ConfigurationError("not a private key: it begins with 'private:' and 43 characters follow")
+            raise ConfigurationError("not a private key: expected 'private:' followed by 43 characters")
         return cls(seed)
 
     def __str__(self) -> str:

@@ -56,7 +56,7 @@ def sign_journal(
     for new_delta in new_deltas:
         _check_readable(new_delta)
     if any(delta.epoch > MAX_INTEGER for delta in signed):
-        raise PushError(f"the epochs of {scope} are used up. Remove the writer that used them.")
+        raise PushError(f"the revisions of {scope} are exhausted. Remove the operator that used them up.")
     own_journals = [journal for journal in store.journals(scope) if journal.writer_id == writer.id and journal.is_used]
     new = {encode_delta(delta): delta for delta in new_deltas}
     deltas = collect_deltas(own_journals, takeover.deltas, new)
@@ -86,15 +86,15 @@ def check_grants(store: JournalStore, scope: str, signer: Signer, keys: Iterable
     if writer is None:
         raise PushError(
             "the fleet's trust document does not list your writer key",
-            "Type `tars-settings keys new`, and send the line that it shows to the owner of the root key",
+            "Run `tars-settings keys new`, and send its output to the fleet owner",
             separator=". ",
         )
     for key in keys:
         if not is_key(to_journal_key(key)):
-            raise PushError(f"{key!r} is not a valid key: write the name of a setting, such as audio.gain")
+            raise PushError(f"{key!r} is not a valid key: expected a setting name such as audio.gain")
         if not writer.may_set(scope, key):
             grants = ", ".join(writer.grants) or "nothing"
-            raise PushError(f"{writer.name} may not set {key} in {scope}. This writer may set: {grants}")
+            raise PushError(f"{writer.name} may not set {key} in {scope}. This operator may set: {grants}")
     return writer
 
 
@@ -118,8 +118,8 @@ def _check_readable(delta: Delta) -> None:
     is_readable = parse_delta(text[3:-3]) == delta and all(is_plain(to_journal_key(key)) for key in delta.keys)
     if is_nested_too_deeply(text) or not is_readable:
         raise PushError(
-            f"workers could not read this push of {', '.join(delta.keys)}: use names of fields, and values that JSON "
-            "can express, nested at most 50 levels deep"
+            f"workers could not read this push of {', '.join(delta.keys)}: use field names, "
+            "and values that JSON can express, nested at most 50 levels deep"
         )
 
 

@@ -205,12 +205,12 @@ class Peer:
         """Why this peer must not write with its fleet key, or an empty string if it may."""
         session, trust = self._session, self.store.topics.trust
         if self.store.is_key_rotated:
-            return "your fleet key was replaced: set TARS_SETTINGS_FLEET_KEY to the new one"
+            return "your fleet key was rotated: set TARS_SETTINGS_FLEET_KEY to the new one"
         if session and session.had_foreign_trust and not self.is_stored(trust):
             return (
-                f"{trust} is encrypted with another fleet key. If yours was replaced, set TARS_SETTINGS_FLEET_KEY to "
-                "the new one. If another fleet uses this broker, set TARS_SETTINGS_PREFIX to other topics. If somebody "
-                "has damaged the message, start a worker: it repairs that"
+                f"{trust} is encrypted with another fleet key. If yours was rotated, set TARS_SETTINGS_FLEET_KEY "
+                "to the new one. If another fleet uses this broker, set TARS_SETTINGS_PREFIX to other topics. "
+                "If the message is corrupt, start a worker to republish it"
             )
         return ""
 
@@ -226,8 +226,9 @@ class Peer:
             return [*result, key_problem]  # Without the right key, every message looks corrupt.
         if self.store.trust.document is None and session.catch_up is None:
             result.append(
-                f"the broker has no valid trust document on {trust}: check its address and the fleet key. If it has "
-                "lost its data, a member that was connected before restores them. A bridge must keep retained messages"
+                f"the broker has no valid trust document on {trust}: check the broker URL and the fleet key. If "
+                "the broker lost its data, a previously connected worker or operator restores it. "
+                "A bridge must keep retained messages"
             )
         if missing := self.store.missing_trust():
             result.append(
@@ -235,7 +236,7 @@ class Peer:
                 "start a worker or an operator's command that has it"
             )
         for topic in self._repairs.frequent(now.s):
-            result.append(f"{topic} is damaged again and again: find out who writes to it")
+            result.append(f"{topic} is repeatedly corrupted: find out who writes to it")
         return result
 
     def handle(self, event: Event, now: Now) -> list[Effect]:

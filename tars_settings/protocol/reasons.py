@@ -39,6 +39,17 @@ def as_free_text(reason: str) -> str:
     return f" {reason}" if _MARKER.match(reason) else reason
 
 
+def format_reason(reason: str) -> str:
+    """Return a reason for display, with its marker replaced by a description."""
+    match = _MARKER.match(reason)
+    if match is None:
+        return reason
+    labels = {"undo": "Rollback of revision", "to": "Rollback to revision", "service": "Canary for"}
+    label = next(f"{text} {match[name]}" for name, text in labels.items() if match[name])
+    note = reason[match.end() :]
+    return f"{label}: {note}" if note else label
+
+
 def undone_epoch(reason: str) -> int | None:
     """Return the push that a single-push rollback undoes, or None for any other reason."""
     match = _MARKER.match(reason)

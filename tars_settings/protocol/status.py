@@ -19,6 +19,9 @@ State = Literal["catching up", "ready", "degraded", "offline"]
 Text = Annotated[str, Meta(max_length=MAX_STATUS_TEXT_LENGTH)]
 Texts = Annotated[tuple[Text, ...], Meta(max_length=MAX_STATUS_ITEMS)]
 
+FROZEN_MESSAGE = "keeps its stored values and follows no pushes, because of TARS_SETTINGS_FOLLOW"
+"""The problem that marks an offline status as that of a frozen worker. It is wire format: do not reword it."""
+
 
 class Refusal(Struct, frozen=True, omit_defaults=True):
     """A pushed value that a worker's settings class rejects."""
@@ -92,6 +95,11 @@ class Status(Struct, frozen=True, omit_defaults=True):
     def uses(self, journal_ids: Collection[str]) -> bool:
         """Return whether the worker uses one of these journals."""
         return not set(self.journals).isdisjoint(journal_ids)
+
+
+def is_frozen(status: Status) -> bool:
+    """Return whether a worker runs with `TARS_SETTINGS_FOLLOW=no`, so that it receives no live updates."""
+    return status.state == "offline" and FROZEN_MESSAGE in status.problems
 
 
 def encode_status(status: Status) -> bytes:

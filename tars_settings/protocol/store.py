@@ -161,7 +161,7 @@ class JournalStore:
             for epoch in journal.skipped_epochs[-MAX_STATUS_ITEMS:]
         }
         return [
-            f"skips push {epoch} of {name} to {scope}: it is not valid, or it needs a newer release of tars-settings"
+            f"skips revision {epoch} of {scope} by {name}: it is invalid, or needs a newer version of tars-settings"
             for epoch, scope, name in sorted(pushes, reverse=True)
         ]
 

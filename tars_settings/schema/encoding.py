@@ -30,7 +30,7 @@ def encode_value(key: str, value: Any) -> Any:
         pass
     except (TypeError, ValueError) as error:
         raise PushError(f"{key} cannot be pushed, because JSON cannot express its value: {error}") from None
-    raise PushError(f"{key} cannot be pushed, because its value has too many levels: 50 are possible")
+    raise PushError(f"{key} cannot be pushed, because its value is nested more than 50 levels deep")
 
 
 def to_json(value: Any) -> Any:

@@ -47,7 +47,7 @@ def parse_duration(text: str) -> float:
     """Parse a duration such as `90`, `90s`, `10m` or `1h30m` into seconds. Raises ValueError if it is invalid."""
     match = _DURATION.fullmatch(text.strip())
     if match is None or not any(match.groups()):
-        raise ValueError(f"{text!r} is not a duration: write for example 90s, 10m or 1h30m")
+        raise ValueError(f"{text!r} is not a duration: expected a value such as 90s, 10m or 1h30m")
     days, hours, minutes, seconds = (float(part or 0) for part in match.groups())
     return ((days * 24 + hours) * 60 + minutes) * 60 + seconds
 

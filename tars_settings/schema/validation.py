@@ -39,16 +39,16 @@ _CONSTRAINTS = {
 }
 _LIST = """a list such as a,b or ["a","b"]"""
 _IN_SHELL = {
-    **dict.fromkeys(("list", "tuple"), """a list such as a,b or '["a","b"]' in single quotation marks"""),
-    "dict": """an object such as '{"a": 1}' in single quotation marks""",
+    **dict.fromkeys(("list", "tuple"), """a list such as a,b or '["a","b"]' in single quotes"""),
+    "dict": """an object such as '{"a": 1}' in single quotes""",
 }
 """The entries of `_EXPECTED` whose examples need quoting in a shell."""
 _EXPECTED = {
-    "int": "a whole number such as 16000",
+    "int": "an integer such as 16000",
     "float": "a number such as 0.5",
     "decimal": "a number such as 0.5",
     "bool": "true or false",
-    "string": "text: write it in quotation marks",
+    "string": "a string: put it in quotes",
     "list": _LIST,
     "tuple": _LIST,
     "dict": """an object such as {"a": 1}""",
@@ -135,7 +135,7 @@ def validation_error(schema: Schema, key: str, value: Any, *, for_shell: bool = 
     """Validate a value against one schema. Return the error message, or None if the value appears valid."""
     parts = schema.find(key)
     if parts and is_ambiguous(parts, value):
-        return f"cannot be a {type(value).__name__}: workers would take it for another type. Push a text or a number"
+        return f"cannot be a {type(value).__name__}: workers would take it for another type. Push a string or a number"
     return ValueValidator(parts).validation_error(
         encode_value(key, value), schema.secret_name(key), for_shell=for_shell
     )

@@ -88,7 +88,7 @@ class Explanation:
 
     def __str__(self) -> str:
         lines = [f"{self.key} = {self.value!r}", f"  from {self.winner or 'an unknown source: this object is a copy'}"]
-        return "\n".join([*lines, *(f"  hides {origin.value!r} from {origin}" for origin in self.hidden)])
+        return "\n".join([*lines, *(f"  overrides {origin.value!r} from {origin}" for origin in self.hidden)])
 
 
 def explain(settings: Settings, key: str) -> Explanation:

@@ -140,7 +140,7 @@ class Settings(BaseSettings, _SourceValues):
             cls.model_config["service"] = service
         name = cls.model_config.get("service")
         if name is not None and not is_name(name):
-            raise ValueError(f"{name!r} is not a valid service: use a-z, 0-9, _ and -, beginning with a letter")
+            raise ValueError(f"{name!r} is not a valid service: use a-z, 0-9, _ and -, starting with a letter")
 
     @classmethod
     def settings_customise_sources(
@@ -182,7 +182,7 @@ def service_name(model: type[Settings]) -> str:
     if service is None:
         name = model.__name__
         raise ConfigurationError(
-            f'{name} names no service: write for example class {name}(Settings, service="my-worker")'
+            f'{name} has no service name: declare it as class {name}(Settings, service="my-worker")'
         )
     return service
 
@@ -229,8 +229,8 @@ def require_fleet_source(model: type[Settings], local: LocalValues) -> None:
     """Raise ConfigurationError if the sources of a class do not include the fleet."""
     if local.above is None:
         raise ConfigurationError(
-            f"{model.__name__} cannot follow a fleet: settings_customise_sources must also return "
-            "FleetSettingsSource(settings_cls)"
+            f"{model.__name__} cannot receive live updates: "
+            "settings_customise_sources must also return FleetSettingsSource(settings_cls)"
         )
 
 
@@ -294,7 +294,7 @@ def _fleet_config_or_none(model: type[Settings], local: LocalValues) -> FleetCon
     try:
         config = config_of(model, local)
     except ConfigurationError as error:
-        _warn_once(f"{model.__name__} does not use the values of its fleet: {error}")
+        _warn_once(f"{model.__name__} cannot load the fleet's values: {error}")
         return None
     return config if config.fleet_key else None
 
@@ -303,7 +303,7 @@ def log_rejections(refused: "Sequence[Refusal]") -> None:
     """Log the first ten rejections, skipping those that have already been logged."""
     for refusal in refused[:10]:
         key = refusal.key or "the whole push"
-        _warn_once(printable(f"push {refusal.epoch} to {refusal.scope}: {key} is not used: {refusal.message}"))
+        _warn_once(printable(f"revision {refusal.epoch} of {refusal.scope}: rejected {key}: {refusal.message}"))
 
 
 @lru_cache(maxsize=100)

@@ -82,7 +82,7 @@ class _Generator(GenerateJsonSchema):
             return super().generate_inner(schema) | _extra_keywords(schema)
         except Exception as error:  # A user type's schema hook can fail. Still describe the type that it wraps.
             name = getattr(schema.get("cls"), "__name__", schema["type"])
-            _log.warning("operators do not see the whole description of %s: %s", name, type(error).__name__)
+            _log.warning("operators cannot see the full schema of %s: %s", name, type(error).__name__)
             inner: Any = schema.get("schema")
             problem = f"its type cannot be described: {type(error).__name__}"
             return (self.generate_inner(inner) if isinstance(inner, dict) else {}) | {"description": problem}

@@ -82,7 +82,7 @@ class LastKnownGood:
         except FileNotFoundError:
             return None
         except Exception as error:  # diskcache also lets sqlite3 errors through.
-            _log.warning("the last known good settings in %s cannot be used: %s", self._path(name), error)
+            _log.warning("the last-known-good settings in %s cannot be used: %s", self._path(name), error)
             return None
 
     def save(self, name: str, content: bytes) -> None:
@@ -91,7 +91,7 @@ class LastKnownGood:
         Raises StorageError on failure, and leaves the previous content in place.
         """
         if len(content) > MAX_CONTENT_BYTES:
-            raise StorageError(f"{len(content)} bytes are too many for the last known good settings")
+            raise StorageError(f"{len(content)} bytes exceed the size limit for last-known-good settings")
         if self._is_saved(name, content):
             return
         try:
@@ -108,7 +108,7 @@ class LastKnownGood:
             data = Path(self._cache.directory, DBNAME).read_bytes()
         except Exception as error:  # diskcache also lets sqlite3 errors through.
             self.close()
-            raise StorageError(f"the last known good settings cannot be saved: {error}") from error
+            raise StorageError(f"the last-known-good settings cannot be saved: {error}") from error
         sealed = _seal(self._keys[0], data) + data
         write_private_file(self._path(name), sealed, sync=self._sync)
         self._written[name] = _digest(content), _digest(sealed)

@@ -35,7 +35,7 @@ def private_directory(path: Path) -> Path:
     # On a volume with `fsGroup`, Kubernetes makes all directories group-writable and sets the setgid bit.
     shared = 0o002 if status.st_mode & stat.S_ISGID else 0o022
     if HAS_MODES and status.st_mode & shared and _can_change_mode(path):
-        raise StorageError(f"other users can change files in {path}: type 'chmod go-w {path}' or use another directory")
+        raise StorageError(f"other users can change files in {path}: run 'chmod go-w {path}' or use another directory")
     return path
 
 
@@ -48,7 +48,7 @@ def read_private_file(path: Path) -> bytes:
     try:
         with path.open("rb") as file:
             if HAS_MODES and os.fstat(file.fileno()).st_mode & 0o077 and _can_change_mode(path):
-                raise ConfigurationError(f"other users can read {path}: type 'chmod 600 {path}'")
+                raise ConfigurationError(f"other users can read {path}: run 'chmod 600 {path}'")
             return file.read()
     except OSError as error:
         raise ConfigurationError(f"{path} cannot be read: {error.strerror}") from error
@@ -119,7 +119,7 @@ def quarantine(path: Path) -> None:
     damaged = path.with_name(f"{path.name}.damaged")
     with suppress(FileNotFoundError):  # Another process has renamed it.
         replace_file(path, damaged)
-        _log.warning("%s was damaged. It is now %s, and a new file takes its place", path, damaged.name)
+        _log.warning("%s was corrupt. It was renamed to %s and replaced with a new file", path, damaged.name)
 
 
 def _can_change_mode(path: Path) -> bool:

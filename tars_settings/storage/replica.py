@@ -173,7 +173,7 @@ class Replica:
             yield connection
         except UnicodeDecodeError as error:
             # sqlite3 cannot decode an error message that quotes a corrupt identifier.
-            raise sqlite3.DatabaseError("a name is damaged") from error
+            raise sqlite3.DatabaseError("a name is corrupt") from error
         finally:
             connection.close()
 

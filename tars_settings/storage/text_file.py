@@ -28,4 +28,4 @@ def decode_text(content: bytes, encoding: str = "utf-8", errors: str = "strict")
     try:
         return content.decode(encoding if detected == "utf-8" else detected, errors)
     except (UnicodeDecodeError, LookupError):
-        raise ValueError(f"its text is not in {encoding.upper()}. Save it as UTF-8") from None
+        raise ValueError(f"it is not encoded in {encoding.upper()}. Save it as UTF-8") from None

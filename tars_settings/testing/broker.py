@@ -64,7 +64,7 @@ class InMemoryConnection:
 
     def __init__(self, address: BrokerAddress, client_id: str, will: Publish | None = None) -> None:
         if address.host not in _brokers:
-            raise BrokerError(f"{address} does not exist any more: the test that created it has ended")
+            raise BrokerError(f"{address} no longer exists: the test that created it has ended")
         self.events: list[Event] = []
         self.subscriptions: set[str] = set()
         self.denied: dict[str, str] = {}

@@ -102,14 +102,14 @@ async def _parse_arguments(request: Request, type_: type[Struct]) -> dict[str, A
             return asdict(msgspec.json.decode(await read_body(request), type=type_))
         return asdict(msgspec.convert(dict(request.query_params), type_, strict=False))
     except msgspec.DecodeError as error:
-        raise HTTPException(400, f"the request is not valid: {error}") from None
+        raise HTTPException(400, f"invalid request: {error}") from None
     except RecursionError:
-        raise HTTPException(400, "the request has too many levels") from None
+        raise HTTPException(400, "the request is nested too deeply") from None
 
 
 async def _not_found(scope: Scope, *_: object) -> None:
     path = scope["path"].removeprefix(scope["root_path"].removesuffix("/api"))
-    raise HTTPException(404, f"{scope['method']} {path} does not exist. /api/openapi.json describes all routes")
+    raise HTTPException(404, f"{scope['method']} {path} does not exist. /api/openapi.json lists all endpoints")
 
 
 def _error_response(request: Request, error: Exception) -> Response:

@@ -14,6 +14,7 @@ from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, service_of
+from tars_settings.protocol.status import is_frozen
 from tars_settings.schema.parsing import write_text
 from tars_settings.text import to_text
 from tars_settings.ui.answers import (
@@ -59,9 +60,7 @@ def describe_page(
     workers = [worker for worker in all_workers if worker.name in names]
     notes = [note for _, some in notes_by_worker for note in some]
     own_notes = [note for note in notes if note.key and note.worker in names]
-    # A frozen worker disconnects on purpose and dates its last status. A last will has no timestamp.
-    offline = [worker for worker, _ in notes_by_worker if not (worker.is_online or worker.is_silent)]
-    frozen = {worker.name for worker in offline if worker.status.at and worker.status.problems}
+    frozen = {worker.name for worker, _ in notes_by_worker if is_frozen(worker.status)}
     lost = {worker.name for worker in all_workers if worker.state == "offline" and worker.problems} - frozen
     history, older = list_pushes(snapshot, scope, words, before, pushes)
     overrides = snapshot.overrides(scope)

@@ -28,7 +28,7 @@ from tars_settings.text import printable
 GetUser = Callable[[Request], str | Awaitable[str]]
 """Returns the name of the authenticated user."""
 CROSS_SITE_ERROR = (
-    "This request comes from another website, or a proxy changes its Host header. In nginx, write: "
+    "This request comes from another website, or a proxy changes its Host header. In nginx, set: "
     "proxy_set_header Host $http_host;"
 )
 HEADERS = {
@@ -136,7 +136,7 @@ def audited(
             log_refusal(request, str(getattr(error, "detail", error)), arguments)
             raise
         if reveals:
-            _log_event("revealed", "%(user)s looked at %(keys)s of %(scope)s", request, arguments)
+            _log_event("revealed", "%(user)s revealed %(keys)s of %(scope)s", request, arguments)
         return result
 
     return run
@@ -173,7 +173,7 @@ async def _log_denied_post(request: Request, reason: str) -> None:
 
 def log_refusal(request: Request, reason: str, arguments: Mapping[str, Any]) -> None:
     """Log a request that was denied or failed, and so changed and revealed nothing."""
-    text = "%(user)s was refused %(route)s for %(keys)s of %(scope)s: %(reason)s"
+    text = "%(user)s was denied %(route)s for %(keys)s of %(scope)s: %(reason)s"
     _log_event("refused", text, request, arguments, reason=reason)
 
 

@@ -43,7 +43,7 @@ def serve(fleet: Fleet, port: int = 0, open_browser: bool = True) -> None:
         # Install uvicorn's handler early: a KeyboardInterrupt could get lost while asyncio starts.
         previous = signal.signal(signal.SIGINT, server.handle_exit)
         address = f"http://127.0.0.1:{listener.getsockname()[1]}"
-        print(f"{address}/#token={page.token}\nPress Ctrl-C to end.", flush=True)  # noqa: T201
+        print(f"{address}/#token={page.token}\nPress Ctrl-C to stop.", flush=True)  # noqa: T201
         # Without a display, `webbrowser` would start a text browser in this terminal.
         if open_browser and (sys.platform != "linux" or {"DISPLAY", "WAYLAND_DISPLAY"} & os.environ.keys()):
             webbrowser.open(f"{address}/open/{page.single_use_code}")
@@ -64,7 +64,7 @@ class Page:
         """Exchange the single-use code for a redirect that carries the token."""
         code, self.single_use_code = self.single_use_code, ""
         if not code or not compare_digest(code.encode(), request.path_params["code"].encode()):
-            return PlainTextResponse("This link works once. Open the address that the terminal shows.", 403, HEADERS)
+            return PlainTextResponse("This link works once. Open the URL shown in the terminal.", 403, HEADERS)
         return RedirectResponse(f"/#token={self.token}", 303, HEADERS)
 
     def get_user(self, request: Request) -> str:
@@ -72,9 +72,9 @@ class Page:
         host = request.headers.get("host", "")
         is_same_origin = request.headers.get("origin", f"http://{host}") == f"http://{host}"
         if not (LOOPBACK_HOST.fullmatch(host) and is_same_origin):  # Guards against DNS rebinding.
-            raise HTTPException(403, "This page only answers itself, as 127.0.0.1 or localhost.")
+            raise HTTPException(403, "The web UI accepts only same-origin requests to 127.0.0.1 or localhost.")
         authorization = request.headers.get("authorization", "")
         is_allowed = compare_digest(authorization.encode(), f"Bearer {self.token}".encode())
         if request.url.path.startswith("/api/") and not is_allowed:
-            raise HTTPException(403, "Open the address that the terminal shows. It contains the key to this page.")
+            raise HTTPException(403, "Open the URL shown in the terminal. It contains the access token.")
         return login_name() or "operator"

@@ -218,7 +218,7 @@ def test_a_replaced_fleet_key_reads_nothing_new(
         # Those with the old key wait for a message that they can read.
         monkeypatch.setattr(catchup, "TIMEOUT_S", 0.2)
         monkeypatch.setattr(publisher, "MAX_LATE_S", 0.0)
-        with pytest.raises(ConfigurationError, match="your fleet key was replaced"):
+        with pytest.raises(ConfigurationError, match="your fleet key was rotated"):
             page.push("stt-worker", {"api_key": "older"})
         signed = {topic for topic in broker.retained() if topic == TOPICS.trust or TOPICS.parse_journal(topic)}
         for _ in range(5):  # The page would restore some of these messages sooner than the kitchen does.
@@ -226,8 +226,8 @@ def test_a_replaced_fleet_key_reads_nothing_new(
             wait_until(lambda: broker.retained().keys() >= signed)
             assert member.readable_topics() == []
 
-    assert "your fleet key was replaced" in bob.type("push", "stt-worker", "api_key=older", exit_code=3)
-    assert "If yours was replaced, set TARS_SETTINGS_FLEET_KEY" in carl.type("list", "stt-worker", exit_code=3)
+    assert "your fleet key was rotated" in bob.type("push", "stt-worker", "api_key=older", exit_code=3)
+    assert "If yours was rotated, set TARS_SETTINGS_FLEET_KEY" in carl.type("list", "stt-worker", exit_code=3)
     assert kitchen.current.api_key.get_secret_value() == "new"
     assert member.readable_topics() == []
 

@@ -112,7 +112,7 @@ def test_valid_addresses(url: str, address: BrokerAddress) -> None:
     ],
 )
 def test_an_error_about_an_address_does_not_repeat_it(url: str) -> None:
-    with pytest.raises(ConfigurationError, match="the address of the broker is not valid") as caught:
+    with pytest.raises(ConfigurationError, match="invalid broker URL") as caught:
         BrokerAddress.parse(url)
     assert "hunter2" not in str(caught.value)
 
@@ -379,7 +379,7 @@ def test_a_websocket_server_that_paho_cannot_read_is_explained() -> None:
         client.recv(4096)
         client.sendall(b"HTTP/1.1 101 OK\r\nConnection:Upgrade\r\nSec-WebSocket-Accept:x\r\n\r\n")
 
-    with serve(server) as port, pytest.raises(BrokerError, match="cannot read the server's answer to the websocket"):
+    with serve(server) as port, pytest.raises(BrokerError, match="cannot parse the server's WebSocket handshake"):
         connect(f"ws://127.0.0.1:{port}")
 
 
@@ -465,7 +465,7 @@ def test_pings_keep_the_session_until_one_is_not_answered(
     monkeypatch.setattr(mqtt, "KEEPALIVE_S", keepalive_s)
     with serve(broker) as port:
         connection = connect(f"mqtt://127.0.0.1:{port}")
-        assert connection.poll(10) == [Disconnected("the broker does not answer any more")]
+        assert connection.poll(10) == [Disconnected("the broker stopped responding")]
         connection.close()
     assert packets == [0x10, 0xC0, 0xC0]
 

@@ -90,5 +90,5 @@ def test_a_worker_follows_and_an_operator_pushes_in_a_container(
         assert worker.stdout
         assert worker.stdout.readline() == "True\n"
         done = subprocess.run(push, env=variables, capture_output=True, text=True, check=False)
-        assert (done.stdout, done.stderr) == ("Push 1 to web: 1 of 1 workers use it.\n", "")
+        assert (done.stdout, done.stderr) == ("Revision 1 of web: 1 of 1 worker applied it.\n", "")
         assert worker.communicate("\n")[0] == "6 6\n", "the value is also on the volume"

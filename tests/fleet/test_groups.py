@@ -39,15 +39,15 @@ def test_the_answer_to_a_push_counts_the_workers_of_the_group(ann: Person, join:
     join("kitchen", TARS_SETTINGS_GROUPS="berlin,rev-b")
     join("hall", TARS_SETTINGS_GROUPS="berlin")
     join("attic")
-    assert "2 of 2 workers use it" in ann.type("push", "stt-worker@berlin", "silence_s=3")
+    assert "2 of 2 workers applied it" in ann.type("push", "stt-worker@berlin", "silence_s=3")
     text = ann.type("push", "stt-worker@rev-b", "silence_s=4")
-    assert "1 of 1 workers use it" in text
+    assert "1 of 1 worker applied it" in text
     assert "stays in force" not in text
     text = ann.type("push", "stt-worker@berlin", "silence_s=5")
-    assert "1 of 2 workers use it" in text
+    assert "1 of 2 workers applied it" in text
     assert "stt-worker@kitchen  keeps silence_s = 4, the value of stt-worker@rev-b" in text
     text = ann.type("push", "stt-worker", "silence_s=6")
-    assert "1 of 3 workers use it" in text
+    assert "1 of 3 workers applied it" in text
     assert "stt-worker@hall     keeps silence_s = 5, the value of stt-worker@berlin" in text
     workers = ann.read("status", "stt-worker@berlin")["workers"]
     assert {worker["worker"]: worker["groups"] for worker in workers} == {
@@ -78,7 +78,7 @@ def test_a_group_with_the_name_of_a_worker_is_one_scope(ann: Person, join: Join)
     berlin = join("berlin", TARS_SETTINGS_GROUPS="berlin,rev-b")
     kitchen = join("kitchen", TARS_SETTINGS_GROUPS="berlin,rev-b")
     ann.type("push", "stt-worker@rev-b", "silence_s=2")
-    assert "1 of 2 workers use it" in ann.type("push", "stt-worker@berlin", "silence_s=3")
+    assert "1 of 2 workers applied it" in ann.type("push", "stt-worker@berlin", "silence_s=3")
     assert (berlin.current.silence_s, kitchen.current.silence_s) == (3, 2)
 
 

@@ -165,7 +165,7 @@ def test_a_pushed_text_is_not_searched_for_secrets(ann: Person, join: Join, tmp_
     ben = Person("ben", tmp_path, ann.fleet)
     ann.type("keys", "add", "ben", ben.read("keys", "new")["public_key"], "guessed.label", "guessed.labels")
     codes = " ".join(f"{code:04}" for code in range(4700, 4720))
-    assert f"guessed@kitchen would refuse label: there is no {codes}" in ben.type(
+    assert f"guessed@kitchen would reject label: there is no {codes}" in ben.type(
         "push", "guessed", f"label={codes}", exit_code=1
     )
     ben.type("push", "guessed", f"label=ok {codes}", f"labels.b={codes}")
@@ -199,19 +199,19 @@ def test_a_class_can_switch_answers_off(ann: Person, join: Join) -> None:
 def test_what_a_validator_in_python_refuses_is_not_pushed(ann: Person, join: Join) -> None:
     join("kitchen", ModelSettings)
     output = ann.type("push", "stt-worker", "model=huge", exit_code=1)
-    assert "stt-worker@kitchen would refuse model: there is no model huge" in output
+    assert "stt-worker@kitchen would reject model: there is no model huge" in output
     assert ann.read("history", "stt-worker") == []
     assert ann.read("push", "stt-worker", "model=large")["applied"] == ["stt-worker@kitchen"]
     output = ann.type("push", "stt-worker", "model=huge", "--yes", exit_code=1)
-    assert "stt-worker@kitchen  refuses model: there is no model huge" in output
-    assert "would refuse" not in output, "with --yes, no worker tries the value first"
+    assert "stt-worker@kitchen  rejects model: there is no model huge" in output
+    assert "would reject" not in output, "with --yes, no worker tries the value first"
 
 
 def test_a_worker_that_overrides_a_value_does_not_judge_it_alone(ann: Person, join: Join) -> None:
     join("attic", ModelSettings, STT_MODEL="base")
     join("kitchen", ModelSettings)
     output = ann.type("push", "stt-worker", "model=huge", exit_code=1)
-    assert "stt-worker@kitchen would refuse model" in output
+    assert "stt-worker@kitchen would reject model" in output
 
 
 def would_refuse(fleet: Fleet, model: str) -> str:
@@ -232,7 +232,7 @@ def test_a_slow_answer_delays_nothing_else_and_the_worker_is_asked_again(
     ask(fleet, "stt-worker@kitchen")
     change_runtime(fleet, query_timeout_s=0.5)
     assert not would_refuse(fleet, "large")
-    assert not would_refuse(fleet, "huge"), "it has not answered yet"
+    assert not would_refuse(fleet, "huge"), "it has not acknowledged yet"
     change_runtime(fleet, query_timeout_s=10.0)
     fleet.push("stt-worker", {"vad_threshold": 0.7}, force=True)
     wait_until(lambda: kitchen.current.vad_threshold == 0.7)
@@ -328,7 +328,7 @@ def test_a_worker_that_restarts_while_it_tries_a_value_has_refused_it(
     refusal = would_refuse(fleet, "large")
     thread.join()
     assert time.monotonic() < start_s + 60, "nobody waits for the answer any more"
-    assert refusal == "stt-worker@attic went offline or restarted while it tried the new values"
+    assert refusal == "stt-worker@attic went offline or restarted while validating the new values"
 
 
 def test_the_broker_keeps_neither_questions_nor_answers(join: Join, fleet: Fleet, broker: Mosquitto) -> None:

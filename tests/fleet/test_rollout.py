@@ -61,9 +61,9 @@ def test_one_group_after_the_other_tries_the_values_before_all_get_them(
         live.on_change(lambda change, name=name: order.append((name, change.new.vad_threshold)))
     text = ann.type("push", "stt-worker", VALUE, "--first", "stt-worker@canary,berlin", "--after", "1s")
     assert order == [("canary", 0.9), ("hall", 0.9), ("attic", 0.9)]
-    assert "stt-worker@canary: 1 workers try the values for 1s. Then stt-worker@berlin tries them too." in text
-    assert "stt-worker@berlin: 2 workers try the values for 1s. Then all workers of stt-worker get them." in text
-    assert "Push 1 to stt-worker: 3 of 3 workers use it." in text
+    assert "Canary stt-worker@canary (1 worker): baking for 1s. Next: stt-worker@berlin." in text
+    assert "Canary stt-worker@berlin (2 workers): baking for 1s. Next: all workers of stt-worker." in text
+    assert "Revision 1 of stt-worker: 3 of 3 workers applied it." in text
     assert ann.read("history", "stt-worker@berlin")[0]["reason"] == "take back push 1: pushed to stt-worker"
     assert "value of its own" not in text
     explanation = ann.read("explain", "stt-worker", "vad_threshold")
@@ -98,8 +98,8 @@ def press_ctrl_c_often(_: Live[Any], process: subprocess.Popen[str]) -> None:
         (
             leave,
             "3s",
-            "stt-worker@kitchen  was online before the push, and is offline now",
-            "stt-worker@kitchen was online before the push, and is offline now",
+            "stt-worker@kitchen  went offline before acknowledging the push",
+            "stt-worker@kitchen went offline before acknowledging the push",
             1,
         ),
         (
@@ -126,7 +126,7 @@ def test_the_former_values_return_after(
     wait_until(lambda: canary.current.vad_threshold == 0.9)
     ann.type("push", "stt-worker@hall", "silence_s=2", "--for", "1h")
     output = ann.run("status", "stt-worker").output
-    assert re.search(r"stt-worker@canary +vad_threshold +0.9 +\w+, then all workers get it +ann", output), output
+    assert re.search(r"stt-worker@canary +vad_threshold +0.9 +\w+, then promoted to all workers +ann", output), output
     assert re.search(r"stt-worker@hall +silence_s +2 +(1h|59m\w*) +ann", output)
     cause(canary, process)
     output, _ = process.communicate(timeout=30)
@@ -145,7 +145,7 @@ def test_a_push_of_the_same_setting_by_somebody_else_stops_it(
     wait_until(lambda: canary.current.vad_threshold == 0.9)
     ann.type("push", scope, "vad_threshold=0.7")
     output, _ = process.communicate(timeout=30)
-    assert f"has changed vad_threshold of {scope} meanwhile" in output
+    assert f"changed vad_threshold of {scope} during the rollout" in output
     assert process.returncode == 1
     assert ann.read("get", scope, "vad_threshold") == 0.7
 
@@ -157,7 +157,7 @@ def test_it_stops_if_somebody_ends_the_values_of_a_group(
     wait_until(lambda: canary.current.vad_threshold == 0.9)
     ann.type("rollback", "stt-worker@canary")
     output, _ = process.communicate(timeout=30)
-    assert "somebody has ended the values of stt-worker@canary meanwhile" in output
+    assert "another operator rolled back the canary on stt-worker@canary" in output
     assert ann.read("history", "stt-worker") == []
 
 
@@ -225,7 +225,7 @@ def test_the_preflight_check_runs_before_each_wider_stage(
 ) -> None:
     join("hall", SmallHostSettings, TARS_SETTINGS_GROUPS="berlin")
     output = ann.type("push", "stt-worker", VALUE, "--first", groups, "--after", "1s", exit_code=1)
-    assert "stt-worker@hall would refuse vad_threshold" in output
+    assert "stt-worker@hall would reject vad_threshold" in output
     assert ann.read("history", "stt-worker") == ann.read("history", "stt-worker@berlin") == []
     assert ann.read("history", "stt-worker@canary")[0]["reason"] == "take back push 1: the pre-flight check failed"
     assert canary.current.vad_threshold == 0.5
@@ -235,7 +235,7 @@ def test_the_preflight_check_runs_before_each_wider_stage(
 def test_yes_skips_the_preflight_check_of_a_rollout(ann: Person, canary: Live[Any], join: Join) -> None:
     join("hall", SmallHostSettings)
     output = ann.type("push", "stt-worker", VALUE, "--first", "canary", "--after", "1s", "--yes", exit_code=1)
-    assert "Push 1 to stt-worker: 1 of 2 workers use it." in output
+    assert "Revision 1 of stt-worker: 1 of 2 workers applied it." in output
 
 
 @pytest.mark.in_memory
@@ -243,7 +243,7 @@ def test_the_preflight_check_runs_if_there_is_nothing_to_roll_out(ann: Person, c
     ann.type("push", "stt-worker", VALUE)
     join("hall", SmallHostSettings)
     output = ann.type("push", "stt-worker", VALUE, "--first", "canary", exit_code=1)
-    assert "stt-worker@hall would refuse vad_threshold" in output
+    assert "stt-worker@hall would reject vad_threshold" in output
 
 
 def test_a_restart_after_a_crash_stops_it(
@@ -272,7 +272,7 @@ def test_a_refusal_stops_it(ann: Person, join: Join) -> None:
         join(room, OldSttSettings, TARS_SETTINGS_GROUPS="canary")
     join("hall")
     text = ann.type("push", "stt-worker", VALUE, "--first", "canary", "--yes", exit_code=1)
-    assert "stt-worker@kitchen  refuses vad_threshold: Input should be less than or equal to 0.8" in text
+    assert "stt-worker@kitchen  rejects vad_threshold: Input should be less than or equal to 0.8" in text
     assert ann.read("history", "stt-worker") == []
     reason = "take back push 1: stt-worker@attic refuses vad_threshold"
     assert ann.read("history", "stt-worker@canary")[0]["reason"] == reason, "the message could quote a secret"
@@ -325,7 +325,7 @@ def test_values_that_cannot_be_taken_back_are_named(
     broker.kill()
     process.send_signal(signal.SIGINT)
     output, _ = process.communicate(timeout=30)
-    assert "stt-worker@canary keeps the new values until they end by themselves" in " ".join(output.split())
+    assert "stt-worker@canary keeps the new values until they expire" in " ".join(output.split())
 
 
 @pytest.mark.in_memory

@@ -101,7 +101,7 @@ def test_a_worker_and_an_operator_need_as_many_subscriptions_as_the_manual_says(
     with limit(fleet.broker.port, subscriptions=for_worker - 1) as port:
         use_proxy(monkeypatch, port)
         with join(SttSettings) as live, fleet.operator("new") as operator:
-            wait_until(lambda: "let each client have more subscriptions" in " ".join(live.status.problems))
+            wait_until(lambda: "allow more subscriptions per client" in " ".join(live.status.problems))
             wait_until(lambda: [worker.status.answers for worker in operator.workers()] == [False])
     for_operator = read_number("an operator", len(scopes))
     with limit(fleet.broker.port, subscriptions=for_operator) as port, fleet.operator("new", port) as operator:
@@ -171,7 +171,7 @@ def test_old_pushes_make_room_if_the_broker_accepts_only_small_messages(tmp_path
 @pytest.mark.parametrize(
     ("limits", "problem"),
     [
-        ({"subscriptions": 10}, "let each client have more subscriptions"),
+        ({"subscriptions": 10}, "allow more subscriptions per client"),
         ({"subscribes_per_s": 5}, "Message rate too high. Raise this limit"),
         ({"denied": "/_trust"}, "let this user read .*system/config/_trust"),
     ],
@@ -192,7 +192,7 @@ def test_an_operator_learns_at_once_which_limit_prevents_a_push(
 @pytest.mark.parametrize(
     ("limits", "problem"),
     [
-        ({"subscriptions": 10}, "let each client have more subscriptions"),
+        ({"subscriptions": 10}, "allow more subscriptions per client"),
         ({"denied": "/_status/pi-3"}, "let this user read .*stt-worker/_status/pi-3"),
     ],
     ids=str,

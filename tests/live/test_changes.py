@@ -251,7 +251,9 @@ def test_a_callback_that_fails_is_logged_and_called_again(operator: Fleet, caplo
             assert seen.get(timeout=5) != "tars-settings"
         wait_until(lambda: caplog.text.count("a callback for changed settings failed") == 2)
         (problem,) = live.status.problems
-    assert problem.endswith("callback: failed with ValueError, so new settings may have no effect: look at the log")
+    assert problem.endswith(
+        "callback: failed with ValueError, so new settings may have no effect: see the worker's log"
+    )
 
 
 def test_values_that_cannot_be_compared_do_not_end_a_loop(operator: Fleet) -> None:

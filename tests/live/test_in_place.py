@@ -131,7 +131,7 @@ def test_a_frozen_object_is_refused(model: type[Settings]) -> None:
 
 
 def test_another_object_is_refused() -> None:
-    with pytest.raises(TypeError, match=r"needs a tars_settings.Settings class or an object of one, not int$"):
+    with pytest.raises(TypeError, match=r"needs a tars_settings.Settings class or instance, not int$"):
         join(3)
 
 

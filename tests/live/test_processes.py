@@ -109,7 +109,7 @@ def test_a_second_machine_with_the_same_name_is_reported_until_it_ends(
     wait_until(operator.workers)
     second = start_worker(WebSettings, TARS_SETTINGS_STATE_DIR=str(tmp_path / "copy"))
     for worker in first, second:
-        wait_until(lambda worker=worker: "another machine has the name pi-3 too" in str(worker.state.status.problems))
+        wait_until(lambda worker=worker: "another host is also named pi-3" in str(worker.state.status.problems))
     second.kill()
     wait_until(lambda: first.state.status.problems == ())
     wait_until(lambda: [worker.status.state for worker in operator.workers()] == ["ready"])

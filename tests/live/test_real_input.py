@@ -149,5 +149,5 @@ def test_a_robot_that_moves_in_keeps_the_values_of_its_containers(
         with join(model) as live, fleet.operator() as operator:
             wait_until(lambda operator=operator, service=service: operator.schema(service).properties)
             done = subprocess.run(command, capture_output=True, text=True, check=False)
-            assert "1 of 1 workers use it" in done.stdout, done.stdout + done.stderr
+            assert "1 of 1 worker applied it" in done.stdout, done.stdout + done.stderr
             assert live.current.model_dump() == before

@@ -110,13 +110,13 @@ def test_a_push_that_ends_a_worker_names_it(operator: Fleet, start_worker: Calla
 
     start_worker(RouterSettings, "kitchen")
     start_attic()
-    with pytest.raises(PushError, match=r"^router@attic went offline or restarted while it tried the new values$"):
+    with pytest.raises(PushError, match=r"^router@attic went offline or restarted while validating the new values$"):
         operator.push("router", {"model": "huge"})
     assert operator.history("router") == []
     start_attic()
     result = operator.push("router", {"model": "huge"}, force=True)
     assert (result.left, result.offline, result.is_ok) == (("router@attic",), (), False)
-    assert result.summary == "0 of 2 workers use it"
+    assert result.summary == "0 of 2 workers applied it"
     result = operator.push("router", {"volume": 6})
     assert (result.left, result.offline, result.is_ok) == ((), ("router@attic",), True), "it had left before"
 

@@ -16,7 +16,7 @@ import pytest
 from tars_settings import Fleet, Settings, fetch, join
 from tars_settings.connection import notifier as connection_signal
 from tars_settings.errors import ConfigurationError
-from tars_settings.live.worker import FROZEN_MESSAGE
+from tars_settings.protocol.status import FROZEN_MESSAGE
 from tars_settings.storage.last_known_good import LastKnownGood
 from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet, WorkerProcess
@@ -74,7 +74,10 @@ def test_a_worker_that_may_not_follow_keeps_the_stored_values_and_says_so(
         assert [live.current.vad_threshold, SttSettings().vad_threshold, fetch(SttSettings).vad_threshold] == [0.6] * 3
         assert [(w.is_online, w.status.problems) for w in operator.workers()] == [(False, (FROZEN_MESSAGE,))]
         wait_until(lambda: threading.active_count() == number_of_threads)
-    assert caplog.messages == [f"SttSettings {FROZEN_MESSAGE}"] * 2
+    assert (
+        caplog.messages
+        == ["SttSettings is frozen by TARS_SETTINGS_FOLLOW: using cached values, without live updates"] * 2
+    )
     monkeypatch.delenv("TARS_SETTINGS_FOLLOW")
     with join(SttSettings) as live:
         wait_until(lambda: live.current.vad_threshold == 0.8 and not operator.workers()[0].status.problems)

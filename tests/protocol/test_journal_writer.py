@@ -163,7 +163,7 @@ def test_pushes_of_later_releases_are_taken_over_if_their_writer_leaves_the_scop
 @pytest.mark.parametrize(
     ("signer", "values", "problem"),
     [
-        (NARROW, {"a": 1}, "narrow may not set a in stt. This writer may set: stt.evil"),
+        (NARROW, {"a": 1}, "narrow may not set a in stt. This operator may set: stt.evil"),
         (NEWCOMER, {"a": 1}, "does not list your writer key"),
         (OPS, {"not a name": 1}, "'not a name' is not a valid key"),
         (OPS, {"price_€": 1}, "workers could not read this push of price_€"),

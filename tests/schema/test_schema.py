@@ -139,8 +139,8 @@ def test_a_class_that_describes_itself_in_a_wrong_way_keeps_its_settings(caplog:
 
     infos = describe(parse_schema(encode_schema(Slip)))
     assert [(info.key, info.type) for info in infos] == [("port", "integer"), ("audio.gain", "number")]
-    assert "operators do not see the whole description of Slip: ValueError" in caplog.messages
-    assert "operators do not see the whole description of Inner: ZeroDivisionError" in caplog.messages
+    assert "operators cannot see the full schema of Slip: ValueError" in caplog.messages
+    assert "operators cannot see the full schema of Inner: ZeroDivisionError" in caplog.messages
 
 
 def test_a_long_default_is_left_out_and_all_settings_stay() -> None:
@@ -204,7 +204,7 @@ def test_a_typed_text_becomes_the_value_that_workers_accept(key: str, text: str,
         ("vad_threshold", "-1", "must be at least 0, not '-1'"),
         ("vad_threshold", "0,5,5", "must be a number such as 0.5, not '0,5,5'"),
         ("vad_threshold", "NaN", "must be less than 1, not 'NaN'"),
-        ("rate", "true", "must be a whole number such as 16000, not 'true'"),
+        ("rate", "true", "must be an integer such as 16000, not 'true'"),
         ("name", "", "must have at least 1 character"),
         ("debug", "maybe", "must be true or false, not 'maybe'"),
         ("colour", "green", "must be 'red' or 'blue', not 'green'"),
@@ -212,10 +212,10 @@ def test_a_typed_text_becomes_the_value_that_workers_accept(key: str, text: str,
         ("silence", "9" * 30 + "d", f"must be a duration such as 10m or PT10M, not '{'9' * 30}d'"),
         ("until", "soon", "must be a time such as 2026-01-31T23:59:00Z, not 'soon'"),
         ("sizes", "1,2,3,4", "must have at most 3 items"),
-        ("sizes", "1,b", "item 2: must be a whole number such as 16000"),
-        ("limits.cpu", "many", "must be a whole number such as 16000, not 'many'"),
-        ("login", '{"user": 5}', "user: must be text: write it in quotation marks"),
-        ("pet.lives", "many", "must be a whole number such as 16000, not 'many'"),
+        ("sizes", "1,b", "item 2: must be an integer such as 16000"),
+        ("limits.cpu", "many", "must be an integer such as 16000, not 'many'"),
+        ("login", '{"user": 5}', "user: must be a string: put it in quotes"),
+        ("pet.lives", "many", "must be an integer such as 16000, not 'many'"),
     ],
 )
 def test_an_invalid_value_has_a_clear_error(key: str, text: str, error: str) -> None:
@@ -229,7 +229,7 @@ def test_a_duration_is_read_as_seconds(text: str, seconds: float) -> None:
 
 @pytest.mark.parametrize("text", ["", "m", "10 minutes", "-5", "soon"])
 def test_another_text_is_not_a_duration(text: str) -> None:
-    with pytest.raises(ValueError, match="is not a duration: write for example 90s, 10m or 1h30m"):
+    with pytest.raises(ValueError, match="is not a duration: expected a value such as 90s, 10m or 1h30m"):
         parse_duration(text)
 
 

@@ -216,7 +216,7 @@ def test_an_invalid_pushed_value_is_logged_and_the_others_are_used(
     epoch = fleet.push("stt-worker", {"vad_threshold": 7, "model": "fleet"})
     settings = SttSettings()
     assert (settings.vad_threshold, settings.model) == (0.25, "fleet")
-    assert f"push {epoch} to stt-worker: vad_threshold is not used: Input should be less" in caplog.text
+    assert f"revision {epoch} of stt-worker: rejected vad_threshold: Input should be less" in caplog.text
 
 
 def test_a_refused_value_adds_no_line_to_the_log(fleet: StoredFleet, caplog: pytest.LogCaptureFixture) -> None:

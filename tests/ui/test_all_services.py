@@ -57,7 +57,7 @@ def test_what_services_do_not_have_in_common_is_not_shown_as_the_value_of_all(
     temperature.fill("0.5")
     control(page, "keep_text").select_option("off")
     push(page)
-    expect(page.get_by_role("status")).to_contain_text("2 of 2 workers use it")
+    expect(page.get_by_role("status")).to_contain_text("2 of 2 workers applied it")
     assert workers.values("_all") == {"temperature": 0.5, "keep_text": False}
     row(page, "temperature").get_by_role("button", name="Reset").click()
     push(page)

@@ -102,11 +102,11 @@ def test_two_people_edit_at_once_and_nothing_is_lost(
     control(ben, "vad_threshold").fill("0.9")
     control(ben, "keep_recordings").check()
     push(ann)
-    expect(ann.get_by_role("status")).to_contain_text("3 of 3 workers use it")
+    expect(ann.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
     expect(row(ben, "vad_threshold")).to_contain_text("ann (ops-1) changed this to 0.7 while you were editing")
     ben.get_by_role("button", name="Use theirs").click()
     push(ben)
-    expect(ben.get_by_role("status")).to_contain_text("3 of 3 workers use it")
+    expect(ben.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
     settings = workers["kitchen"].state.settings
     assert (settings["vad_threshold"], settings["keep_recordings"]) == (0.7, True)
     history = program.get("/api/history", params={"scope": "stt-worker"}).json()
@@ -132,8 +132,8 @@ def test_a_program_changes_a_setting_and_hears_of_it(address: str, program: http
         ("settings?scope=stt-wrker", None, 400, "no worker of stt-wrker has ever joined this fleet. Did you mean"),
         ("history?scope=a b", None, 400, "no worker of a b has ever joined this fleet."),
         ("workers?limit=many", None, 400, "Expected `int`, got `str` - at `$.limit`"),
-        ("workers?scop=stt-worker", None, 400, "the request is not valid: Object contains unknown field `scop`"),
-        ("push", None, 404, "GET /api/push does not exist. /api/openapi.json describes all routes"),
+        ("workers?scop=stt-worker", None, 400, "invalid request: Object contains unknown field `scop`"),
+        ("push", None, 404, "GET /api/push does not exist. /api/openapi.json lists all endpoints"),
         ("push", {"scope": "stt-worker"}, 400, "there is nothing to change"),
         ("push", {"values": {}}, 400, "Object missing required field `scope`"),
         ("push", {"scope": "stt-worker", "values": {"beam_size": 70}}, 400, "beam_size must be at most 10"),

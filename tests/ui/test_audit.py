@@ -60,7 +60,7 @@ def test_the_log_names_who_looked_at_a_secret_and_who_was_refused_what(
     assert client.post("/settings/api/push/", json=push, headers={"user": "ben"}).status_code == 409
     assert client.post("/settings/api/push", json=push).status_code == 401
     long_name = client.post("/settings/api/undo", json={"scope": "app", "epoch": 1}, headers={"user": "x" * 1001})
-    assert "the name of the person has 1001 characters" in long_name.text
+    assert "the user name has 1001 characters" in long_name.text
     assert client.post("/settings/api/push", json=push, headers={"user": "eva"}).status_code == 403
     assert client.post("/settings/api/push", content="{", headers={"user": "eva"}).status_code == 403
     check = {"scope": "app", "key": "token", "text": "x"}
@@ -76,7 +76,7 @@ def test_the_log_names_who_looked_at_a_secret_and_who_was_refused_what(
         ("refused", "eva", "/settings/api/push", "app", "volume, token"),
         ("refused", "eva", "/settings/api/push", "", ""),
     ]
-    assert "the last push to app has number 1, not 9" in records[2].reason
+    assert "the latest revision of app is 1, not 9" in records[2].reason
     assert "sesame" not in caplog.text
 
 

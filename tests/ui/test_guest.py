@@ -105,7 +105,7 @@ def test_a_push_that_failed_without_the_broker_is_forgotten_when_it_is_back(tab:
             expect(failure).to_have_count(0)
             expect(tab.get_by_label("Health")).to_have_text("No problems, 1 worker online")
             push(tab)
-            expect(tab.get_by_role("status")).to_have_text("1 of 1 workers use it")
+            expect(tab.get_by_role("status")).to_have_text("1 of 1 worker applied it")
             tab.goto("about:blank")
         worker.kill()
 
@@ -147,7 +147,7 @@ def test_edits_survive_the_end_of_a_login(tab: Page, workers: InMemoryFleet, is_
         is_logged_in = True
         expect(tab.get_by_role("alert")).to_have_count(0)
         push(tab)
-        expect(tab.get_by_role("status")).to_have_text("1 of 1 workers use it")
+        expect(tab.get_by_role("status")).to_have_text("1 of 1 worker applied it")
         tab.goto("about:blank")
 
 
@@ -197,7 +197,7 @@ def test_pushes_pass_a_proxy_that_replaces_the_host(browser: Browser, workers: I
         with tab.expect_request("**/api/push") as request:
             push(tab)
         assert "sec-fetch-site" not in request.value.all_headers()
-        expect(tab.get_by_role("status")).to_have_text("1 of 1 workers use it")
+        expect(tab.get_by_role("status")).to_have_text("1 of 1 worker applied it")
         tab.close()
 
 
@@ -252,5 +252,5 @@ def test_the_page_works_if_the_browser_stores_nothing(new_page: Callable[..., Pa
         show(page, address)
         control(page, "volume").fill("33")
         push(page)
-        expect(page.get_by_role("status")).to_have_text("1 of 1 workers use it")
+        expect(page.get_by_role("status")).to_have_text("1 of 1 worker applied it")
         page.close(run_before_unload=False)

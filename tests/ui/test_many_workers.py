@@ -76,7 +76,7 @@ def test_a_push_is_followed_and_equal_problems_are_one_line(page: Page, report: 
     push(page)
     expect(page.get_by_label("Last push")).to_contain_text("test: refuses wake_words")
     report()
-    expect(page.get_by_role("status")).to_have_text("0 of 3,001 workers use it")
+    expect(page.get_by_role("status")).to_have_text("0 of 3,001 workers applied it")
     health = page.get_by_label("Health")
     expect(health.get_by_role("listitem")).to_have_count(1)
     expect(health).to_contain_text("stt-worker, 3,001 workers (pi-0, pi-1, pi-10, and 2,998 more): refuses wake_words")
@@ -90,14 +90,14 @@ def test_workers_have_some_seconds_to_receive_a_push(
 ) -> None:
     control(page, "vad_threshold").fill("0.7")
     push(page)
-    expect(page.get_by_label("Last push")).to_contain_text("1 of 3,001 workers use it")
+    expect(page.get_by_label("Last push")).to_contain_text("1 of 3,001 workers applied it")
     health = page.get_by_label("Health")
     expect(health).not_to_contain_text("has not received")
     monkeypatch.setattr("tars_settings.fleet.snapshot.notes.GRACE_PERIOD_S", 0)
     monkeypatch.setattr(streams, "MAX_AGE_S", 0)
     expect(health).to_contain_text("3,000 workers (pi-0, pi-1, pi-10, and 2,997 more): has not received the newest")
     report()
-    expect(page.get_by_role("status")).to_have_text("3,001 of 3,001 workers use it")
+    expect(page.get_by_role("status")).to_have_text("3,001 of 3,001 workers applied it")
 
 
 def test_a_search_finds_one_of_many_workers(page: Page) -> None:

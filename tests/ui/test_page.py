@@ -32,7 +32,7 @@ def test_a_change_reaches_all_workers(page: Page, workers: dict[str, WorkerProce
     expect(page.get_by_role("form")).to_contain_text("vad_threshold0.5 → 0.7keep_recordingsoff → on")
     page.keyboard.press("Control+s")
     page.keyboard.type("noisy kitchen\n")
-    expect(page.get_by_role("status")).to_contain_text("3 of 3 workers use it")
+    expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
     expect(row(page, "vad_threshold")).to_contain_text("Set by ann (ops-1) just now: noisy kitchen")
     for worker in workers.values():
         assert (worker.state.settings["vad_threshold"], worker.state.settings["keep_recordings"]) == (0.7, True)
@@ -45,10 +45,10 @@ def test_a_value_that_workers_would_refuse_is_pushed_only_on_purpose(page: Page,
     expect(page.get_by_role("form")).to_contain_text("yo")
     expect(anyway).to_have_count(0)
     push(page)
-    expect(page.get_by_label("Last push")).to_contain_text("would refuse wake_words")
+    expect(page.get_by_label("Last push")).to_contain_text("would reject wake_words")
     assert ben.last_epoch("stt-worker") == epoch
     anyway.click()
-    expect(page.get_by_role("status")).to_contain_text("0 of 3 workers use it")
+    expect(page.get_by_role("status")).to_contain_text("0 of 3 workers applied it")
     undo(page, "Roll back")
     control(page, "vad_threshold").fill("7")
     expect(row(page, "vad_threshold")).to_contain_text("must be at most 1")
@@ -71,15 +71,15 @@ def test_a_refusal_is_shown_beside_its_setting_and_can_be_undone(page: Page, fle
 @pytest.mark.parametrize(
     ("answer", "title", "note"),
     [
-        ({"hidden": [HALLWAY]}, "0 of 1 workers use it", "hallway: keeps its own silence, which its environment sets"),
-        ({"unknown": [HALLWAY]}, "0 of 1 workers use it", "hallway: has no setting silence"),
-        ({"restart": [HALLWAY]}, "2 of 2 workers use it, 1 of them after a restart", ""),
-        ({"restart": [HALLWAY, STUDIO]}, "2 of 2 workers use it, 2 of them after a restart", ""),
-        ({"waiting": ["stt-worker@attic"]}, "2 of 3 workers use it", "attic: has not answered yet"),
+        ({"hidden": [HALLWAY]}, "0 of 1 worker applied it", "hallway: overrides silence: its environment sets it"),
+        ({"unknown": [HALLWAY]}, "0 of 1 worker applied it", "hallway: has no setting silence"),
+        ({"restart": [HALLWAY]}, "2 of 2 workers applied it, 1 of them after a restart", ""),
+        ({"restart": [HALLWAY, STUDIO]}, "2 of 2 workers applied it, 2 of them after a restart", ""),
+        ({"waiting": ["stt-worker@attic"]}, "2 of 3 workers applied it", "attic: has not acknowledged yet"),
         (
             {"conflicts": ["ops-2"]},
-            "2 of 2 workers use it",
-            "ops-2 pushed at the same moment. Check which values apply",
+            "2 of 2 workers applied it",
+            "ops-2 pushed concurrently. Check which values took effect",
         ),
         ({"offline": ["stt-worker@attic"]}, "no worker is online", ""),
     ],
@@ -98,7 +98,7 @@ def test_each_answer_to_a_push_is_explained(page: Page, answer: dict[str, object
 
 
 def test_an_error_replaces_the_answers_to_a_push(page: Page) -> None:
-    progress, error = {"epoch": 99, "waiting": ["stt-worker@hallway"]}, {"error": "push 99 may be in force"}
+    progress, error = {"epoch": 99, "waiting": ["stt-worker@hallway"]}, {"error": "revision 99 may be in effect"}
     body = f"{json.dumps(progress)}\n{json.dumps(error)}\n"
     page.route("**/api/push", lambda route: route.fulfill(body=body), times=1)
     control(page, "silence").fill("7")
@@ -112,13 +112,13 @@ def test_the_next_push_does_not_wait_for_a_silent_worker(page: Page, workers: di
     control(page, "silence").fill("8")
     push(page)
     result = page.get_by_label("Last push")
-    expect(result).to_contain_text("2 of 3 workers use it")
+    expect(result).to_contain_text("2 of 3 workers applied it")
     control(page, "microphone.gain").fill("3")
     expect(page.get_by_role("form")).to_be_visible()
     expect(result.get_by_role("button", name="Close")).to_have_count(0)
     push(page)
     os.kill(workers["hallway"].pid, signal.SIGCONT)
-    expect(page.get_by_role("status")).to_have_text("3 of 3 workers use it")
+    expect(page.get_by_role("status")).to_have_text("3 of 3 workers applied it")
     settings = workers["hallway"].state.settings
     assert (settings["silence"].seconds, settings["microphone"]["gain"]) == (8, 3)
 
@@ -131,9 +131,9 @@ def test_the_answer_of_a_late_worker_replaces_that_it_has_not_answered(
     push(page)
     result = page.get_by_label("Last push")
     expect(result.get_by_role("button", name="Close")).to_be_visible()
-    expect(result).to_contain_text("hallway: has not answered yet")
+    expect(result).to_contain_text("hallway: has not acknowledged yet")
     os.kill(workers["hallway"].pid, signal.SIGCONT)
-    expect(page.get_by_role("status")).to_have_text("3 of 3 workers use it")
+    expect(page.get_by_role("status")).to_have_text("3 of 3 workers applied it")
     expect(result).not_to_contain_text("hallway")
     page.keyboard.press("Escape")
     expect(result).to_have_count(0)
@@ -161,7 +161,7 @@ def test_what_was_typed_is_there_again_when_the_tab_comes_back(page: Page, ben: 
     expect(control(page, "silence")).to_have_value("9")
     expect(control(page, "cloud.key")).to_have_value("")
     push(page)
-    expect(page.get_by_role("status")).to_contain_text("3 of 3 workers use it")
+    expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
     assert ben.history("stt-worker")[0].for_s == 3600
     page.reload()
     expect(control(page, "silence")).to_have_value("9s")
@@ -190,7 +190,7 @@ def test_a_failed_push_keeps_its_reason_and_duration(page: Page, ben: Fleet) -> 
     push(page)
     expect(page.get_by_role("heading", name="No response")).to_be_visible()
     push(page)
-    expect(page.get_by_role("status")).to_contain_text("3 of 3 workers use it")
+    expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
     assert (ben.history("stt-worker")[0].for_s, ben.history("stt-worker")[0].reason) == (3600, "party")
 
 
@@ -212,7 +212,7 @@ def test_a_slow_network_makes_nothing_untrue(page: Page, ben: Fleet) -> None:
     control(page, "silence").fill("20s")
     push(page)
     expect(page.get_by_role("status")).to_have_text("Pushing…")
-    expect(page.get_by_role("status")).to_have_text("3 of 3 workers use it")
+    expect(page.get_by_role("status")).to_have_text("3 of 3 workers applied it")
     undo(page, "Roll back")
     expect(control(page, "silence")).not_to_have_value("20s")
     network.send("Network.emulateNetworkConditions", slow | {"latency": 0})
@@ -232,17 +232,17 @@ def test_whatever_gets_lost_the_page_says_what_is_true(page: Page, ben: Fleet, f
             page.route(f"**/api/{path}", FAULTS[fault], times=1)
         control(page, "silence").fill(value)
         push(page)
-        expect(result).to_have_text("3 of 3 workers use it" if is_pushed else "No response")
+        expect(result).to_have_text("3 of 3 workers applied it" if is_pushed else "No response")
         if not is_pushed:
             assert ben.last_epoch("stt-worker") == epoch
             push(page)
-            expect(result).to_have_text("3 of 3 workers use it")
+            expect(result).to_have_text("3 of 3 workers applied it")
         expect(page.get_by_text("The server's response was lost")).to_have_count(int(is_pushed and not is_answered))
         expect(page.get_by_role("form")).to_have_count(0)
         expect(control(page, "silence")).to_have_value(value)
         wait_until(lambda epoch=epoch: ben.last_epoch("stt-worker") > epoch)
         undo(page, "Roll back")
-        expect(result).to_have_text("3 of 3 workers use it" if is_pushed else "No response")
+        expect(result).to_have_text("3 of 3 workers applied it" if is_pushed else "No response")
         if is_pushed:
             expect(control(page, "silence")).not_to_have_value(value)
     assert len(streams) < 20, "it must not ask again and again"
@@ -267,7 +267,7 @@ def test_an_undo_says_what_became_of_it_wherever_the_user_is(page: Page, ben: Fl
     for volume in 30, 31:
         ben.push("tts-worker", {"volume": volume})
     undo_change("→ 31 %").click()
-    expect(page.get_by_role("status")).to_have_text("In tts-worker: 1 of 1 workers use it")
+    expect(page.get_by_role("status")).to_have_text("In tts-worker: 1 of 1 worker applied it")
     ben.push("tts-worker", {"volume": 32})
     confirmation = undo_change("→ 32 %")
     ben.push("tts-worker", {"volume": 33})
@@ -395,7 +395,7 @@ def test_the_form_says_that_a_push_can_end_the_trial_of_somebody_else(page: Page
         push(page)
         expect(page.get_by_role("form")).to_have_count(0)
         wait_until(lambda: ben.values("stt-worker").get("vad_threshold") == 0.75)
-        with pytest.raises(PushError, match="has changed vad_threshold of stt-worker meanwhile"):
+        with pytest.raises(PushError, match="changed vad_threshold of stt-worker during the rollout"):
             trial.require_stages_active()
 
 
@@ -419,7 +419,7 @@ def test_of_a_long_text_only_the_changed_words_are_shown(page: Page) -> None:
     words = ["the", "lamp", "and", "the", "radio", "are", "in", "the", "kitchen", "and", "so", "is", "the", "cat"]
     control(page, "microphone.device").fill(" ".join(words))
     push(page)
-    expect(page.get_by_role("status")).to_contain_text("3 of 3 workers use it")
+    expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
     words[4] = "television"
     control(page, "microphone.device").fill(" ".join(words))
     expect(page.get_by_role("form")).to_contain_text("… the radio are …")
@@ -510,7 +510,7 @@ def test_a_change_by_somebody_else_is_not_overwritten_unseen(page: Page, ben: Fl
     page.get_by_role("button", name="Keep mine").click()
     expect(control(page, "vad_threshold")).to_be_focused()
     push(page)
-    expect(page.get_by_role("status")).to_contain_text("3 of 3 workers use it")
+    expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
     assert ben.values("stt-worker")["vad_threshold"] == 0.9
 
 
@@ -525,16 +525,16 @@ def test_the_last_look_counts_when_two_people_push_at_once(page: Page, ben: Flee
     changes = {"beam_size": 4}
     control(page, "vad_threshold").fill("0.6")
     push(page)
-    expect(page.get_by_role("status")).to_contain_text("3 of 3 workers use it")
+    expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
     changes = {"vad_threshold": 0.3}
     control(page, "vad_threshold").fill("0.8")
     push(page)
-    message = "ben (ops-1) has changed vad_threshold of stt-worker since you looked at it. Nothing was pushed"
+    message = "ben (ops-1) has changed vad_threshold of stt-worker since you loaded it. Nothing was pushed"
     expect(page.get_by_label("Last push")).to_contain_text(message)
     page.unroute("**/api/push")
     page.get_by_role("button", name="Keep mine").click()
     push(page)
-    expect(page.get_by_role("status")).to_contain_text("3 of 3 workers use it")
+    expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
     page.route("**/api/undo", push_before)
     undo(page, "Roll back")
     expect(page.get_by_label("Last push")).to_contain_text("later pushes have replaced all values of push")
@@ -575,7 +575,7 @@ def test_a_push_to_one_worker_leaves_the_others_alone(page: Page, workers: dict[
     page.get_by_label("Advanced").check()
     control(page, "beam_size").fill("8")
     push(page)
-    expect(page.get_by_role("status")).to_contain_text("1 of 1 workers use it")
+    expect(page.get_by_role("status")).to_contain_text("1 of 1 worker applied it")
     assert [workers[room].state.settings["beam_size"] for room in ("hallway", "kitchen", "studio")] == [5, 8, 5]
 
 
@@ -584,7 +584,7 @@ def test_a_push_to_a_group_changes_its_workers(page: Page, workers: dict[str, Wo
     expect(page.locator(".workers").get_by_role("listitem")).to_have_text([re.compile("studio.*rev-b")])
     control(page, "microphone.device").fill("usb")
     push(page)
-    expect(page.get_by_role("status")).to_contain_text("1 of 1 workers use it")
+    expect(page.get_by_role("status")).to_contain_text("1 of 1 worker applied it")
     assert [workers[room].state.settings["microphone"]["device"] for room in ("kitchen", "studio")] == [
         "default",
         "usb",
@@ -678,7 +678,7 @@ def test_pushed_changes_are_forgotten_also_if_the_user_leaves_at_once(page: Page
     }""")
     control(page, "humor").fill("61")
     push(page)
-    expect(page.get_by_role("status")).to_contain_text("1 of 1 workers use it")
+    expect(page.get_by_role("status")).to_contain_text("1 of 1 worker applied it")
     page.get_by_role("link", name="stt-worker").first.click()
     expect(page.get_by_role("heading", level=1)).to_have_text("stt-worker")
     expect(page.get_by_label("Other changes")).to_have_count(0)
@@ -690,7 +690,7 @@ def test_changes_are_visible_from_other_services_until_they_are_pushed(page: Pag
     expect(page.get_by_role("heading", level=1)).to_have_text("All services")
     control(page, "humor").fill("60")
     push(page)
-    expect(page.get_by_role("status")).to_contain_text("1 of 1 workers use it")
+    expect(page.get_by_role("status")).to_contain_text("1 of 1 worker applied it")
     assert ben.values("router")["humor"] == 60
     expect(page.get_by_label("Other changes")).to_contain_text("stt-worker: 1 change")
     page.get_by_label("Other changes").get_by_role("link").click()
@@ -719,7 +719,7 @@ def test_a_secret_is_sent_only_when_it_is_revealed(page: Page, address: str, ben
 def test_a_pasted_secret_loses_the_line_break_at_its_end(page: Page, workers: dict[str, WorkerProcess]) -> None:
     control(page, "cloud.key").fill("open-sesame\n")
     push(page)
-    expect(page.get_by_role("status")).to_contain_text("3 of 3 workers use it")
+    expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
     assert workers["hallway"].state.settings["cloud"]["key"].get_secret_value() == "open-sesame"
 
 
@@ -761,9 +761,7 @@ def test_requests_from_elsewhere_are_rejected(address: str, headers: dict[str, s
 def test_without_the_token_the_page_says_where_to_find_it(browser: Browser, address: str) -> None:
     page = browser.new_page()
     page.goto(address.split("#")[0])
-    expect(page.get_by_role("alert")).to_have_text(
-        "Open the address that the terminal shows. It contains the key to this page."
-    )
+    expect(page.get_by_role("alert")).to_have_text("Open the URL shown in the terminal. It contains the access token.")
     page.close()
 
 

@@ -59,7 +59,7 @@ def type_(page: Page, key: str, text: str) -> None:
 
 def push_and_read(page: Page, workers: dict[str, WorkerProcess]) -> dict[str, Any]:
     push(page)
-    expect(page.get_by_role("status")).to_contain_text("1 of 1 workers use it")
+    expect(page.get_by_role("status")).to_contain_text("1 of 1 worker applied it")
     return workers["kitchen"].state.settings
 
 

@@ -28,9 +28,9 @@ from tars_settings.protocol.names import KeySet, is_scope, overlap
 
 
 @command("apply", example="tars-settings apply settings/ --dry-run")
-@argument("path", metavar="PATH", help="A YAML, TOML or JSON file, or a directory with such files.")
-@option("--dry-run", is_flag=True, help="Only show the differences. If there are any, exit with 4.")
-@option("--prune", is_flag=True, help="Remove values that the files do not have, except secrets.")
+@argument("path", metavar="PATH", help="A YAML, TOML or JSON file, or a directory of such files.")
+@option("--dry-run", is_flag=True, help="Show the diff without pushing. Exit with 4 if there is drift.")
+@option("--prune", is_flag=True, help="Unset values that are not in the files, except secrets.")
 @reason_option
 @timeout_option
 @force_option
@@ -45,7 +45,8 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, forc
         }
         differences = {scope: changes for scope, (changes, _) in compared.items() if changes.keys}
         notes = [
-            f"{scope} keeps {', '.join(sorted(kept))}: secrets, or settings that no worker has. `unset` removes them."
+            f"{scope} keeps {', '.join(sorted(kept))}: --prune skips secrets and unknown settings. "
+            "Use `unset` to remove them."
             for scope, (_, kept) in compared.items()
             if kept
         ]
@@ -54,7 +55,7 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, forc
             try:
                 problems[scope] = preflight(fleet, scope, changes, force=force, ask=not dry_run)
             except PushError as error:
-                error.add_note(f"Nothing was pushed. The mistake is at {scope} in {path}.")
+                error.add_note(f"Nothing was pushed. The error is under {scope} in {path}.")
                 raise
         if dry_run:
             yield _show(fleet, path, differences, notes)
@@ -66,20 +67,20 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, forc
                 exit_codes.append(result.exit_code)
                 yield result
             if any(exit_codes):
-                raise PushError(f"stopped after {scope}. Correct the files, or type this again to continue")
+                raise PushError(f"stopped after {scope}. Fix the files, or run the command again to continue")
         worker_notes = (note for worker in fleet.workers() for note in status_notes(worker))
         refused = [note for note in worker_notes if note.kind == "refused" and note.scope in desired]
-    text = f"{'The' if differences else 'Nothing to do: the'} fleet has the values of {path}."
+    text = f"{'The' if differences else 'Nothing to do: the'} fleet matches {path}."
     data = {"refused": list(dict.fromkeys(note.worker for note in refused))}
     yield Result(data, [text, notes_table("PROBLEM", refused)], notes, exit_code=1 if refused else 0)
 
 
 def _show(fleet: Fleet, path: str, differences: Mapping[str, Changes], notes: Sequence[str]) -> Result:
     changes = {scope: describe_diff(fleet, scope, different) for scope, different in differences.items()}
-    rows = [(scope, *row) for scope in changes for row in diff_rows(changes[scope])]
+    rows = [(scope, *row) for scope in changes for row in diff_rows(fleet.snapshot(), scope, changes[scope])]
     return Result(
         [{"scope": scope, "changes": changes[scope]} for scope in changes],
-        [Table(("SERVICE", "KEY", "NOW", "NEW"), rows) if rows else f"The fleet has the values of {path}."],
+        [Table(("SERVICE", "KEY", "NOW", "NEW"), rows) if rows else f"The fleet matches {path}."],
         notes,
         exit_code=EXIT_DIFFERENT if rows else 0,
     )
@@ -92,7 +93,7 @@ def _compare(
     secrets = KeySet(setting.info.key for setting in snapshot.settings(scope) if setting.info.secret)
     for key in filter(secrets.overlaps, desired):
         raise PushError(
-            f"{key} of {scope} is a secret: remove it from the files, and type `tars-settings push {scope} {key}`"
+            f"{key} of {scope} is a secret: remove it from the files, and run `tars-settings push {scope} {key}`"
         )
     assignments = snapshot.assignments(scope)
     surplus = keys_to_prune(assignments, desired) if prune else {}
@@ -114,11 +115,13 @@ def _read_scopes(snapshot: FleetSnapshot, path: str) -> dict[str, dict[str, Any]
             if scope.startswith(("x-", ".")) and scope not in snapshot.services():
                 continue  # An extension key that only holds YAML anchors, as in Compose files.
             if not is_scope(scope) or not isinstance(content, dict | None):
-                raise StorageError(f"{file}: {scope!r} is not a service with values. Write `gateway:` and `KEY: VALUE`")
+                raise StorageError(
+                    f"{file}: {scope!r} is not a service with values. Expected `SERVICE:` followed by `KEY: VALUE`"
+                )
             for key, value in read_values(snapshot, scope, content or {}).items():
                 if known[scope].overlaps(key):
                     other = next(files[scope, other] for other in scopes[scope] if overlap(other, key))
-                    places = f"{other} and {file} set" if other != file else f"{file} twice sets"
+                    places = f"{other} and {file} both set" if other != file else f"{file} repeats"
                     raise StorageError(f"{places} {key} of {scope}: remove one of the two")
                 known[scope].add(key)
                 scopes[scope][key], files[scope, key] = value, file
@@ -128,11 +131,11 @@ def _read_scopes(snapshot: FleetSnapshot, path: str) -> dict[str, dict[str, Any]
 
 def _find_files(path: str) -> Iterable[str]:
     if not path:  # `Path("")` would mean the current directory.
-        raise StorageError("PATH is empty: name a file or a directory")
+        raise StorageError("PATH is empty: specify a file or a directory")
     if not Path(path).is_dir():
         return [path]
     files = [file for file in Path(path).rglob("*") if file.suffix.lower() in SUFFIXES]
     visible = [file for file in files if not any(part.startswith(".") for part in file.relative_to(path).parts)]
     if not visible:
-        raise StorageError(f"{path} has no YAML, TOML or JSON file")
+        raise StorageError(f"{path} contains no YAML, TOML or JSON files")
     return sorted(map(str, visible))

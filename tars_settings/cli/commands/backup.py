@@ -10,7 +10,7 @@ from tars_settings.errors import StorageError
 from tars_settings.storage.private_files import write_private_file
 from tars_settings.storage.text_file import read_text_file
 
-_file_argument = argument("file", metavar="FILE", help="The name of a file, or - for standard output or input.")
+_file_argument = argument("file", metavar="FILE", help="The backup file, or - for stdout or stdin.")
 
 
 @command("export", example="tars-settings export fleet.jsonl")
@@ -22,13 +22,13 @@ def export(file: str) -> Result:
     if is_standard_output(file):
         return Result([json.loads(line) for line in lines], lines)
     write_private_file(Path(file), b"".join(line + b"\n" for line in lines))
-    text = f"{file} has all settings, secrets too: keep it in a safe place."
+    text = f"{file} contains all settings, including secrets in plain text: store it securely."
     return Result({"file": file, "lines": len(lines)}, [text])
 
 
 @command(
     "import",
-    details="Settings that were pushed after the export stay as they are.",
+    details="Changes pushed after the export are kept.",
     example="tars-settings import fleet.jsonl",
 )
 @_file_argument
@@ -39,5 +39,5 @@ def import_(file: str) -> Result:
         raise StorageError(f"{file} is empty, so nothing was imported: use another backup")
     with tars_settings.Fleet(backup=content.splitlines()) as fleet:
         scopes, problems = fleet.scopes(), fleet.problems
-    text = f"The broker has the settings of {', '.join(scopes) or 'no service'}."
+    text = f"Restored the settings of {', '.join(scopes) or 'no service'}."
     return Result({"scopes": scopes, "problems": problems}, [text], problems, exit_code=3 if problems else 0)

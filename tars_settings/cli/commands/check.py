@@ -27,7 +27,7 @@ from tars_settings.settings.validation.dry_run import DryRun, dry_run
 
 @command(
     "check",
-    details="Exit with 1 if a worker would refuse a value or not start, and with 4 if it would only lose a value.",
+    details="Exit with 1 if a worker would reject a value or fail to start, and with 4 if it would only lose a value.",
     example="tars-settings check app.config:SttSettings",
 )
 @argument(
@@ -35,7 +35,7 @@ from tars_settings.settings.validation.dry_run import DryRun, dry_run
     metavar="MODULE:CLASS",
     nargs=-1,
     required=True,
-    help="Settings classes of a release, such as app.config:Stt.",
+    help="The settings classes to check, such as app.config:Stt.",
 )
 def check(classes: Sequence[str]) -> Iterator[Result]:
     """Yield, for each service, what its workers would reject or lose with these classes."""
@@ -70,7 +70,7 @@ def _check_service(fleet: Fleet, service: str, models: dict[type[Settings], Loca
             notes_table("OLD PROBLEM", old),
             *([] if problems or lost else [f"This release accepts the values of {service}."]),
         ],
-        [f"Set {names} here too: without a value, validators of the whole class do not run."] if missing else [],
+        [f"Set {names} here too: model validators do not run while a value is missing."] if missing else [],
         exit_code=1 if problems else EXIT_DIFFERENT if lost else 0,
     )
 
@@ -134,7 +134,7 @@ def _load(path: str) -> type[Settings]:
     """Import the settings class at a path such as `app.config:Stt`. Raises UsageError."""
     module, _, name = path.partition(":")
     if not (module and name):
-        raise UsageError(f"{path} is not a class: write MODULE:CLASS, such as app.config:Stt")
+        raise UsageError(f"{path} is not a class: expected MODULE:CLASS, such as app.config:Stt")
     sys.path.insert(0, "")
     try:
         model: Any = getattr(import_module(module), name)

@@ -22,6 +22,7 @@ from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import ALL, Topics
 from tars_settings.storage.private_files import HAS_MODES, private_directory, read_private_file
+from tars_settings.text import plural
 
 CONNECT_TIMEOUT_S = 5.0
 MAX_CLOCK_SKEW_S = 60
@@ -62,21 +63,23 @@ def _diagnose() -> Iterator[Finding]:
         with Fleet(config) as fleet:
             snapshot = fleet.snapshot()
             number = len(snapshot.workers())
-            yield Finding(subject, True, f"its list of writers is valid, and it has reports of {number} worker(s)")
+            yield Finding(subject, True, f"the trust document is valid, {plural(number, 'worker')} known")
             yield _check_writer_key(fleet)
             yield _check_clock(snapshot)
             yield from (Finding(subject, False, problem) for problem in fleet.problems)
             problems = list(_worker_findings(snapshot))
             yield from problems[:MAX_WORKER_PROBLEMS]
             if more_count := len(problems[MAX_WORKER_PROBLEMS:]):
-                yield Finding(subject, False, f"workers have {more_count} more problems: type `tars-settings status`")
+                yield Finding(
+                    subject, False, f"workers have {plural(more_count, 'more problem')}: run `tars-settings status`"
+                )
     except TarsSettingsError as error:
         yield Finding(subject, False, str(error))
 
 
 def _worker_findings(snapshot: FleetSnapshot) -> Iterator[Finding]:
     for worker in snapshot.workers():
-        advice = "" if worker.is_online else ". If it will not come back, type `tars-settings status --forget`"
+        advice = "" if worker.is_online else ". If it will not come back, run `tars-settings status --forget`"
         yield from (Finding(worker.name, False, problem + advice) for problem in snapshot.find_problems(worker))
 
 
@@ -112,11 +115,11 @@ def _check_broker(config: CompleteConfig) -> Iterator[Finding]:
     }
     with closing(Connection(address, f"doctor-{name[:8]}")) as connection:
         connection.open(CONNECT_TIMEOUT_S)
-        yield Finding("broker", True, f"{address} answers")
+        yield Finding("broker", True, f"{address} is reachable")
         for kind, topic in probes.items():
             try:
                 write_retained(connection, topic, b"doctor")  # Peers ignore messages that they cannot decrypt.
-                yield Finding("broker", True, f"it keeps {kind}")
+                yield Finding("broker", True, f"it retains {kind}")
             except BrokerError as error:
                 yield Finding("broker", False, str(error))
             connection.publish(topic, b"")
@@ -135,8 +138,8 @@ def _check_persistence() -> Iterator[Finding]:
         yield Finding(
             "broker",
             False,
-            "mosquitto forgets all messages when it stops, and only running workers can restore them. "
-            f"Write the lines 'persistence true' and 'autosave_interval 60' to a file in {MOSQUITTO_DIRECTORY}/conf.d, "
+            "mosquitto loses all messages when it stops, and only running workers can restore them. Add the "
+            f"lines 'persistence true' and 'autosave_interval 60' to a file in {MOSQUITTO_DIRECTORY}/conf.d, "
             "and restart it",
         )
 
@@ -144,18 +147,18 @@ def _check_persistence() -> Iterator[Finding]:
 def _check_writer_key(fleet: Fleet) -> Finding:
     signer = fleet.config.writer_key
     if signer is None:
-        return Finding("writer key", True, "you can only read. `tars-settings keys new` creates a key for changes")
+        return Finding("writer key", True, "read-only access. Run `tars-settings keys new` to create a writer key")
     for writer in fleet.keys.writers:
         if writer.id == signer.key_id:
             return Finding("writer key", True, f"you are {writer.name} and may change: {', '.join(writer.grants)}")
-    return Finding("writer key", False, "the fleet does not list your key: type `tars-settings keys new`")
+    return Finding("writer key", False, "the fleet does not list your key: run `tars-settings keys new`")
 
 
 def _check_clock(snapshot: FleetSnapshot) -> Finding:
     """Detect clock skew by looking for messages with a timestamp in the future."""
     times = {worker.name: worker.status.at for worker in snapshot.workers()}
     times |= {
-        f"push {push.epoch} to {push.scope}": push.at
+        f"revision {push.epoch} of {push.scope}": push.at
         for scope in snapshot.scopes()
         for push in snapshot.history(scope)
         if not push.is_revoked
@@ -163,6 +166,6 @@ def _check_clock(snapshot: FleetSnapshot) -> Finding:
     name = max(times, key=times.__getitem__, default="")
     difference_s = times.get(name, 0) - time.time()
     if difference_s < MAX_CLOCK_SKEW_S:
-        return Finding("clock", True, "no message comes from the future")
-    text = f"{name} comes from the future, by {difference_s:.0f} s. Compare the clocks of both computers"
-    return Finding("clock", False, f"{text}, and type `timedatectl set-ntp true` where it is wrong")
+        return Finding("clock", True, "no clock skew detected")
+    text = f"{name} has a timestamp {difference_s:.0f}s in the future. Compare the clocks of both hosts"
+    return Finding("clock", False, f"{text}, and run `timedatectl set-ntp true` where it is wrong")

@@ -34,8 +34,8 @@ from tars_settings.text import printable
 EDITORS = ("vi", "nano", "notepad")
 """Fallbacks, in order of preference, if neither $VISUAL nor $EDITOR is set."""
 HELP = """\
-# Settings of {}. Save the file and close the editor: what you changed is pushed.
-# To set a value, remove the # before it. To return to the default, write a # before it.
+# Settings of {}. Save the file and close the editor to push your changes.
+# Uncomment a line to set its value. Comment it out to restore the default.
 """
 
 
@@ -90,7 +90,7 @@ def _temporary_file(text: str) -> Iterator[Path]:
         yield file
     except (TarsSettingsError, KeyboardInterrupt) as error:
         if file.exists() and file.read_text("utf-8", "replace") != text:
-            error.add_note(f"Your text is in {file}")
+            error.add_note(f"Your edits are saved in {file}")
         else:
             rmtree(file.parent)
         raise
@@ -116,7 +116,7 @@ def _parse_lines(text: str) -> list[tuple[str, str]]:
         if line.strip() and not line.lstrip().startswith("#"):
             key, has_value, value = line.partition("=")
             if not has_value:
-                raise PushError(f"the line `{line.strip()}` has no equals sign: write KEY = VALUE")
+                raise PushError(f"the line `{line.strip()}` has no equals sign: expected KEY = VALUE")
             values.append((key.strip(), value.strip()))
     return values
 
@@ -150,7 +150,7 @@ def _run_editor(file: Path) -> str:
     try:
         return decode_text(file.read_bytes())
     except ValueError as error:
-        raise PushError(f"nothing was pushed, because the saved text cannot be read: {error}") from None
+        raise PushError(f"nothing was pushed, because the saved file cannot be read: {error}") from None
 
 
 def _quote(value: Any) -> str:
@@ -163,8 +163,10 @@ def _unquote(key: str, text: str) -> str | None:
     if text == "null":
         return None
     if re.search(r"^'|\s#", re.sub(r'"(\\.|[^"\\])*"', "", text)):
-        raise PushError(f"{key} is not clear: write a comment above its line, and a text with ' or # as \"it's #1\"")
+        raise PushError(
+            f"{key} is ambiguous: put comments on their own line, and quote a string with ' or # as \"it's #1\""
+        )
     try:
         return str(json.loads(text)) if text.startswith('"') else text
     except ValueError:
-        raise PushError(f"{key} does not end with a quotation mark") from None
+        raise PushError(f"{key} is missing its closing quote") from None

@@ -20,6 +20,7 @@ from tars_settings.fleet.fleet import require_snapshot
 from tars_settings.fleet.history.log import PastPush
 from tars_settings.fleet.snapshot.masking import masked_history
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.protocol.reasons import format_reason
 from tars_settings.schema.parsing import parse_duration
 from tars_settings.text import author
 
@@ -34,10 +35,12 @@ MIN_INTERVAL_S = 0.1
     "--since",
     metavar="TIME",
     default="",
-    help="Only later pushes: yesterday, 2026-01-31, or 3d for the last three days.",
+    help="Show only pushes since this time: yesterday, 2026-01-31, or 3d for the last three days.",
 )
-@option("--by", metavar="PERSON", default="", allow_empty=True, help="Only the pushes of a person or a writer key.")
-@option("--search", metavar="WORDS", default="", allow_empty=True, help="Only pushes that contain these words.")
+@option("--by", metavar="USER", default="", allow_empty=True, help="Show only pushes by this user or writer key.")
+@option(
+    "--search", metavar="TERMS", default="", allow_empty=True, help="Show only pushes that contain these search terms."
+)
 @reveal_option
 def history(service: str, since: str, by: str, search: str, reveal: bool) -> Result:
     """Return the pushes that match the filters, latest first."""
@@ -55,21 +58,21 @@ def history(service: str, since: str, by: str, search: str, reveal: bool) -> Res
     # Show the groups' overrides too: another operator may be running a canary.
     values = describe_temporary_values(snapshot, service) if service else []
     temporary = [value for value in values if value["scope"].startswith(f"{service}@")]
-    columns: tuple[str, ...] = ("PUSH", "TIME", "BY", "CHANGES", "REASON")
-    rows, notes = list(map(_to_row, pushes)), []
+    columns: tuple[str, ...] = ("REVISION", "TIME", "BY", "CHANGES", "REASON")
+    rows, notes = [_to_row(snapshot, push) for push in pushes], []
     if not service:
         pushes.sort(key=lambda push: push.at, reverse=True)
-        columns, rows = ("SERVICE", *columns), [(push.scope, *_to_row(push)) for push in pushes]
+        columns, rows = ("SERVICE", *columns), [(push.scope, *_to_row(snapshot, push)) for push in pushes]
         notes = [_describe_gaps(gaps)] if gaps else []
-    nothing = f"Nothing was pushed to {service}." if service and not (since or by or search) else "No push was found."
-    text = [Table(columns, rows) if rows else nothing, *format_temporary_values(temporary)]
+    nothing = f"Nothing was pushed to {service}." if service and not (since or by or search) else "No pushes found."
+    text = [Table(columns, rows) if rows else nothing, *format_temporary_values(snapshot, temporary)]
     return Result(pushes, text, [*notes, *problems])
 
 
-def _to_row(push: PastPush) -> tuple[object, ...]:
-    by = ", ".join([author(push), *(f"signed again by {name}" for name in push.signers)])
+def _to_row(snapshot: FleetSnapshot, push: PastPush) -> tuple[object, ...]:
+    by = ", ".join([author(push), *(f"re-signed by {name}" for name in push.signers)])
     by += ", removed" if push.is_revoked else ""
-    return push.epoch, format_time(push.at), by, format_changes(push), push.reason
+    return push.epoch, format_time(push.at), by, format_changes(snapshot, push), format_reason(push.reason)
 
 
 def _parse_since(text: str) -> float:
@@ -80,14 +83,14 @@ def _parse_since(text: str) -> float:
         return (days.get(text.lower()) or datetime.fromisoformat(text)).timestamp()
     with suppress(ValueError):
         return time.time() - parse_duration(text)
-    raise UsageError("--since: write yesterday, a date such as 2026-01-31, or a time such as 3d")
+    raise UsageError("--since: expected yesterday, a date such as 2026-01-31, or a duration such as 3d")
 
 
 def _describe_gaps(gaps: Sequence[str]) -> str:
     more = f", and {len(gaps) - MAX_GAPS} more" if len(gaps) > MAX_GAPS else ""
     return (
-        f"This computer may not have seen all pushes. It lacks {', '.join(gaps[:MAX_GAPS])}{more}. "
-        "To add them, import the export of a computer that has them."
+        f"The history on this host may be incomplete. Missing: {', '.join(gaps[:MAX_GAPS])}{more}. To add them, "
+        "import an export from a host that has them."
     )
 
 
@@ -98,7 +101,7 @@ def watch(service: str) -> Iterator[Result]:
     with tars_settings.Fleet() as fleet:
         snapshot = require_snapshot(fleet, service)
         news, seen = None, {subject: state for subject, state, _ in _read_events(snapshot, service)}
-        yield Result({"workers": len(snapshot.workers(service))}, notes=["Waiting for changes. Ctrl-C ends."])
+        yield Result({"workers": len(snapshot.workers(service))}, notes=["Waiting for changes. Press Ctrl-C to stop."])
         while True:
             news = fleet.wait_for_news(news)
             for subject, state, event in _read_events(fleet.snapshot(), service):
@@ -112,15 +115,16 @@ def _read_events(snapshot: FleetSnapshot, service: str) -> Iterator[tuple[object
     """Yield `(identity, state, output)` for every push and worker. `watch` prints those whose state changed."""
     for scope in snapshot.scopes(service):
         for push in reversed(masked_history(snapshot, scope)):
-            reason = f" ({push.reason})" if push.reason else ""
+            reason = f" ({format_reason(push.reason)})" if push.reason else ""
             text = (
-                f"{format_time(push.at)}  {scope}: push {push.epoch} by {author(push)}: {format_changes(push)}{reason}"
+                f"{format_time(push.at)}  {scope}: revision {push.epoch} by {author(push)}: "
+                f"{format_changes(snapshot, push)}{reason}"
             )
             yield (scope, push.epoch, push.writer), push.at, Result(push, [text])
     for worker in snapshot.workers(service):
         facts = snapshot.notes(worker)
         is_healthy = worker.is_online and snapshot.is_up_to_date(worker) and not any(fact.is_problem for fact in facts)
-        notes = ["has the newest values" if is_healthy else worker.status.state, *dict.fromkeys(map(str, facts))]
+        notes = ["up to date" if is_healthy else worker.status.state, *dict.fromkeys(map(str, facts))]
         text = f"{format_time(worker.status.at)}  {worker.name}: {', '.join(notes)}"
         event = Result({"worker": worker.name, "state": worker.status.state, "notes": notes}, [text])
         yield worker.name, replace(worker.status, at=0), event

@@ -7,13 +7,13 @@ from tars_settings.fleet.create import create_fleet
 
 
 @command("init", example="tars-settings init mqtt://localhost")
-@argument("broker", metavar="URL", default="mqtt://localhost:1883", help="The MQTT broker.")
+@argument("broker", metavar="URL", default="mqtt://localhost:1883", help="The URL of the MQTT broker.")
 @option(
     "--worker-broker",
     metavar="URL",
     default="",
     allow_empty=True,
-    help="The URL for workers, if they log in as another user.",
+    help="The broker URL for workers, if they use different credentials.",
 )
 def init(broker: str, worker_broker: str) -> Result:
     """Create a fleet, and return the environment variables for its workers."""
@@ -21,7 +21,7 @@ def init(broker: str, worker_broker: str) -> Result:
     return Result(
         fleet,
         [
-            "The fleet is ready. Set these variables for all of its workers:",
+            "The fleet is ready. Set these environment variables on every worker:",
             "",
             *(f"{name}={value}" for name, value in fleet.environment.items()),
             "",

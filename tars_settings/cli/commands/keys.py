@@ -21,20 +21,21 @@ from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.crypto import FleetKey
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import to_name
+from tars_settings.protocol.reasons import format_reason
 from tars_settings.text import author, list_names
 
 FLEET_KEY = "TARS_SETTINGS_FLEET_KEY"
 ROOT_ID = "TARS_SETTINGS_ROOT_ID"
-SET_VARIABLE = "Set this for all workers and operators, and restart them:"
+SET_VARIABLE = "Set this on all workers and operator workstations, and restart them:"
 ROOT_STEPS = (
-    "Until then, a thief of the old key can mislead new members. Release 0.1.0 ignores the variable.",
-    "Then make a new backup: new computers do not accept older ones.",
+    "Until then, an attacker with the old key can deceive new hosts. Version 0.1.0 ignores the variable.",
+    "Then make a new backup: new hosts reject older backups.",
 )
-UNSIGNED_NOTE = "The root key is not on this computer, so workers encrypt with the old key until you restart them."
-MISSING_WORKERS = "These workers have not been online since the broker lost their last reports"
+UNSIGNED_NOTE = "The root key is not on this host, so workers encrypt with the old key until you restart them."
+MISSING_WORKERS = "These workers have not been online since the broker lost their status"
 MAX_NAMES = 20
 
-_name_argument = argument("name", metavar="NAME", help="A name that `keys list` shows.")
+_name_argument = argument("name", metavar="NAME", help="The operator's name, as shown by `keys list`.")
 
 
 @command("keys list", example="tars-settings keys list")
@@ -43,7 +44,7 @@ def list_keys() -> Result:
     with tars_settings.Fleet() as fleet:
         writers = fleet.keys.writers
     rows = [(writer.name, " ".join(writer.grants), writer.key) for writer in writers]
-    return Result(writers, [Table(("NAME", "MAY CHANGE", "PUBLIC KEY"), rows)])
+    return Result(writers, [Table(("NAME", "PERMISSIONS", "PUBLIC KEY"), rows)])
 
 
 @command("keys new", example="tars-settings keys new")
@@ -53,17 +54,20 @@ def new() -> Result:
         key = fleet.keys.create()
         names = [writer.name for writer in fleet.keys.writers if writer.key == key]
     text = [
-        "Your key is ready. Ask the owner of the root key to type:",
+        "Your key is ready. Ask the fleet owner to run:",
         f"tars-settings keys add {to_name(login_name(), 'user')} {key}",
     ]
-    return Result({"public_key": key}, [f"You can change settings already: your key is {names[0]}."] if names else text)
+    return Result({"public_key": key}, [f"You can already change settings: your key is {names[0]}."] if names else text)
 
 
 @command("keys add", example="tars-settings keys add ben PUBLIC_KEY")
-@argument("name", metavar="NAME", help="A name for the person or program.")
-@argument("public_key", metavar="PUBLIC_KEY", help="What `keys new` shows on the other computer.")
+@argument("name", metavar="NAME", help="A name for the operator.")
+@argument("public_key", metavar="PUBLIC_KEY", help="The public key that `keys new` printed for the operator.")
 @argument(
-    "grants", metavar="SERVICE", nargs=-1, help="What may be changed: services, or SERVICE.KEY. By default everything."
+    "grants",
+    metavar="SERVICE",
+    nargs=-1,
+    help="The services or SERVICE.KEY settings that the operator may change. [default: all]",
 )
 def add(name: str, public_key: str, grants: Sequence[str]) -> Result:
     """Authorise a writer key, and warn about grants that match no known service or key."""
@@ -86,8 +90,8 @@ def remove(name: str) -> Result:
     with tars_settings.Fleet() as fleet:
         if is_interactive() and (missing := fleet.keys.missing_workers()):
             warn(f"{MISSING_WORKERS}: {list_names(missing, MAX_NAMES)}")
-            warn(f"Values of {name} that only they have would be lost, so switch these workers on first.")
-            warn("If they will not come back, type: tars-settings status --forget")
+            warn(f"Values of {name} that only these workers hold would be lost, so start them first.")
+            warn("If they will not come back, run: tars-settings status --forget")
             if not confirm(f"Remove {name} now?"):
                 return Result(None, [UNCHANGED])
         before = fleet.snapshot(*fleet.snapshot().services())
@@ -95,8 +99,8 @@ def remove(name: str) -> Result:
         after = fleet.snapshot()
         changed = [service for service in before.services() if after.values(service) != before.values(service)]
         problems = fleet.keys.problems
-    notes = [f"Settings of {service} changed meanwhile: look at its history." for service in changed]
-    text = f"{name} cannot change settings any more."
+    notes = [f"Settings of {service} changed in the meantime: check its history." for service in changed]
+    text = f"{name} can no longer change settings."
     return Result({"name": name, "changed": changed}, [text], [*notes, *problems, _read_access_note(name)])
 
 
@@ -104,12 +108,14 @@ def _parse_day(_ctx: click.Context, _param: click.Parameter, text: str | None) -
     try:
         return None if text is None else date.fromisoformat(text)
     except ValueError:
-        raise UsageError(f"--since must be a day such as 2026-01-31, not {text!r}") from None
+        raise UsageError(f"--since must be a date such as 2026-01-31, not {text!r}") from None
 
 
 @command("keys revoke", example="tars-settings keys revoke ben --since 2026-01-31")
 @_name_argument
-@option("--since", metavar="DAY", callback=_parse_day, help="When it was stolen. Values from before that day stay.")
+@option(
+    "--since", metavar="DATE", callback=_parse_day, help="The date of the compromise. Values pushed before it are kept."
+)
 def revoke(name: str, since: date | None) -> Iterator[Result]:
     """Revoke a compromised key, and drop the values that it signed."""
     with tars_settings.Fleet() as fleet:
@@ -117,10 +123,10 @@ def revoke(name: str, since: date | None) -> Iterator[Result]:
             yield Result(None, [UNCHANGED])
             return
         lost = _mask(fleet.snapshot(), fleet.keys.revoke(name, since))
-        notes = ["These values do not apply any more. Push those that you want to keep."] if lost else []
+        notes = ["These values no longer apply. Push any that you want to keep."] if lost else []
         yield Result(
             [{"key": a.key, "value": value, **describe_push(a)} for a, value in lost],
-            [f"{name} cannot change settings any more.", _lost_table("LOST VALUE", lost)],
+            [f"{name} can no longer change settings.", _lost_table("LOST VALUE", lost)],
             [*notes, *fleet.keys.problems, _read_access_note(name)],
         )
 
@@ -135,7 +141,7 @@ def _keep_values(fleet: Fleet, name: str, day: date | None) -> Generator[Result,
     visible = [a for a, value in lost if value == a.value and not a.for_s]
     if not visible:
         return confirm("Remove the key and these values?")
-    if confirm("Keep all of them except secrets, and push them in your own name?"):
+    if confirm("Keep all of them except secrets, and push them with your own key?"):
         for scope, group in groupby(visible, key=attrgetter("scope")):
             values, reason = {a.key: a.value for a in group}, f"keep before revoking {name}"
             fleet.push(scope, values, reason=reason, force=True, timeout_s=0)  # Do not wait for the workers.
@@ -148,12 +154,15 @@ def _mask(snapshot: FleetSnapshot, assignments: Iterable[Assignment]) -> list[tu
 
 
 def _lost_table(title: str, lost: Sequence[tuple[Assignment, Any]]) -> Table:
-    rows = [(a.scope, a.key, value, author(a), a.reason) for a, value in lost]
+    rows = [(a.scope, a.key, value, author(a), format_reason(a.reason)) for a, value in lost]
     return Table(("SCOPE", "KEY", title, "BY", "REASON"), rows)
 
 
 def _read_access_note(name: str) -> str:
-    return f"{name} can still read all settings, new ones too. `tars-settings keys rotate read` replaces the fleet key."
+    return (
+        f"{name} can still read all settings, including new ones. "
+        "Run `tars-settings keys rotate read` to rotate the fleet key."
+    )
 
 
 @command("keys rotate", example="tars-settings keys rotate read")
@@ -161,9 +170,9 @@ def _read_access_note(name: str) -> str:
     "kind",
     metavar="root|read",
     type=click.Choice(["root", "read"]),
-    help="root: the key that adds writers. read: the key that decrypts messages.",
+    help="root: the root key, which authorises operators. read: the fleet key, which decrypts messages.",
 )
-@option("--finish", is_flag=True, help="The second step for `read`, when all members have both keys.")
+@option("--finish", is_flag=True, help="Finish a `read` rotation, once all workers and operators have both keys.")
 def rotate(kind: str, finish: bool) -> Result:
     """Rotate the root key, or run one of the two steps that rotate the fleet key."""
     if finish and kind == "root":
@@ -184,7 +193,7 @@ def _rotate_root(keys: Keys) -> Result:
 def _begin_read_rotation(keys: Keys) -> Result:
     environment = _key_variables(keys, keys.rotate_read())
     _warn_of_missing_keys(keys)
-    next_step = "Then type: tars-settings keys rotate read --finish"
+    next_step = "Then run: tars-settings keys rotate read --finish"
     return Result({"environment": environment}, [SET_VARIABLE, *_show(environment), "", next_step])
 
 
@@ -196,9 +205,9 @@ def _key_variables(keys: Keys, fleet_key: FleetKey) -> dict[str, str]:
 def _warn_of_missing_keys(keys: Keys) -> None:
     """List the workers and operators that may not have the new fleet key yet."""
     notes = {
-        "These workers do not have the new key, or do not say so": [w.name for w in keys.workers_without_next_key()],
+        "These workers have not reported the new key": [w.name for w in keys.workers_without_next_key()],
         MISSING_WORKERS: keys.missing_workers(),
-        "Operators do not report their keys, so ask these": [writer.name for writer in keys.other_writers],
+        "Operators do not report their keys, so check with": [writer.name for writer in keys.other_writers],
     }
     for note, names in notes.items():
         if names:
@@ -207,7 +216,7 @@ def _warn_of_missing_keys(keys: Keys) -> None:
 
 def _finish_read_rotation(keys: Keys) -> Result:
     _warn_of_missing_keys(keys)
-    question = "Workers without the new key will not receive pushes any more. Do all workers have it?"
+    question = "Workers without the new key will no longer receive pushes. Do all workers have it?"
     if is_interactive() and not confirm(question):
         return Result(None, [UNCHANGED])
     fleet_key = keys.finish_read_rotation()
@@ -215,10 +224,10 @@ def _finish_read_rotation(keys: Keys) -> Result:
     return Result(
         {"environment": environment},
         [
-            "All values are encrypted with the new key. Set this for all workers and operators:",
+            "All values are encrypted with the new key. Set this on all workers and operator workstations:",
             *_show(environment),
             "",
-            "The part after the comma is the old key. Remove it when all of them have restarted once more.",
+            "The part after the comma is the old key. Remove it after they have all restarted again.",
         ],
         [] if keys.is_old_key_signed(fleet_key) else [UNSIGNED_NOTE],
     )
@@ -229,7 +238,7 @@ def _show(environment: Mapping[str, str]) -> list[str]:
 
 
 @command("keys worker", example="tars-settings keys worker stt-worker")
-@argument("service", metavar="SERVICE", help="The service that can be read, or _all.")
+@argument("service", metavar="SERVICE", help="The service that the key can read, or _all.")
 def worker(service: str) -> Result:
     """Return the environment variables for the workers of one service."""
     fleet = tars_settings.Fleet()

@@ -37,7 +37,9 @@ from tars_settings.protocol.temporary import CANCEL_TTL_S
     metavar="KEY=VALUE",
     nargs=-1,
     shell_complete=complete_changes,
-    help="New values. KEY@FILE reads a text from a file, KEY:=JSON takes JSON, and KEY asks for a secret.",
+    help=(
+        "The new values. KEY@FILE reads a string from a file, KEY:=JSON takes JSON, and KEY alone prompts for a secret."
+    ),
 )
 @option(
     "--file",
@@ -46,7 +48,7 @@ from tars_settings.protocol.temporary import CANCEL_TTL_S
     help="Read values from a .env, JSON, YAML or TOML file, or - (stdin). If repeated, later files win.",
 )
 @reason_option
-@option("--for", "for_", metavar="TIME", default="", help="End the values by themselves after 10m, 2h...")
+@option("--for", "for_", metavar="DURATION", default="", help="Expire the change after this TTL, e.g. 10m or 2h.")
 @option(
     "--canary",
     "--first",
@@ -55,8 +57,8 @@ from tars_settings.protocol.temporary import CANCEL_TTL_S
     multiple=True,
     help="Roll out to these groups first, in order. Repeat to add stages.",
 )
-@option("--bake", "--after", "bake", metavar="TIME", help="Bake time per canary group. [default: 10m]")
-@option("--dry-run", is_flag=True, help="Only show the present and the new values.")
+@option("--bake", "--after", "bake", metavar="DURATION", help="Bake time per canary group. [default: 10m]")
+@option("--dry-run", is_flag=True, help="Show the current and new values without pushing.")
 @option(
     "--expect-revision",
     "--expect-epoch",
@@ -88,7 +90,7 @@ def push(
     names = [name for option in canary for name in option.split(",")]
     groups = list(dict.fromkeys(name.strip().removeprefix(f"{service}@") for name in names))
     if "" in groups or (bake is not None and not groups):  # Never fall back to pushing to all workers.
-        raise UsageError("name the groups that try the values: --canary canary,berlin")
+        raise UsageError("expected one or more canary groups, as in --canary canary,berlin")
     if groups and (for_s or expect_epoch is not None or "@" in service or service == ALL):
         raise UsageError("--canary needs a service, and cannot be combined with --for or --expect-revision")
     with tars_settings.Fleet() as fleet:
@@ -102,7 +104,7 @@ def push(
             values = read_value_files(snapshot, service, file)
         values |= parse_changes(snapshot, service, parts)
         if not values and not file:
-            raise UsageError("there is nothing to change: write KEY=VALUE, or name a --file")
+            raise UsageError("there is nothing to change: pass KEY=VALUE or --file")
         if not values:
             yield Result(None, [f"Nothing to do: {name} has no value for {service}." for name in file])
             return
@@ -111,7 +113,7 @@ def push(
         # A rollout exposes only its first group to unchecked values, and validates before each later stage.
         notes = preflight(fleet, service, new, force=force, ask=not (dry_run or is_rollout))
         for key in [key for key, value in values.items() if isinstance(value, str) and value.lower() == "null"]:
-            warn(f"{key} becomes the text {values[key]}. For no value, write {key}:=null")
+            warn(f"{key} is set to the string '{values[key]}'. For a null value, use {key}:=null")
         if dry_run:
             yield preview(fleet, service, new)
         elif is_rollout:
@@ -140,16 +142,18 @@ def _parse_ttl(text: str) -> int:
 
 @command("unset", example="tars-settings unset stt-worker threshold")
 @service_argument()
-@argument("keys", metavar="KEY", nargs=-1, shell_complete=complete_keys, help="Settings, as `list` shows them.")
+@argument(
+    "keys", metavar="KEY", nargs=-1, shell_complete=complete_keys, help="The settings to unset, as shown by `list`."
+)
 @option("--all", "all_", is_flag=True, help="Remove all values that were pushed to this service or group.")
-@option("--for", "for_", metavar="TIME", default="", help="Bring the values back by themselves after 10m, 2h...")
+@option("--for", "for_", metavar="DURATION", default="", help="Restore the values after this TTL, e.g. 10m or 2h.")
 @reason_option
 @force_option
 def unset(service: str, keys: Sequence[str], all_: bool, for_: str, reason: str, force: bool) -> Iterator[Result]:
     """Remove pushed values from a scope."""
     reject_values(service, keys)
     if bool(keys) == all_:
-        raise UsageError("write the KEY of each setting to remove, or --all")
+        raise UsageError("expected either KEY arguments or --all")
     with tars_settings.Fleet() as fleet:
         snapshot = fleet.snapshot(service)
         current = [assignment.key for assignment in snapshot.assignments(service) if not assignment.is_unset]
@@ -170,14 +174,18 @@ def unset(service: str, keys: Sequence[str], all_: bool, for_: str, reason: str,
 @command("rollback", example="tars-settings rollback stt-worker")
 @service_argument()
 @argument(
-    "epoch", metavar="PUSH", required=False, type=int, help="A number that `history` shows. By default the last push."
+    "epoch",
+    metavar="REVISION",
+    required=False,
+    type=int,
+    help="The revision to roll back, as shown by `history`. [default: latest]",
 )
-@option("--to", metavar="PUSH", type=int, help="Return to all values as they were after this push.")
-@option("--yes", is_flag=True, help="Do not ask.")
+@option("--to", metavar="REVISION", type=int, help="Restore all values to their state at this revision.")
+@option("--yes", is_flag=True, help="Skip the confirmation prompt.")
 def rollback(service: str, epoch: int | None, to: int | None, yes: bool) -> Iterator[Result]:
     """Roll back one push, or restore the values of an earlier revision."""
     if epoch is not None and to is not None:
-        raise UsageError(f"{epoch} and --to {to} cannot be combined: write one of them")
+        raise UsageError(f"{epoch} and --to {to} cannot be combined: pass only one")
     with tars_settings.Fleet() as fleet:
         snapshot = fleet.snapshot(service)
         undo, last = snapshot.plan_rollback(service, epoch, to), snapshot.history(service)[0]
@@ -192,11 +200,11 @@ def rollback(service: str, epoch: int | None, to: int | None, yes: bool) -> Iter
         yield from push_and_wait(fleet, service, undo, notes, seen_epoch=snapshot.last_epoch(service))
         if is_repeated:
             warn(
-                f"The last push, {last.epoch}, was a rollback already. "
-                f"To take that one back: tars-settings rollback {service} {last.epoch}"
+                f"The latest revision, {last.epoch}, is already a rollback. To undo it, run: "
+                f"tars-settings rollback {service} {last.epoch}"
             )
         elif epoch is None and to is None and fleet.snapshot(service).values(service) == snapshot.values(service):
             warn(
-                "All values are as before, because the last push had changed nothing. "
-                f"To take back another one, add its number, which `tars-settings history {service}` shows."
+                "No values changed, because the latest revision had no effect. To roll back another revision, "
+                f"pass its number from `tars-settings history {service}`."
             )

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 from msgspec.structs import asdict, replace
@@ -13,6 +14,7 @@ from tars_settings.cli.display import (
     format_description,
     format_origin,
     format_type,
+    format_value,
     notes_table,
 )
 from tars_settings.cli.options import (
@@ -23,17 +25,20 @@ from tars_settings.cli.options import (
 from tars_settings.cli.output import Result, Table, format_time
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.fleet import ask_worker, require_snapshot
+from tars_settings.fleet.queries import format_source
 from tars_settings.fleet.snapshot.masking import masked_settings
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import ALL, overlap
-from tars_settings.text import author, to_text
+from tars_settings.protocol.reasons import format_reason
+from tars_settings.text import author, plural, to_text
 
 
 @command(
     "list", details="Without a SERVICE, show all services and their groups.", example="tars-settings list stt-worker"
 )
 @service_argument(default="")
-@argument("terms", metavar="WORD", nargs=-1, help="Show only settings that contain these words.")
-@option("--all", "show_all", is_flag=True, help="Show also the settings that few people need.")
+@argument("terms", metavar="TERM", nargs=-1, help="Show only settings that contain these search terms.")
+@option("--all", "show_all", is_flag=True, help="Include advanced settings.")
 @reveal_option
 @option(
     "--save",
@@ -62,15 +67,17 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
     for term in terms:
         settings = [s for s in settings if term.lower() in f"{s.info.key} {format_description(s.info)}".lower()]
     if terms and not settings:
-        return Result([], [f"No setting of {service} has the words {' '.join(terms)}."])
+        return Result([], [f"No setting of {service} matches {' '.join(terms)}."])
     simple = [s for s in settings if show_all or terms or s.assignment or not s.info.advanced]
     columns: tuple[str, ...] = ("KEY", "VALUE", "TYPE", "SET BY", "DESCRIPTION")
     rows: list[tuple[Any, ...]] = [
         (
             s.info.key,
-            "different" if s.info.differs and not s.assignment else s.value,
+            "different"
+            if s.info.differs and not s.assignment
+            else format_value(snapshot, service, s.info.key, s.value),
             format_type(s.info),
-            s.source or format_origin(s.assignment),
+            format_source(s.source) or format_origin(s.assignment),
             format_description(s.info),
         )
         for s in simple
@@ -92,7 +99,7 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
             for s in simple
         ],
         [Table(columns, rows)],
-        [f"--all shows {hidden_count} more settings, which few people need."] if hidden_count else [],
+        [f"Use --all to show {plural(hidden_count, 'advanced setting')}."] if hidden_count else [],
     )
 
 
@@ -114,7 +121,7 @@ def get(service: str, key: str, reveal: bool) -> Result:
 
 @command(
     "explain",
-    details="For SERVICE@WORKER, ask that worker what it uses. Without a KEY, it shows all settings that it has.",
+    details="For SERVICE@WORKER, query that worker for its effective values. Without a KEY, show all of its settings.",
     example="tars-settings explain stt-worker threshold",
 )
 @service_argument()
@@ -128,8 +135,8 @@ def explain(service: str, key: str, reveal: bool) -> Result:
         in_use = ask_worker(fleet, service, keys)
         if not (key or in_use):
             if not fleet.config.writer_key:
-                raise UsageError("name a KEY: workers only answer people who may change settings")
-            raise UsageError(f"name a KEY: {service} is no worker that is online and answers")
+                raise UsageError("missing KEY: querying a worker requires a writer key")
+            raise UsageError(f"missing KEY: {service} is not an online worker that responds to queries")
         settings = []
         if not in_use or (key and reveal):  # A worker never reveals its secrets.
             settings, in_use = masked_settings(snapshot, service, *keys, in_use=in_use, reveal=reveal), {}
@@ -151,16 +158,47 @@ def explain(service: str, key: str, reveal: bool) -> Result:
         "workers": [{"worker": note.worker, "note": str(note)} for note in notes],
         "in_use": list(in_use.values()),
     }
+    text = partial(format_value, snapshot, service)
     if in_use:
-        used = Table(("KEY", "VALUE", "FROM"), [(s.key, s.value, s.source) for s in in_use.values()])
-        return Result(data, [used, *(f"{s.key} hides {other}" for s in in_use.values() for other in s.hides)])
-    rows = [(push.scope, push.key, push.value, author(push), format_time(push.at), push.reason) for push in pushes]
-    rows += [("default", s.info.key, s.info.default, "", "", "") for s in settings]
+        used = Table(
+            ("KEY", "VALUE", "FROM"), [(s.key, text(s.key, s.value), format_source(s.source)) for s in in_use.values()]
+        )
+        return Result(
+            data,
+            [
+                used,
+                *(
+                    f"{s.key} overrides {_format_overridden(snapshot, service, s.key, other)}"
+                    for s in in_use.values()
+                    for other in s.hides
+                ),
+            ],
+        )
+    rows = [
+        (
+            push.scope,
+            push.key,
+            text(push.key, push.value),
+            author(push),
+            format_time(push.at),
+            format_reason(push.reason),
+        )
+        for push in pushes
+    ]
+    rows += [("default", s.info.key, text(s.info.key, s.info.default), "", "", "") for s in settings]
     return Result(
         data,
         [
-            *(f"{name} = {to_text(value)}" for name, value in values.items()),
+            *(f"{name} = {text(name, value)}" for name, value in values.items()),
             Table(("SCOPE", "KEY", "VALUE", "BY", "TIME", "REASON"), rows),
             notes_table("NOTE", notes),
         ],
     )
+
+
+def _format_overridden(snapshot: FleetSnapshot, scope: str, key: str, text: str) -> str:
+    """Format an item of `InUse.hides`, which is a JSON value followed by its source."""
+    value, separator, source = text.partition(" from ")
+    unquoted = value.strip('"')
+    short = format_value(snapshot, scope, key, unquoted)
+    return format_source(f"{value if short == unquoted else short}{separator}{source}")

@@ -27,11 +27,11 @@ _LENIENT_FORMATS = ("duration", "time", "date-time")
 
 @command(
     "schema",
-    details="Without a SERVICE, show the one of files for `apply`.",
+    details="Without a SERVICE, print the schema of the files that `apply` reads.",
     example="tars-settings schema stt-worker --env",
 )
 @service_argument(default="")
-@option("--env", is_flag=True, help="Print a .env.example with the variables of the workers.")
+@option("--env", is_flag=True, help="Print a .env.example with the service's environment variables.")
 def schema(service: str, env: bool) -> Result:
     """Return a JSON Schema, or a `.env.example` with `--env`."""
     with tars_settings.Fleet() as fleet:
@@ -39,7 +39,7 @@ def schema(service: str, env: bool) -> Result:
         if env and service == ALL:
             snapshot = fleet.snapshot(*snapshot.services())
     if env and not service:
-        raise UsageError("name the service whose variables you want")
+        raise UsageError("--env requires a SERVICE")
     if env:
         return _describe_variables(snapshot, service)
     content = _describe_service(snapshot.schema(service)) if service else _describe_files(snapshot)

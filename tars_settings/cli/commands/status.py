@@ -15,6 +15,8 @@ from tars_settings.cli.output import Result, Table, format_time
 from tars_settings.fleet.fleet import require_snapshot
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import service_of
+from tars_settings.protocol.status import is_frozen
+from tars_settings.text import plural
 
 MAX_LISTED_WORKERS = 20
 """With more workers than this, only those with problems are listed."""
@@ -22,7 +24,7 @@ MAX_LISTED_WORKERS = 20
 
 @command("status", example="tars-settings status")
 @service_argument(default="_all")
-@option("--forget", is_flag=True, help="Forget the workers that are offline.")
+@option("--forget", is_flag=True, help="Remove offline workers from the list.")
 @option("--prometheus", is_flag=True, help="Print metrics for Prometheus.")
 def status(service: str, forget: bool, prometheus: bool) -> Result:
     """Report worker health and temporary overrides. Exits with 1 if there is a problem."""
@@ -38,8 +40,10 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
     is_ok = not (problems or any(worker["problems"] for worker in workers))
     online_count = sum(worker["state"] != "offline" for worker in workers)
     problem_count = sum(bool(worker["problems"]) for worker in workers)
-    rows = [(worker["worker"], _state(worker), note) for worker in workers for note in worker["notes"] or [""]]
-    summary = f"{len(workers)} workers: {online_count} online, {problem_count} with problems."
+    frozen = {worker.name for worker in snapshot.workers(service) if is_frozen(worker.status)}
+    shown = [worker | {"state": "frozen"} if worker["worker"] in frozen else worker for worker in workers]
+    rows = [(worker["worker"], _state(worker), note) for worker in shown for note in worker["notes"] or [""]]
+    summary = f"{plural(len(workers), 'worker')}: {online_count:,} online, {problem_count:,} with problems."
     return Result(
         {"workers": workers, "temporary_values": temporary, "problems": problems},
         [
@@ -47,9 +51,9 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
             *(
                 [Table(("WORKER", "STATE", "NOTE"), rows)]
                 if len(workers) <= MAX_LISTED_WORKERS
-                else _problem_tables(workers)
+                else _problem_tables(shown)
             ),
-            *format_temporary_values(temporary),
+            *format_temporary_values(snapshot, temporary),
         ],
         problems,
         exit_code=0 if is_ok else 1,

@@ -7,8 +7,8 @@ from tars_settings.cli.usage import UsageError
 
 
 @command("ui", example="tars-settings ui")
-@option("--port", metavar="PORT", type=int, default=0, help="The port of the page. 0 chooses a free one.")
-@option("--browser/--no-browser", default=True, help="Open the page in a browser.")
+@option("--port", metavar="PORT", type=int, default=0, help="The port to listen on. [default: a free port]")
+@option("--browser/--no-browser", default=True, help="Open the web UI in a browser.")
 def ui(port: int, browser: bool) -> Result:
     """Serve the web UI until interrupted."""
     from tars_settings.ui.server import serve  # Requires the `ui` extra.

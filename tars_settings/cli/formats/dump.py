@@ -17,6 +17,7 @@ from tars_settings.protocol.merge import Assignment, look_up, merge
 from tars_settings.protocol.names import is_at_or_above, keys_above
 from tars_settings.schema.parsing import parse_value
 from tars_settings.storage.private_files import write_private_file
+from tars_settings.text import plural
 
 Values = Mapping[str, Any]
 
@@ -36,16 +37,14 @@ def save_values(snapshot: FleetSnapshot, scope: str, name: str, *, reveal: bool)
     is_output = is_standard_output(name)
     suffix = ".yaml" if is_output else Path(name).suffix.lower()
     if suffix not in SUFFIXES and not scope:
-        raise StorageError(f"{name} cannot have several services: name one, or end the file's name with .yaml")
+        raise StorageError(f"{name} cannot hold several services: specify one, or use a .yaml file")
     content, notes = {}, []
     for saved in (
         [scope] if scope else sorted(snapshot.scopes())
     ):  # Sorted, because the snapshot's order depends on the current workers.
         values = dict(sorted(keys_to_prune(snapshot.assignments(saved), ()).items()))
         secret = set() if reveal else masked_keys(snapshot, saved, values)
-        notes += [
-            f"{saved} {key} is not in the file, because it is secret, or no worker knows it." for key in sorted(secret)
-        ]
+        notes += [f"{saved} {key} was omitted, because it is secret or no worker defines it." for key in sorted(secret)]
         if scope or len(values) > len(secret):  # Skip groups and workers that no longer have values.
             content[saved] = {key: value for key, value in values.items() if key not in secret}
     if suffix in SUFFIXES:
@@ -57,11 +56,13 @@ def save_values(snapshot: FleetSnapshot, scope: str, name: str, *, reveal: bool)
         text = "".join(write_variable(variable, value) + "\n" for variable, value in variables.items())
         round_trips = parse_dotenv(text) == {variable: _to_text(value) for variable, value in variables.items()}
     if not round_trips:
-        raise StorageError(f"{name} was not written, because it would be read as other values: please report this")
+        raise StorageError(
+            f"{name} was not written, because its values would not read back unchanged: please report this"
+        )
     if is_output:
         return Result(content, text.removesuffix("\n").encode().split(b"\n"), notes)
     write_private_file(Path(name), text.encode())
-    summary = f"{name} has {sum(map(len, content.values()))} values."
+    summary = f"{name} contains {plural(sum(map(len, content.values())), 'value')}."
     return Result({"file": name, "scopes": list(content)}, [summary], notes)
 
 
@@ -93,7 +94,7 @@ def _key_by_variable(snapshot: FleetSnapshot, scope: str, values: Values, *, rev
             fields = {name: other for name, other in {**shown, **values}.items() if is_at_or_above(upper, name)}
             value = look_up(merge(Assignment("", *field, 0, "", "", 0) for field in fields.items()), upper)
         if not variable or value is None or "${" in _literal(value):
-            raise StorageError(f"a .env file cannot express {key}: end the file's name with .yaml")
+            raise StorageError(f"a .env file cannot express {key}: use a .yaml file")
         result[variable] = value
     return result
 
@@ -125,7 +126,7 @@ def _literal(value: Any) -> str:
 def _toml_literal(value: Any) -> str:
     match value:
         case None:
-            raise StorageError("TOML has no null: end the file's name with .yaml")
+            raise StorageError("TOML has no null: use a .yaml file")
         case dict():
             return f"{{{', '.join(f'{_literal(name)} = {_toml_literal(item)}' for name, item in value.items())}}}"
         case list():

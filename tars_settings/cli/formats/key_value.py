@@ -38,14 +38,14 @@ def reject_misplaced_change(service: str, changes: Iterable[str]) -> None:
     if "=" in operator:
         services = [other for other, other_operator, _ in map(split_change, changes) if not other_operator]
         scope = next(iter(services), "SERVICE")
-        raise UsageError(f"the service comes first. Type: tars-settings push {scope} {name}=VALUE", hint="")
+        raise UsageError(f"the service must come first. Run: tars-settings push {scope} {name}=VALUE", hint="")
 
 
 def reject_values(service: str, keys: Iterable[str]) -> None:
     """Raise UsageError if a key for `unset` is written as `KEY=VALUE`."""
     for name, operator, _ in map(split_change, keys):
         if operator.endswith("="):
-            message = f"{name} needs no value here. Write only the name: tars-settings unset {service} {name}"
+            message = f"{name} takes no value here. Pass only the key: tars-settings unset {service} {name}"
             raise UsageError(message, hint="")
 
 
@@ -61,7 +61,7 @@ def parse_changes(snapshot: FleetSnapshot, scope: str, changes: Iterable[tuple[s
     for name, operator, operand in changes:
         key = keys[name]
         if earlier := next((other for other in (*texts, *values) if is_at_or_above(key, other)), None):
-            raise UsageError(f"{earlier} has two values: write only one of them")
+            raise UsageError(f"{earlier} is set twice: pass only one value")
         match operator:
             case "=":
                 texts[key] = operand
@@ -83,7 +83,7 @@ def parse_duration_option(option: str, text: str) -> int:
     try:
         if seconds := math.ceil(parse_duration(text)):
             return seconds
-        raise ValueError("the time must be longer than 0 s")
+        raise ValueError("the duration must be greater than zero")
     except ValueError as error:
         raise UsageError(f"{option}: {error}") from None
 
@@ -93,7 +93,7 @@ def _parse_json(name: str, text: str) -> Any:
         return json.loads(text)
     except (ValueError, RecursionError):
         raise UsageError(
-            f"{name}:={text} is not JSON. Write for example {name}:=null, or {name}=TEXT for a text"
+            f"{name}:={text} is not valid JSON. Use JSON such as {name}:=null, or {name}=TEXT for a string"
         ) from None
 
 
@@ -102,6 +102,6 @@ def _prompt_for_secret(snapshot: FleetSnapshot, scope: str, name: str) -> str:
     if not is_interactive():
         key = name.rstrip(":")
         is_known = any(snapshot.schema(scope).find(key))
-        hint = f"Write {key}=VALUE, or {key}@FILE for a text in a file." if is_known else None
+        hint = f"Use {key}=VALUE, or {key}@FILE to read the value from a file." if is_known else None
         raise UsageError(f"{name} has no value", hint=hint, positional=name)
     return prompt_hidden(f"Value of {name} for {scope} (hidden): ")

@@ -47,7 +47,7 @@ def read_value_file(snapshot: FleetSnapshot, scope: str, name: str) -> dict[str,
         duplicates: list[str] = []
         content = _parse(name, partial(_PARSERS[suffix], duplicates), text)
         for key in duplicates:  # Only a warning, for backward compatibility.
-            warn(f"{name} has {key} twice: the last value counts")
+            warn(f"{name} has {key} twice: using the last value")
         values = read_values(snapshot, scope, content)
     else:
         content = _parse(name, lambda text: snapshot.parse(scope, _read_variables(snapshot, schema, scope, text)), text)
@@ -55,7 +55,7 @@ def read_value_file(snapshot: FleetSnapshot, scope: str, name: str) -> dict[str,
     # The file may be shared by several services, or be older than the settings class.
     skipped = [key for key in values if schema.properties and not any(not part.local for part in schema.find(key))]
     if skipped:
-        warn(f"Left out, because the fleet sets no such settings of {scope}: {', '.join(skipped)}")
+        warn(f"Skipped settings of {scope} that are unknown or local-only: {', '.join(skipped)}")
     return {key: value for key, value in values.items() if key not in skipped}
 
 
@@ -69,7 +69,7 @@ def read_object_file(name: str) -> dict[str, Any]:
     duplicates: list[str] = []
     content = _parse(name, partial(_PARSERS[suffix], duplicates), text)
     if duplicates:
-        raise StorageError(f"{name} has {duplicates[0]} twice: remove one of them, or join them")
+        raise StorageError(f"{name} has {duplicates[0]} twice: remove one, or merge them")
     return content
 
 
@@ -91,7 +91,7 @@ def _parse(name: str, parser: Callable[[str], Any], text: str) -> dict[str, Any]
         reason = "it is nested too deeply" if isinstance(error, RecursionError) else error
         raise StorageError(f"{name} cannot be read: {reason}") from None
     if not isinstance(content, dict):
-        raise StorageError(f"{name} does not contain keys with values")
+        raise StorageError(f"{name} does not contain a mapping of keys to values")
     content.pop("$schema", None)  # Only editors use it.
     return content
 
@@ -114,9 +114,11 @@ def _read_variables(snapshot: FleetSnapshot, schema: Schema, scope: str, content
         if unclear := snapshot.find_ambiguous(scope, texts):
             raise ValueError(f"{unclear[0]} Remove its lines, and push the key itself")
         if skipped:
-            warn(f"Left out, because {scope} has no such settings: {', '.join(skipped)}")
+            warn(f"Skipped variables that match no setting of {scope}: {', '.join(skipped)}")
     elif unclear := [name for name in texts if name != name.lower()]:
-        raise ValueError(f"no worker has reported which setting {unclear[0]} sets: start one, or write the key itself")
+        raise ValueError(
+            f"no worker has reported which setting {unclear[0]} sets: start a worker, or use the setting's key"
+        )
     for key, text in texts.items():
         if variable := _VARIABLE.search(text):
             raise ValueError(f"{key} contains {variable[0]}, and no line above sets it")
@@ -137,7 +139,7 @@ def parse_dotenv(content: str) -> dict[str, str]:
     for line in parse_stream(StringIO(content, newline=None)):
         if line.error or (line.key and line.value is None and not line.key.isidentifier()):
             number = line.original.line + len(line.original.string) - len(line.original.string.lstrip("\n"))
-            raise ValueError(f"line {number} is not NAME=VALUE, or has a quotation mark too much or too little")
+            raise ValueError(f"line {number}: expected NAME=VALUE (check for unbalanced quotes)")
         if line.key:
             texts[line.key] = line.value and _VARIABLE.sub(expand, line.value)
     return {name: text for name, text in texts.items() if text is not None}
@@ -203,7 +205,7 @@ def _parse_yaml(duplicates: list[str], text: str) -> Any:
         reason = re.sub("(alias|handle|tag) '.*", r"\1", problem)
         raise ValueError(f"{place} is not valid YAML: {reason}") from None
     if _count(documents, {}) > MAX_FILE_VALUES:
-        raise ValueError(f"its anchors stand for more than {MAX_FILE_VALUES} values")
+        raise ValueError(f"its anchors expand to more than {MAX_FILE_VALUES} values")
     if not all(isinstance(content, dict) for content in documents):
         return documents
     duplicates.extend(_find_duplicates(chain(*documents)))

@@ -7,10 +7,10 @@ from tars_settings.cli.output import Result
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 
 METRICS = {
-    "fleet_problems": "Problems of the broker or of the messages of the fleet",
+    "fleet_problems": "Number of problems with the broker or the fleet's messages",
     "worker_online": "Whether a worker is connected to the broker",
-    "worker_problems": "Problems of a worker, such as refused values, old values, and what its program reports",
-    "worker_forged_messages": "Forged or damaged messages that a worker has received, rounded down to a power of two",
+    "worker_problems": "Number of problems on a worker, such as rejected or stale values and failed health checks",
+    "worker_forged_messages": "Forged or corrupt messages that a worker has received, rounded down to a power of two",
     "push_timestamp_seconds": "Time of the last push to a service, a group or a worker",
 }
 """The help text by metric name, without the `tars_settings_` prefix. No metric exposes a setting's value."""

@@ -23,8 +23,8 @@ def find_order_problems(store: JournalStore) -> list[str]:
     """Return a message for each order inversion, up to `MAX_PROBLEMS`."""
     pairs = (pair for scope in sorted(store.scopes) for pair in _find_inversions(store.assignments([scope], ended=())))
     return [
-        f"push {winner.epoch} to {winner.scope}, of {_format_time(winner)}, has replaced the later push {loser.epoch}, "
-        f"of {_format_time(loser)}: push {loser.key} again to choose its value"
+        f"revision {winner.epoch} of {winner.scope} ({_format_time(winner)}) has replaced the later revision "
+        f"{loser.epoch} ({_format_time(loser)}): push {loser.key} again to choose its value"
         for winner, loser in islice(pairs, MAX_PROBLEMS)
     ]
 

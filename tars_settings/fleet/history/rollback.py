@@ -57,16 +57,16 @@ class RollbackPlanner:
         renamed = rename(self.assignments, self.aliases)
         push = [assignment for assignment in renamed if assignment.epoch == epoch]
         if not push:
-            raise PushError(f"push {epoch} to {self.scope} has no effect, because its writer was removed")
+            raise PushError(f"revision {epoch} of {self.scope} has no effect, because its operator was removed")
         assignments = list(_without_repetitions(renamed, push))
         current = [assignment for assignment in effective(assignments) if assignment.epoch == epoch]
         if not current:
-            raise PushError(f"later pushes have replaced all values of push {epoch} to {self.scope}")
+            raise PushError(f"later pushes have replaced all values of revision {epoch} of {self.scope}")
         if current[0].for_s and ends_at(current[0]) < self.now_unix_s:
-            raise PushError(f"the values of push {epoch} to {self.scope} have ended already")
+            raise PushError(f"revision {epoch} of {self.scope} has already expired")
         if current[0].for_s:
             return self._as_pushed(Changes(*split_assignments(current), undo_marker(epoch), CANCEL_TTL_S), epoch)
-        self._require_complete(epoch - 1, f"before push {epoch}")
+        self._require_complete(epoch - 1, f"before revision {epoch}")
         others = [assignment for assignment in assignments if assignment.epoch != epoch]
         changes = changes_to_restore(others, {assignment.key for assignment in current}, undo_marker(epoch))
         return self._as_pushed(changes, epoch)
@@ -75,7 +75,7 @@ class RollbackPlanner:
         """Restore the state after a push. Revision 0 is the state before the first push."""
         if epoch:
             self._require_listed(epoch)
-        self._require_complete(epoch, f"after push {epoch}")
+        self._require_complete(epoch, f"after revision {epoch}")
         renamed = rename(self.assignments, self.aliases)
         earlier = [assignment for assignment in renamed if assignment.epoch <= epoch]
         later_keys = {assignment.key for assignment in renamed if assignment.epoch > epoch}
@@ -94,7 +94,7 @@ class RollbackPlanner:
     def _require_listed(self, epoch: int) -> None:
         if all(push.epoch != epoch for push in self.history):
             raise PushError(
-                f"there is no push {epoch} to {self.scope}, or it is no longer known",
+                f"revision {epoch} of {self.scope} does not exist, or is no longer in the history",
                 f"`tars-settings history {self.scope}` lists them",
                 separator=". ",
             )
@@ -103,7 +103,7 @@ class RollbackPlanner:
         if not self.is_complete_at(epoch):
             raise PushError(
                 f"the values of {self.scope} {moment} are no longer known on this host. "
-                "Import the export of a host that has them, or push the values that you want"
+                "Import an export from a host that has them, or push the values that you want"
             )
 
 

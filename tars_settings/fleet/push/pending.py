@@ -20,6 +20,7 @@ from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import undo_marker
+from tars_settings.protocol.status import is_frozen
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 
 REPUBLISH_AFTER_S = 3.0
@@ -70,7 +71,7 @@ class PendingPush:
                 if self._is_message_too_large():
                     write_journal(self._observer, self._signer, self._scope, ())
             raise PushError(
-                f"taken back, because another host with your writer key pushed at the same moment: {error.message}",
+                f"rolled back, because another host pushed concurrently with your writer key: {error.message}",
                 error.hint,
                 separator=error.separator,
             ) from None
@@ -115,14 +116,15 @@ class PendingPush:
             except BrokerError as error:
                 self._revert()
                 raise BrokerError(
-                    f"push {self._delta.epoch} may be in force: {error}",
-                    f"To take it back, type `tars-settings rollback {self._scope} {self._delta.epoch}`",
+                    f"revision {self._delta.epoch} may be in effect: {error}",
+                    f"To roll back, run `tars-settings rollback {self._scope} {self._delta.epoch}`",
                     separator=". ",
                 ) from None
             result = self.result()
         if not result.is_stored and result.applied:
             raise BrokerError(
-                f"the broker has lost push {self._delta.epoch}, but it stays in force: workers use it, and give it back"
+                f"the broker lost revision {self._delta.epoch}, but it stays in effect: "
+                "workers applied it and will republish it"
             )
         if not result.is_stored and self._previous is not None:
             self._revert()
@@ -170,17 +172,19 @@ class PendingPush:
         is_lost = not journals and store.payload(self._topic) != self._previous
         replaced = tuple(a for a in assignments if self._is_replacement(a, is_lost=is_lost))
         late = [
-            Note(worker.name, "refused", message="its clock says that the time of these values is over")
+            Note(worker.name, "refused", message="the values have already expired according to its clock")
             for worker in answered
             if self._expired_early(worker.status.at)
         ]
+        absent = offline - left - names
         return PushResult(
             self._scope,
             self._delta.epoch,
             is_stored=is_on_broker and bool(journals or replaced),
             # A push that is in no journal was superseded entirely, so no worker will acknowledge it.
             waiting=tuple(worker.name for worker in online if journals and worker.name not in names),
-            offline=tuple(sorted(offline - left - names)),
+            offline=tuple(sorted(absent)),
+            frozen=tuple(sorted(w.name for w in workers if w.name in absent and is_frozen(w.status))),
             left=tuple(sorted(left)),
             replaced=replaced,
             conflicts=tuple(dict.fromkeys(a.writer for a in assignments if self._is_conflict(a))),

@@ -36,9 +36,9 @@ def prepare_delta(
         raise PushError("there is nothing to change")
     if not isinstance(changes.for_s, int) or changes.for_s < 0:
         raise PushError(f"invalid TTL {changes.for_s!r}: expected an integer number of seconds, or 0 for no expiry")
-    for name, text in {"reason": changes.reason, "name of the person": by}.items():
+    for name, text in {"reason": changes.reason, "user name": by}.items():
         if len(text) > MAX_REASON_LENGTH:
-            raise PushError(f"the {name} has {len(text)} characters: write at most {MAX_REASON_LENGTH}")
+            raise PushError(f"the {name} has {len(text)} characters: the limit is {MAX_REASON_LENGTH}")
     values = {key: encode_value(key, value) for key, value in values.items()}
     removed = tuple(
         dict.fromkeys((*unset, *tombstones(values, unset, snapshot.pushes.store.stored_assignments(scope))))
@@ -68,7 +68,7 @@ def why_entries_unsupported(scope: str, keys: Iterable[str], workers: Iterable[W
     entries = list(filter(is_entry, keys))
     if not entries:
         return ""
-    reasons = [f"{worker.name} has an earlier release" for worker in workers if not worker.status.entries]
+    reasons = [f"{worker.name} runs an older version" for worker in workers if not worker.status.entries]
     reasons += [f"{key} is too long" for key in entries if not is_key(to_journal_key(key))]
     if writer and not writer.may_set(scope, ENTRY):  # Older versions would ignore the whole push.
         reasons.append("your writer key may only change some settings")

@@ -137,8 +137,8 @@ class Publisher:
         pushes = self._observer.snapshot().pushes
         if expect_epoch not in (None, last := pushes.last_epoch(scope)):
             raise ConflictError(
-                f"the last push to {scope} has number {last}, not {expect_epoch}",
-                f"Look at the changes with `tars-settings history {scope}`",
+                f"the latest revision of {scope} is {last}, not {expect_epoch}",
+                f"Review the changes with `tars-settings history {scope}`",
                 separator=". ",
             )
         if seen_epoch is None:
@@ -150,7 +150,7 @@ class Publisher:
                 changes[author(value)].append(value.key)
         if changes:
             names = " and ".join(f"{name} has changed {', '.join(changed)}" for name, changed in changes.items())
-            raise ConflictError(f"{names} of {scope} since you looked at it. Nothing was pushed")
+            raise ConflictError(f"{names} of {scope} since you loaded it. Nothing was pushed")
 
     def _catch_up(self, has_arrived: Callable[[], object], topics: Iterable[str] = ()) -> None:
         """Catch up on *topics* (default: all), then wait a grace period for *has_arrived* to become true.

@@ -11,7 +11,7 @@ from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, KeySet, overlap
-from tars_settings.text import author
+from tars_settings.text import author, plural
 
 NOTE_KINDS = ("refused", "hidden", "unknown", "stronger", "restart")
 """The reasons why a worker does not use a value yet. Each is a `Note.kind` and a field of `PushResult`."""
@@ -42,7 +42,7 @@ class PushResult(Struct, frozen=True):
     waiting: tuple[str, ...] = ()
     """Online workers that have not acknowledged yet."""
     offline: tuple[str, ...] = ()
-    """Workers that will receive the values when they reconnect."""
+    """Disconnected workers. They receive the values when they reconnect, unless they are also in `frozen`."""
     replaced: tuple[Assignment, ...] = ()
     """Values from newer pushes that supersede these."""
     conflicts: tuple[str, ...] = ()
@@ -66,6 +66,8 @@ class PushResult(Struct, frozen=True):
     """Temporary values that this push cancelled early. They do not come back when this push expires."""
     undeclared: tuple[str, ...] = ()
     """New keys that are masked because their names look secret, although they are declared as `str`."""
+    frozen: tuple[str, ...] = ()
+    """The workers in `offline` that run with `TARS_SETTINGS_FOLLOW=no`, and so receive no live updates."""
 
     @property
     def is_complete(self) -> bool:
@@ -81,7 +83,9 @@ class PushResult(Struct, frozen=True):
     def notes(self) -> list[Note]:
         """One note for each reason why a worker does not use a value yet."""
         answers = [Note(a.worker, kind, a.key, a.message) for kind in NOTE_KINDS for a in getattr(self, kind)]
-        return answers + [Note(name, kind) for kind in ("left", "waiting", "offline") for name in getattr(self, kind)]
+        answers += [Note(name, kind) for kind in ("left", "waiting") for name in getattr(self, kind)]
+        frozen = set(self.frozen)
+        return answers + [Note(name, "frozen" if name in frozen else "offline") for name in self.offline]
 
     @property
     def online(self) -> set[str]:
@@ -90,28 +94,28 @@ class PushResult(Struct, frozen=True):
 
     @property
     def summary(self) -> str:
-        """How many workers applied the push, such as `2 of 3 workers use it`."""
+        """How many workers applied the push, such as `2 of 3 workers applied it`."""
         if not self.online:
             return "no worker is online"
         later = len({answer.worker for answer in self.restart})
-        part = f", {later} of them after a restart" if later else ""
-        return f"{len(self.applied):,} of {len(self.online):,} workers use it{part}"
+        part = f", {later} pending a restart" if later else ""
+        return f"{len(self.applied):,} of {plural(len(self.online), 'worker')} applied it{part}"
 
     @property
     def warnings(self) -> tuple[str, ...]:
         """Warnings about other pushes, undeclared secrets, and a push that cannot be rolled back."""
         texts = [f"A newer push by {author(a)} sets {a.key}, so that value applies." for a in self.replaced]
-        texts += [f"{writer} pushed at the same moment. Check which values apply." for writer in self.conflicts]
-        texts += [f"This has ended the value of {a.key} that {author(a)} had pushed for some time." for a in self.ended]
+        texts += [f"{writer} pushed concurrently. Check which values took effect." for writer in self.conflicts]
+        texts += [f"This push cancelled the temporary override of {a.key} by {author(a)}." for a in self.ended]
         if self.undeclared:
             texts.append(
-                f"The name of {', '.join(self.undeclared)} sounds like a secret, so it is masked. In its class, write "
-                'SecretStr, or json_schema_extra={"secret": False} if it is none.'
+                f"The name of {', '.join(self.undeclared)} looks like a secret, so it is masked. Declare it as "
+                'SecretStr, or json_schema_extra={"secret": False} if it is not secret.'
             )
         if self.is_final:
             texts.append(
-                "The message had no room for the former values, so this push cannot be taken back. "
-                "A worker that refuses a value uses its default."
+                "The previous values did not fit in the message, so this push cannot be rolled back. "
+                "A worker that rejects a value falls back to its default."
             )
         return tuple(texts)
 

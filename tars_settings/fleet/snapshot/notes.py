@@ -10,35 +10,36 @@ from msgspec import Struct
 
 from tars_settings.fleet.snapshot.workers import Worker, has_received
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.status import Status
+from tars_settings.protocol.status import FROZEN_MESSAGE, Status
 from tars_settings.protocol.store import JournalStore
 
 GRACE_PERIOD_S = 10
 """How long a push may take to reach a worker before the delay counts as a problem."""
 
 PROBLEMS = {
-    "silent": "has not reported for more than 25 minutes, as if it had lost its power, or as if a clock was wrong",
-    "refused": "refuses {key}: {message}",
+    "silent": "has not reported for more than 25 minutes: check for a power loss or clock skew",
+    "refused": "rejects {key}: {message}",
     "reported": "{message}",
     "new": "needs a value for {key}, which is new and has no default",
     "old key": "has an old fleet key: set TARS_SETTINGS_FLEET_KEY to the new one, and restart it",
-    "catching up": "is still comparing its values with those on the broker",
-    "late": "has not received the newest values yet",
-    "left": "was online before the push, and is offline now",
+    "catching up": "is still syncing with the broker",
+    "late": "has not received the latest revision yet",
+    "left": "went offline before acknowledging the push",
     "restarted": "has restarted",
 }
 """Message templates, by kind, for notes that need an operator's attention."""
 REMARKS = {
-    "hidden": "keeps its own {key}, which {variable} sets{message}",
+    "hidden": "overrides {key}: {variable} sets it{message}",
     "stronger": "keeps {key} = {message}",
-    "own value": "has a value of its own for {key}, which stays in force there",
-    "own entries": "has entries of its own in {key}: of two with the same name, these apply there",
-    "still refused": "refuses {key} also now: {message}",
-    "forged": "has received {message} or more forged or damaged messages: find out who can write to the broker",
+    "own value": "has an override for {key}, which stays in effect",
+    "own entries": "has its own entries in {key}, which override entries with the same name",
+    "still refused": "already rejects {key}: {message}",
+    "forged": "has received {message} or more forged or corrupt messages: find out who can write to the broker",
     "unknown": "has no setting {key}",
-    "restart": "uses the new {key} after a restart",
-    "waiting": "has not answered yet",
-    "offline": "is offline, and gets it later",
+    "restart": "needs a restart to apply {key}",
+    "waiting": "has not acknowledged yet",
+    "frozen": "is frozen by TARS_SETTINGS_FOLLOW, and receives no live updates",
+    "offline": "is offline, and will apply it when it reconnects",
 }
 """Message templates, by kind, for informational notes, such as why a healthy worker does not apply a value."""
 
@@ -82,7 +83,8 @@ def status_notes(worker: Worker) -> Iterator[Note]:
     if worker.is_silent:
         yield Note(name, "silent")
     yield from (Note(name, "refused", r.key, r.message, r.scope, r.epoch) for r in status.refused)
-    yield from (Note(name, "reported", message=text) for text in status.problems)
+    for text in status.problems:
+        yield Note(name, "reported", message=REMARKS["frozen"] if text == FROZEN_MESSAGE else text)
     for kind in ("hidden", "unknown", "restart"):
         yield from (Note(name, kind, key) for key in getattr(status, kind))
     if status.forged:

@@ -17,6 +17,7 @@ from tars_settings.protocol.status import hash_schema
 from tars_settings.schema.lookup import find_keys, suggest
 from tars_settings.schema.model import Schema, SettingInfo, mask_defaults, parse_schema, parse_setting_infos
 from tars_settings.schema.validation import validation_error
+from tars_settings.text import plural
 
 MAX_ERRORS = 10
 
@@ -100,7 +101,7 @@ class ScopeSchema:
         for key, value in values.items():
             text = msgspec.json.encode(value).decode()
             if MASK in text and (other := msgspec.json.decode(text.replace(MASK, "x"))) != self.mask({key: other})[key]:
-                raise PushError(f"the asterisks only hide the value of {key}: write the value itself")
+                raise PushError(f"the value of {key} is masked: enter the real value")
 
     def find_ambiguous(self, keys: Iterable[str]) -> Iterator[str]:
         """Yield a warning for each key that refers to different settings in two classes of one application."""
@@ -175,7 +176,7 @@ class ScopeSchema:
             for key, value in values.items()
         )
         errors = list(dict.fromkeys(f"{key} {error}" for key, error in found if error))
-        more = [f"and {len(errors) - MAX_ERRORS} more errors"] if len(errors) > MAX_ERRORS else []
+        more = [f"and {plural(len(errors) - MAX_ERRORS, 'more error')}"] if len(errors) > MAX_ERRORS else []
         return "; ".join([*errors[:MAX_ERRORS], *more])
 
 

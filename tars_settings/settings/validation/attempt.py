@@ -97,12 +97,12 @@ class Attempt(Generic[S]):
     def _hint_for(self, problem: _Problem) -> str:
         """Return a hint that identifies the push behind a problem, or explains how to set a missing value."""
         if causes := self._causes_of(problem):
-            return f" (push {causes[-1].epoch} to {causes[-1].scope})"
+            return f" (revision {causes[-1].epoch} of {causes[-1].scope})"
         model = type(self.settings)
         service, names = model.model_config.get("service"), variables(model, problem.key)
         if not (problem.is_missing and service and names):
             return ""
-        return f": set {names[0]}, or type `tars-settings push {service} {problem.key}=...`"
+        return f": set {names[0]}, or run `tars-settings push {service} {problem.key}=...`"
 
     @property
     def missing(self) -> list[str]:
@@ -234,5 +234,5 @@ def _validate(
     except KeyboardInterrupt:
         raise
     except BaseException as error:  # such as SystemExit, or a panic in a Rust extension
-        return RuntimeError(f"a validator ended the program: {error!r}")
+        return RuntimeError(f"a validator tried to exit the process: {error!r}")
     return None

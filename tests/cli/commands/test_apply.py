@@ -36,7 +36,7 @@ def test_only_differences_are_pushed_and_the_weakest_scope_comes_first(ann: Pers
     ]
     text = ann.type("apply", file, "--reason", "commit 4f2a")
     epoch = ann.read("history", "stt-worker")[0]["epoch"]
-    assert text.index(f"Push {epoch} to stt-worker:") < text.index("Push 1 to stt-worker@berlin:")
+    assert text.index(f"Revision {epoch} of stt-worker:") < text.index("Revision 1 of stt-worker@berlin:")
     assert kitchen.current == SttSettings(silence_s=2, vad_threshold=0.7, audio={"gain": 2, "device": "usb"})
     assert "Nothing to do" in ann.type("apply", file)
     assert ann.read("apply", file, "--dry-run") == []
@@ -65,7 +65,7 @@ def test_a_refused_value_stops_it_until_it_is_corrected(ann: Person, join: Join,
     assert "Error: stopped after stt-worker" in ann.type("apply", file, "--yes", exit_code=1)
     assert ann.read("history", "stt-worker@berlin") == []
     text = ann.type("apply", file, "--yes", exit_code=1)
-    assert "Push 1 to stt-worker@berlin: 1 of 1 workers use it." in text
+    assert "Revision 1 of stt-worker@berlin: 1 of 1 worker applied it." in text
     assert "stt-worker@attic  refuses vad_threshold" in text
 
 

@@ -79,8 +79,8 @@ def test_damaged_lines_of_a_backup_are_named(tars_fleet: InMemoryFleet, tmp_path
     lines = tars_fleet.export()
     (tmp_path / "backup").write_bytes(b"\n".join([*lines, lines[0][:99]]).decode().encode("latin-1"))
     assert Person("bob", tmp_path).read("import", tmp_path / "backup", exit_code=3)["problems"] == [
-        "line 2, of app, was changed after the export, so it was left out: use a copy",
-        "line 4 is not part of an export of tars-settings",
+        "line 2, of app, was modified after the export and was skipped: use another copy",
+        "line 4 is not part of a tars-settings export",
     ]
 
 

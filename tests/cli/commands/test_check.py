@@ -55,7 +55,7 @@ def test_a_release_that_accepts_everything_is_fine(check: Check) -> None:
 
 def test_a_value_that_a_worker_would_refuse_is_named(check: Check) -> None:
     output = check(LOWER, 1)
-    assert "stt-worker@kitchen  refuses silence_s: Input should be less than or equal to 5" in output
+    assert "stt-worker@kitchen  rejects silence_s: Input should be less than or equal to 5" in output
     assert "porch" not in output
 
 
@@ -64,7 +64,7 @@ def test_a_value_that_workers_refuse_already_is_no_fault_of_the_release(check: C
     ann.type("push", "stt-worker@porch", "silence_s=11", "--yes", exit_code=1)
     output = check("    vad_threshold: float = 0.5\n    silence_s: float = Field(default=1, le=10)\n")
     assert "OLD PROBLEM" in output
-    assert "stt-worker@porch  refuses silence_s also now: Input should be less than or equal to 10" in output
+    assert "stt-worker@porch  already rejects silence_s: Input should be less than or equal to 10" in output
 
 
 @pytest.mark.in_memory
@@ -83,7 +83,7 @@ def test_a_rule_for_several_settings_is_checked(check: Check) -> None:
             raise ValueError("nobody is heard")
         return self
 """
-    assert "stt-worker@kitchen  refuses the whole push: nobody is heard" in check(SAME + rule, 1)
+    assert "stt-worker@kitchen  rejects the whole push: nobody is heard" in check(SAME + rule, 1)
 
 
 @pytest.mark.in_memory
@@ -143,7 +143,7 @@ def test_secrets_stay_secret(check: Check, ann: Person) -> None:
 @pytest.mark.parametrize(
     ("path", "message"),
     [
-        ("next_app", "next_app is not a class: write MODULE:CLASS, such as app.config:Stt"),
+        ("next_app", "next_app is not a class: expected MODULE:CLASS, such as app.config:Stt"),
         ("next_app:Old", "next_app:Old cannot be loaded: AttributeError"),
         ("broken:Next", "broken:Next cannot be loaded: ZeroDivisionError: division by zero"),
         ("os:path", "os:path is not a tars_settings.Settings class"),

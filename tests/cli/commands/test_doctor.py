@@ -33,12 +33,12 @@ def test_a_working_fleet_has_no_problems(ann: Person, join: Join, broker: Mosqui
         "ok       environment: TARS_SETTINGS_BROKER and TARS_SETTINGS_FLEET_KEY are set",
         f"ok       local files: only you can use {ann.state_dir}",
         f"ok       broker: {broker.url} answers",
-        "ok       broker: it keeps journals",
-        "ok       broker: it keeps status",
-        "ok       broker: it keeps schemas",
-        "ok       fleet: its list of writers is valid, and it has reports of 1 worker(s)",
+        "ok       broker: it retains journals",
+        "ok       broker: it retains status",
+        "ok       broker: it retains schemas",
+        "ok       fleet: the trust document is valid, 1 worker known",
         "ok       writer key: you are operator and may change: *",
-        "ok       clock: no message comes from the future",
+        "ok       clock: no clock skew detected",
     ]
     assert "doctor" not in "".join(broker.retained()), "what it wrote to the broker is gone"
 
@@ -126,12 +126,12 @@ def test_what_the_members_of_the_fleet_complain_about_is_listed(
     invent_worker(ann.fleet, broker, "cellar", Status("degraded", problems=("the disk is full",)))
     assert find_problems(ann) == [
         "fleet: a topic is damaged",
-        "stt-worker@attic: the connection was lost. If it will not come back, type `tars-settings status --forget`",
+        "stt-worker@attic: the connection was lost. If it will not come back, run `tars-settings status --forget`",
         "stt-worker@cellar: the disk is full",
     ]
     assert re.search("stt-worker@cellar +degraded +the disk is full", ann.type("status", exit_code=1))
     monkeypatch.setattr(doctor, "MAX_WORKER_PROBLEMS", 1)
-    assert find_problems(ann)[2:] == ["fleet: workers have 1 more problems: type `tars-settings status`"]
+    assert find_problems(ann)[2:] == ["fleet: workers have 1 more problems: run `tars-settings status`"]
 
 
 def test_a_broker_that_saves_nothing_is_found(ann: Person, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -62,7 +62,7 @@ def edit(change: Callable[..., Any], tmp_path: Path, monkeypatch: pytest.MonkeyP
 def test_removing_the_comment_signs_changes_no_value(edit: Callable[..., Any]) -> None:
     changes, output = edit(r"text = re.sub('(?m)^# ([a-z_.]+ = )', r'\1', text)")
     assert changes == {}
-    assert "1 of 1 workers use it" in output
+    assert "1 of 1 worker applied it" in output
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
@@ -126,7 +126,7 @@ def test_edit_changes_only_the_entries_that_a_person_changed(
         ("text = sesame # the new one", "text is not clear: write a comment above its line"),
         ("text = 'sesame'", """and a text with ' or # as "it's #1\""""),
         ('words = ["a"] # b', "words is not clear: write a comment above its line"),
-        ('text = "sesame', "text does not end with a quotation mark"),
+        ('text = "sesame', "text is missing its closing quote"),
         ("texts = a", "app has no setting texts. Did you mean text?"),
     ],
 )
@@ -151,7 +151,7 @@ def test_two_lines_for_one_setting_are_rejected_and_the_text_is_kept(
     changes, output = edit(f"text += {lines!r}", exit_code=1)
     assert changes == {}
     assert f"'{key}' is set on more than one line" in output
-    kept = Path(output.splitlines()[-1].removeprefix("Your text is in "))
+    kept = Path(output.splitlines()[-1].removeprefix("Your edits are saved in "))
     assert lines in kept.read_text("utf-8")
     rmtree(kept.parent)
 
@@ -194,8 +194,8 @@ def test_edit_pushes_what_was_changed(ann: Person, join: Join, tmp_path: Path) -
 @pytest.mark.parametrize(
     ("substitution", "error"),
     [
-        ("s/# api_key/api_key/", "the asterisks only hide the value of api_key: write the value itself"),
-        ("s/^silence_s = .*/silence_s: 3/", "the line `silence_s: 3` has no equals sign: write KEY = VALUE"),
+        ("s/# api_key/api_key/", "the value of api_key is masked: enter the real value"),
+        ("s/^silence_s = .*/silence_s: 3/", "the line `silence_s: 3` has no equals sign: expected KEY = VALUE"),
         ("s/^silence_s = .*/silence_s = 30/", "silence_s must be at most 10, not '30'"),
     ],
 )
@@ -208,7 +208,7 @@ def test_edit_explains_an_error_once_and_pushes_nothing(
     use_editor(ann, tmp_path, substitution)
     first, second, last = ann.type("edit", "stt-worker", exit_code=1).splitlines()
     assert (first, second) == (f"Error: {error}", "Error: Nothing was changed.")
-    lost = Path(last.removeprefix("Your text is in "))
+    lost = Path(last.removeprefix("Your edits are saved in "))
     assert "# Settings of stt-worker" in lost.read_text(), "nothing that a person has typed is lost"
     rmtree(lost.parent)
     assert kitchen.current.silence_s == 2

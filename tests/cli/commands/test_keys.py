@@ -71,7 +71,7 @@ def test_workers_do_not_get_the_password_of_the_operator(tmp_path: Path) -> None
         for command in (["init", broker.url], ["keys", "worker", "_all"]):
             output = ann.type(*command)
             assert "sesame" not in output
-            (note,) = [line for line in output.splitlines() if "Add the user and password of the workers to it" in line]
+            (note,) = [line for line in output.splitlines() if "Add the workers' username and password" in line]
             assert "TARS_SETTINGS" not in note  # because people select the variables with grep
         assert names(ann) == ["operator"]
 
@@ -85,7 +85,7 @@ def test_the_variables_for_all_workers_can_be_shown_again(ann: Person) -> None:
 
 def test_a_second_init_changes_nothing(ann: Person, broker: Mosquitto, tmp_path: Path) -> None:
     """O9."""
-    assert "this host has a fleet already" in ann.type("init", broker.url, exit_code=3)
+    assert "this host already has a fleet" in ann.type("init", broker.url, exit_code=3)
     bob = Person("bob", tmp_path)
     assert "another fleet uses system/config/_trust" in bob.type("init", broker.url, exit_code=3)
     assert "not set" in bob.type("list", exit_code=3)
@@ -96,7 +96,7 @@ def test_init_does_not_replace_the_root_key_of_another_fleet(broker: Mosquitto, 
     ann = Person("ann", tmp_path)
     ann.state_dir.mkdir(mode=0o700)
     (ann.state_dir / "root.key").write_text("of a release before 0.1.0")
-    assert "this host has a fleet already" in ann.type("init", broker.url, exit_code=3)
+    assert "this host already has a fleet" in ann.type("init", broker.url, exit_code=3)
     assert (ann.state_dir / "root.key").read_text() == "of a release before 0.1.0"
 
 
@@ -132,7 +132,7 @@ def test_a_colleague_can_push_after_their_key_was_added(ann: Person, join: Join,
     refusal: list[str] = []  # No worker answers him, so he does not wait for an answer.
     assert_fast(lambda: refusal.append(bob.type("push", "stt-worker", "silence_s=2", exit_code=1)), 5)
     assert "bob may not set silence_s" in refusal[0]
-    assert "You can change settings already" in bob.type("keys", "new")
+    assert "You can already change settings" in bob.type("keys", "new")
 
 
 def test_somebody_who_may_only_change_a_dict_pushes_all_of_it(ann: Person, join: Join, tmp_path: Path) -> None:
@@ -185,7 +185,7 @@ def test_settings_stay_when_a_colleague_leaves(ann: Person, bob: Person, join: J
     assert ann.read("keys", "remove", "bob") == {"name": "bob", "changed": []}
     assert names(ann) == ["operator"]
     assert kitchen.current.vad_threshold == 0.6
-    assert "Type `tars-settings keys new`" in bob.type("push", "stt-worker", "vad_threshold=0.1", exit_code=1)
+    assert "Run `tars-settings keys new`" in bob.type("push", "stt-worker", "vad_threshold=0.1", exit_code=1)
 
 
 def test_workers_that_can_lose_values_are_named_before_a_colleague_or_a_key_is_removed(
@@ -198,7 +198,7 @@ def test_workers_that_can_lose_values_are_named_before_a_colleague_or_a_key_is_r
     shown = ann.type_on_terminal("keys", "remove", "bob", answers={"Remove bob now?": "n"})
     assert "Nothing was changed" in shown
     for output in (shown, ann.type("keys", "rotate", "read")):
-        assert "have not been online since the broker lost their last reports: stt-worker@kitchen\n" in output
+        assert "have not been online since the broker lost their status: stt-worker@kitchen\n" in output
     assert names(ann) == ["operator", "bob"]
 
 
@@ -298,7 +298,7 @@ def test_the_only_operator_can_lose_her_computer_without_losing_a_value(
     assert names(new_computer) == ["anna"]
     pushes = new_computer.read("history", "stt-worker", "--by", "operator")
     assert [push["epoch"] for push in pushes] == [stolen, own]
-    assert "ann (operator), signed again by anna" in new_computer.type("history", "stt-worker")
+    assert "ann (operator), re-signed by anna" in new_computer.type("history", "stt-worker")
     assert len(new_computer.read("history", "stt-worker", "--by", "anna")) == 3
     assert (kitchen.current.vad_threshold, kitchen.current.api_key.get_secret_value()) == (0.6, "sesame")
 
@@ -428,8 +428,8 @@ def test_on_a_terminal_the_old_read_key_stays_until_a_person_confirms(ann: Perso
     join("kitchen")
     join("hall", **both_keys)
     shown = ann.type_on_terminal("keys", "rotate", "read", "--finish", answers={"Do all workers have it?": "n"})
-    assert "These workers do not have the new key, or do not say so: stt-worker@kitchen\n" in shown
-    assert "Operators do not report their keys, so ask these: bob\n" in shown
+    assert "These workers have not reported the new key: stt-worker@kitchen\n" in shown
+    assert "Operators do not report their keys, so check with: bob\n" in shown
     assert "Nothing was changed" in shown
     assert ann.read("keys", "worker", "_all")["environment"].items() >= both_keys.items()
 
@@ -459,7 +459,7 @@ def test_the_read_key_is_not_replaced_again_while_workers_have_only_the_former_o
     for step in ([], ["--finish"]):
         ann.type("keys", "rotate", "read", *step)
     refusal = ann.type("keys", "rotate", "read", exit_code=1)
-    assert "the fleet key was replaced, and stt-worker@attic cannot read new pushes" in refusal
+    assert "the fleet key was rotated, and stt-worker@attic cannot read new pushes" in refusal
     ann.type("push", "stt-worker", "vad_threshold=0.3", "--yes", "--timeout", "1s", exit_code=1)
     status = ann.type("status", exit_code=1)
     assert status.count("\nstt-worker@attic ") == 1, "one cause has one line"

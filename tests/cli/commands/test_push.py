@@ -28,7 +28,7 @@ def test_a_short_trial_says_that_it_ends_a_long_one(ann: Person, join: Join) -> 
     join("kitchen")
     ann.type("push", "stt-worker", "vad_threshold=0.7", "silence_s=3", "--for", "8h")
     output = ann.type("push", "stt-worker", "vad_threshold=0.8", "--for", "1h")
-    assert "This has ended the value of vad_threshold that ann (operator) had pushed for some time." in output
+    assert "This push cancelled the temporary override of vad_threshold by ann (operator)." in output
     assert ann.read("push", "stt-worker", "silence_s=4")["ended"] == [], "that one is meant to stay"
     ann.type("push", "stt-worker", "audio.gain=2", "--for", "8h")
     assert ann.read("push", "stt-worker", 'audio={"gain": 3}', "--for", "1h")["ended"] == ["audio.gain"]
@@ -59,16 +59,18 @@ def test_ctrl_c_does_not_hide_that_the_push_is_published(ann: Person, join: Join
 def test_a_refusal_says_who_why_and_how_to_take_the_push_back(ann: Person, join: Join) -> None:
     kitchen, attic = join("kitchen"), join("attic", OldSttSettings)
     output = ann.type("push", "stt-worker", "vad_threshold=0.9", "--yes", exit_code=1)
-    assert "stt-worker@attic  refuses vad_threshold: Input should be less than or equal to 0.8" in output
+    assert "stt-worker@attic  rejects vad_threshold: Input should be less than or equal to 0.8" in output
     assert "tars-settings rollback stt-worker 1" in output
     assert (kitchen.current.vad_threshold, attic.current.vad_threshold) == (0.9, 0.5)
 
 
 def test_on_a_terminal_a_refused_push_can_be_taken_back_at_once(ann: Person, join: Join) -> None:
     kitchen, _ = join("kitchen"), join("attic", OldSttSettings)
-    shown = ann.type_on_terminal("push", "stt-worker", "vad_threshold=0.9", "--yes", answers={"Take push 1 back?": "y"})
+    shown = ann.type_on_terminal(
+        "push", "stt-worker", "vad_threshold=0.9", "--yes", answers={"Roll back revision 1?": "y"}
+    )
     rollback, _ = ann.read("history", "stt-worker")
-    assert f"Push {rollback['epoch']} to stt-worker: 2 of 2 workers use it." in shown
+    assert f"Revision {rollback['epoch']} of stt-worker: 2 of 2 workers applied it." in shown
     assert kitchen.current.vad_threshold == 0.5
 
 
@@ -82,9 +84,9 @@ def test_a_worker_that_goes_offline_before_its_answer_is_named(ann: Person, join
         invent_worker(ann.fleet, broker, name, Status("offline"))
     output, _ = process.communicate(timeout=20)
     assert process.returncode == 1
-    assert "1 of 2 workers use it" in output
-    assert "stt-worker@hall   was online before the push, and is offline now" in output
-    assert "stt-worker@attic  is offline, and gets it later" in output
+    assert "1 of 2 workers applied it" in output
+    assert "stt-worker@hall   went offline before acknowledging the push" in output
+    assert "stt-worker@attic  is offline, and will apply it when it reconnects" in output
     assert "tars-settings rollback stt-worker 1" in output
     assert "was online before" not in ann.type("push", "stt-worker", "vad_threshold=0.7")
 
@@ -102,7 +104,7 @@ def test_a_worker_that_returns_or_does_not_get_the_push_is_not_named(
     for state in ("offline", last_state):
         invent_worker(ann.fleet, broker, "hall", Status(state))
     output, _ = process.communicate(timeout=20)
-    assert "stt-worker@attic  has not answered yet" in output
+    assert "stt-worker@attic  has not acknowledged yet" in output
     assert "was online before" not in output
 
 
@@ -116,7 +118,7 @@ def test_on_a_terminal_a_push_that_ends_a_worker_can_be_taken_back(ann: Person, 
 
     with ThreadPoolExecutor() as pool:
         pool.submit(end_hall)
-        ann.type_on_terminal("push", "stt-worker", "vad_threshold=0.6", answers={"Take push 1 back?": "y"})
+        ann.type_on_terminal("push", "stt-worker", "vad_threshold=0.6", answers={"Roll back revision 1?": "y"})
     assert kitchen.current.vad_threshold == 0.5
 
 
@@ -183,7 +185,7 @@ def test_a_rollback_that_is_typed_twice_is_one_rollback(ann: Person, join: Join,
         result = ann.read("rollback", "stt-worker", *words)
         assert (result["epoch"], result["is_unchanged"], result["applied"]) == (epoch, True, ["stt-worker@kitchen"])
     shown = ann.type_on_terminal("rollback", "stt-worker", answers={})  # It asks nothing.
-    assert f"To take that one back: tars-settings rollback stt-worker {epoch}" in shown
+    assert f"To undo it, run: tars-settings rollback stt-worker {epoch}" in shown
     assert kitchen.current.vad_threshold == 0.6
 
 
@@ -220,6 +222,6 @@ def test_a_worker_without_the_setting_is_not_counted(ann: Person, join: Join) ->
     assert (result["applied"], result["is_ok"]) == (["stt-worker@hall"], True)
     assert result["unknown"] == [{"worker": "stt-worker@kitchen", "key": "language", "message": ""}]
     text = ann.type("push", "stt-worker", "language=fr")
-    assert "1 of 2 workers use it" in text
+    assert "1 of 2 workers applied it" in text
     assert "has no setting language" in text
     assert ann.read("push", "_all", "language=en", "--yes")["unknown"] == []

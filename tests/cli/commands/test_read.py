@@ -154,8 +154,8 @@ def test_explain_names_every_scope_and_the_workers_that_differ(ann: Person, join
         ("_all", 0.4),
     ]
     assert explanation["workers"] == [
-        {"worker": "stt-worker@attic", "note": "refuses vad_threshold: Input should be less than or equal to 0.8"},
-        {"worker": "stt-worker@hall", "note": "keeps its own vad_threshold, which STT_VAD_THRESHOLD sets"},
+        {"worker": "stt-worker@attic", "note": "rejects vad_threshold: Input should be less than or equal to 0.8"},
+        {"worker": "stt-worker@hall", "note": "overrides vad_threshold: STT_VAD_THRESHOLD sets it"},
     ]
     assert ann.read("explain", "stt-worker", "silence_s")["workers"] == []
 
@@ -244,11 +244,11 @@ def test_an_old_report_of_a_broker_that_lost_its_power_does_not_show_a_worker_as
     ("errors_min", "expected"),
     [
         ((0, 1), ""),
-        ((60,), "the clocks of this computer and of w0 differ by 60 minutes"),
-        ((60, 60), "the clock of this computer differs by 60 minutes"),
+        ((60,), "the clocks of this host and of w0 differ by 60 minutes"),
+        ((60, 60), "this host's clock differs by 60 minutes"),
         ((0, -60), "the clock of w1 is wrong"),
         ((60, 60, 0), "the clock of w0, w1 is wrong"),
-        ((0, 60, -60, -30_000_000), "the clock of w1, w2, w3 is wrong by 60 minutes or more"),
+        ((0, 60, -60, -30_000_000), "the clock of w1, w2, w3 is off by 60 minutes or more"),
     ],
 )
 def test_the_time_of_most_computers_is_the_right_one(errors_min: tuple[int, ...], expected: str) -> None:
@@ -277,7 +277,7 @@ def test_watch_shows_pushes_and_answers(ann: Person, join: Join) -> None:
     ann.type("push", "stt-worker", "vad_threshold=0.6")
     push, answer = json.loads(process.stdout.readline()), json.loads(process.stdout.readline())
     assert (push["scope"], push["values"]) == ("stt-worker", {"vad_threshold": 0.6})
-    assert answer == {"worker": "stt-worker@kitchen", "state": "ready", "notes": ["has the newest values"]}
+    assert answer == {"worker": "stt-worker@kitchen", "state": "ready", "notes": ["up to date"]}
     process.send_signal(signal.SIGINT)
     assert process.wait(10) == 0
     process.stdout.close()
@@ -331,7 +331,7 @@ def test_a_value_that_is_missing_says_how_to_push_it(tars_fleet: InMemoryFleet) 
         token: str
         admins: list[int]
 
-    missing = "token\n  Field required: set TOKEN, or type `tars-settings push bot token=...`"
+    missing = "token\n  Field required: set TOKEN, or run `tars-settings push bot token=...`"
     for make in (BotSettings, lambda: join(BotSettings).start(), lambda: fetch(BotSettings)):
         with pytest.raises(ValidationError) as caught:
             make()
@@ -341,4 +341,4 @@ def test_a_value_that_is_missing_says_how_to_push_it(tars_fleet: InMemoryFleet) 
     with pytest.raises(ValidationError) as caught:
         fetch(BotSettings)
     assert "token" not in str(caught.value).partition("[")[0]
-    assert "Input should be a valid list (push 2 to bot)" in str(caught.value)
+    assert "Input should be a valid list (revision 2 of bot)" in str(caught.value)

@@ -61,7 +61,7 @@ def test_a_worker_reports_forged_and_damaged_messages(ann: Person, join: Join, b
         broker.publish(topic, b"silence_s=9")
     # The worker reads the topic again to repair it. So it can count a message twice, and reports a power of two.
     wait_until(lambda: read_status(ann.fleet, broker, "stt-worker", "kitchen").forged >= 2)
-    assert re.search("has received [248] or more forged or damaged messages", ann.type("status"))
+    assert re.search("has received [248] or more forged or corrupt messages", ann.type("status"))
     labels = '{service="stt-worker",worker="stt-worker@kitchen",groups=""}'
     metrics = ann.type("status", "--prometheus")
     assert re.search(re.escape(f"tars_settings_worker_forged_messages{labels}") + " [248]\n", metrics)

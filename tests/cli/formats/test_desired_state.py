@@ -34,12 +34,12 @@ def file(tmp_path: Path) -> Path:
         ({"a.yaml": "app: {audio: {gain: 1}, audio.gain: 2}"}, "a.yaml twice sets audio.gain of app: remove", 3),
         ({"a.yaml": "stt-worker: {api_key: sesame}"}, "api_key of stt-worker is a secret: remove it", 1),
         ({"a.yaml": "stt-wroker: {silence_s: 1}"}, "Did you mean stt-worker?", 1),
-        ({"a.yaml": "stt-worker@berlin: {vad_threshold: 7}"}, "The mistake is at stt-worker@berlin in ", 1),
+        ({"a.yaml": "stt-worker@berlin: {vad_threshold: 7}"}, "The error is under stt-worker@berlin in ", 1),
         ({"a.yaml": "a: {b: 1}\na: {c: 1}"}, "a.yaml has a twice", 3),
         ({"a.json": '{"stt-worker": {"silence_s": 1, "silence_s": 2}}'}, "a.json has silence_s twice", 3),
         ({"a.yaml": "silence_s: 1"}, "'silence_s' is not a service with values", 3),
         ({"a.yaml": "a: ["}, "is not valid YAML", 3),
-        ({"a.txt": FLEET}, "has no YAML, TOML or JSON file", 3),
+        ({"a.txt": FLEET}, "contains no YAML, TOML or JSON files", 3),
     ],
 )
 def test_a_mistake_in_one_file_pushes_nothing(

@@ -127,14 +127,14 @@ def test_secrets_and_what_a_format_cannot_express_are_named(
     ann: Person, tars_fleet: InMemoryFleet, tmp_path: Path
 ) -> None:
     tars_fleet.push("app", {"mode": None, "unknown": "secret?"}, force=True)
-    assert "app unknown is not in the file, because it is secret, or no worker knows it" in ann.type(
+    assert "app unknown was omitted, because it is secret or no worker defines it" in ann.type(
         "list", "--save", tmp_path / "app.json"
     )
     assert (
         "secret?" in ann.type("list", "--save", tmp_path / "all.json", "--reveal") + (tmp_path / "all.json").read_text()
     )
     for name in "app.toml", "app.env":
-        assert "end the file's name with .yaml" in ann.type("list", "app", "--save", tmp_path / name, exit_code=3)
+        assert "use a .yaml file" in ann.type("list", "app", "--save", tmp_path / name, exit_code=3)
 
 
 def test_the_schema_of_files_completes_names_and_finds_wrong_ones(ann: Person, tmp_path: Path) -> None:
@@ -144,7 +144,7 @@ def test_the_schema_of_files_completes_names_and_finds_wrong_ones(ann: Person, t
     assert schema["patternProperties"] == {"^x-": {}, "^app@": {"$ref": "#/properties/app"}}
     assert any(re.search(pattern, "table.other") for pattern in schema["properties"]["app"]["patternProperties"])
     (tmp_path / "fleet.json").write_text('{"$schema": "fleet.schema.json", "app": {"retries": 4}}')
-    assert "1 of 1 workers use it" in ann.type("apply", tmp_path / "fleet.json")
+    assert "1 of 1 worker applied it" in ann.type("apply", tmp_path / "fleet.json")
 
 
 def test_an_example_of_an_env_file_sets_nothing(ann: Person) -> None:

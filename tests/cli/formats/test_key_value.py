@@ -55,7 +55,7 @@ def test_an_entry_of_a_dict_can_have_any_name(change: Change, tmp_path: Path) ->
 def test_two_values_for_one_place_are_refused(change: Change, first: str, second: str) -> None:
     values, output = change(AppSettings, "push", first, second, exit_code=2)
     assert values == {}
-    assert f"{first.partition('=')[0]} has two values: write only one of them" in output
+    assert f"{first.partition('=')[0]} is set twice: pass only one value" in output
 
 
 def test_a_part_of_an_object_comes_after_the_object(change: Change) -> None:
@@ -91,12 +91,12 @@ def test_a_typed_change_is_what_the_worker_uses(
 @pytest.mark.parametrize(
     ("changes", "exit_code", "message"),
     [
-        (["rate=0,5"], 1, "rate must be a whole number such as 16000, not '0,5'"),
-        (["words=[a,b]"], 1, """words must be a list such as a,b or '["a","b"]' in single quotation marks"""),
+        (["rate=0,5"], 1, "rate must be an integer such as 16000, not '0,5'"),
+        (["words=[a,b]"], 1, """words must be a list such as a,b or '["a","b"]' in single quotes"""),
         (["gain=5"], 1, "app has no setting gain. Did you mean audio.gain?"),
-        (["token=**********"], 1, "the asterisks only hide the value of token: write the value itself"),
+        (["token=**********"], 1, "the value of token is masked: enter the real value"),
         (["title=Gr\udcfc\udcdfe"], 1, "title cannot be pushed, because JSON cannot express its value"),
-        (["title=x", "--reason", "x" * 1001], 1, "the reason has 1001 characters: write at most 1000"),
+        (["title=x", "--reason", "x" * 1001], 1, "the reason has 1001 characters: the limit is 1000"),
         (["title:=x"], 2, "title:=x is not JSON. Write for example title:=null"),
         (["title:x"], 2, "title:x has no value"),
         (["title@nowhere"], 3, "nowhere cannot be read: No such file"),
@@ -123,7 +123,7 @@ def test_a_text_stays_a_text_if_it_is_pushed_before_the_first_worker(
 def test_after_the_text_null_the_answer_says_how_to_write_no_value(change: Change) -> None:
     changes, output = change(AppSettings, "push", "title=null")
     assert changes == {"title": "null"}
-    assert "title becomes the text null. For no value, write title:=null" in output
+    assert "title is set to the string 'null'. For a null value, use title:=null" in output
 
 
 def test_a_secret_of_several_lines_can_be_pasted_and_is_not_shown(ann: Person, join: Callable[..., Any]) -> None:

@@ -49,7 +49,7 @@ def test_only_the_settings_that_a_push_changes_can_conflict(
     if not conflict:
         tars_fleet.push("app", **own, seen_epoch=seen_epoch)
         return
-    with pytest.raises(ConflictError, match=rf"^ben \(test\) has changed {conflict} of app since you looked at it. No"):
+    with pytest.raises(ConflictError, match=rf"^ben \(test\) has changed {conflict} of app since you loaded it. No"):
         tars_fleet.push("app", **own, seen_epoch=seen_epoch)
     assert tars_fleet.last_epoch("app") == epoch
     tars_fleet.push("app", **own, seen_epoch=epoch)
@@ -105,7 +105,7 @@ def test_edit_names_a_conflict_and_pushes_after_a_second_look(
     with join(AppSettings) as live:
         wait_for_worker(tars_fleet, "app")
         open_editor(change)
-        message = "ben (test) has changed rate of app since you looked at it. Nothing was pushed"
+        message = "ben (test) has changed rate of app since you loaded it. Nothing was pushed"
         assert message in Person("ann", tmp_path).type("edit", "app", exit_code=1)
         assert live.current.rate == 5
         tars_fleet.push("app", unset=["rate"])
@@ -146,7 +146,7 @@ def test_rollback_does_not_take_back_what_somebody_pushes_during_its_question(
     monkeypatch.setattr(push_command, "is_interactive", lambda: True)
     monkeypatch.setattr(push_command, "confirm", answer)
     output = Person("ann", tmp_path).type("rollback", "app", exit_code=1)
-    assert "ben (test) has changed rate of app since you looked at it. Nothing was pushed" in output
+    assert "ben (test) has changed rate of app since you loaded it. Nothing was pushed" in output
     assert tars_fleet.values("app") == {"rate": 5, "volume": 4}
 
 
@@ -167,7 +167,7 @@ def test_apply_does_not_overwrite_what_somebody_changes_meanwhile(
         monkeypatch.setattr(apply, "diff_values", compare_slowly)
         colleague = {"rate": 5}
         output = ann.type("apply", file, exit_code=1)
-        assert "ben (test) has changed rate of app since you looked at it. Nothing was pushed" in output
+        assert "ben (test) has changed rate of app since you loaded it. Nothing was pushed" in output
         assert live.current.rate == 5
         colleague = {"volume": 4}
         ann.type("apply", file)

@@ -163,7 +163,7 @@ def test_for_earlier_releases_an_entry_is_refused_if_somebody_changes_another_on
         fleet.push("app", {"limits.kitchen": 5}, by="ben")
 
     monkeypatch.setattr(fleet, "check", push_before)
-    with pytest.raises(ConflictError, match=r"ben .* has changed limits.kitchen of app since you looked at it"):
+    with pytest.raises(ConflictError, match=r"ben .* has changed limits.kitchen of app since you loaded it"):
         fleet.push("app", {"limits.living-room": 6})
 
 
@@ -173,5 +173,5 @@ def test_for_earlier_releases_no_service_loses_its_own_default(fleet: InMemoryFl
 
     with tars_settings.join(OtherSettings):
         wait_for_worker(fleet, "other")
-        with pytest.raises(PushError, match="app@old has an earlier release, so limits can only be pushed as a whole"):
+        with pytest.raises(PushError, match="app@old runs an older version, so limits can only be pushed as a whole"):
             fleet.push("_all", {"limits.a-b": 1})

@@ -62,7 +62,9 @@ def test_a_command_that_is_typed_twice_is_one_push(ann: Person, join: Join) -> N
     epoch, _ = (push["epoch"] for push in ann.read("history", "stt-worker"))
     assert (result["epoch"], result["applied"], result["is_unchanged"]) == (epoch, ["stt-worker@kitchen"], True)
     output = ann.type("push", "stt-worker", "vad_threshold=0.9")
-    assert output == f"Nothing to push: stt-worker has these values from push {epoch}, and 1 of 1 workers use it.\n"
+    assert output == (
+        f"Nothing to push: stt-worker already has these values from revision {epoch}, and 1 of 1 worker applied it.\n"
+    )
     ann.type("rollback", "stt-worker")
     assert ann.read("get", "stt-worker", "vad_threshold") == 0.6
 
@@ -99,7 +101,7 @@ def test_unset_with_a_wrong_key_changes_nothing_and_says_what_to_type(
 def test_no_command_begins_if_one_of_its_keys_is_not_valid(ann: Person, tmp_path: Path) -> None:
     (tmp_path / "fleet.yaml").write_text("app: {rate: 5}\napp@kitchen: {'rate=6': 1}\n")
     output = ann.type("apply", tmp_path / "fleet.yaml", "--yes", exit_code=1)
-    assert "'rate=6' is not a valid key: write the name of a setting, such as audio.gain" in output
+    assert "'rate=6' is not a valid key: expected a setting name such as audio.gain" in output
     assert "no worker of app has ever joined this fleet" in ann.type("get", "app", "rate", exit_code=1)
 
 

@@ -23,11 +23,11 @@ def test_a_scope_that_keeps_its_own_value_is_named(ann: Person, join: Join) -> N
     kitchen = join("kitchen")
     ann.type("push", "stt-worker@kitchen", "vad_threshold=0.6")
     text = ann.type("push", "stt-worker", "vad_threshold=0.7")
-    assert "0 of 1 workers use it" in text
+    assert "0 of 1 worker applied it" in text
     assert "keeps vad_threshold = 0.6, the value of stt-worker@kitchen" in text
     kitchen.close()
     text = ann.type("push", "stt-worker", "vad_threshold=0.75")
-    assert "stt-worker@kitchen  has a value of its own for vad_threshold, which stays in force there" in text
+    assert "stt-worker@kitchen  has an override for vad_threshold, which stays in effect" in text
     assert "has a value of its own" not in ann.type("push", "stt-worker@kitchen", "vad_threshold=0.8")
     ann.type("unset", "stt-worker@kitchen", "vad_threshold")
     assert "has a value of its own" not in ann.type("push", "stt-worker", "vad_threshold=0.9")

@@ -135,7 +135,7 @@ def test_a_worker_with_an_old_class_shows_no_secret_of_the_fleet(ann: Person, jo
         in_use = ask_worker(fleet, "door@cellar")
         texts += [str(list_settings(fleet.snapshot(), "door@cellar", in_use)), file.read_text()]
     assert [text for text in texts if "sesame" in text or "4711" in text] == []
-    assert "door@attic  keeps its own lock, which its environment sets to 2" in texts[0]
+    assert "door@attic  overrides lock: its environment sets it to 2" in texts[0]
     (hidden,) = ann.read("explain", "door@attic", "code")["in_use"][0]["hides"][:1]
     assert hidden.startswith('"**********" from fleet, push 1 to door by ann')
     assert ann.read("get", "door@cellar", "code", "--reveal") == "sesame"
@@ -162,7 +162,7 @@ def test_a_text_is_masked_everywhere_if_its_name_sounds_like_a_secret(ann: Perso
     assert [setting["key"] for setting in ann.read("list", "bot") if setting["is_secret"]] == ["openai_api_key"]
     others = ["llm_max_tokens=512", "tls_key=/etc/new.pem", "auth_token=basic", "stop_token=END"]
     output = ann.type("push", "bot", "openai_api_key=hush", *others)
-    assert "The name of openai_api_key sounds like a secret, so it is masked. In its class, write SecretStr" in output
+    assert "The name of openai_api_key looks like a secret, so it is masked. Declare it as SecretStr" in output
     assert "sounds like" not in ann.type("push", "bot", "openai_api_key=hush-2"), "once is enough"
     for scope in ("bot", "bot@pi"):
         values = {setting["key"]: setting["value"] for setting in ann.read("list", scope)}

@@ -49,7 +49,7 @@ def test_words_filter_the_list(ann: Person, join: Join) -> None:
 
 def test_a_list_without_a_match_says_so(ann: Person, join: Join) -> None:
     join("kitchen")
-    assert "No setting of stt-worker has the words smpt." in ann.type("list", "stt-worker", "smpt")
+    assert "No setting of stt-worker matches smpt." in ann.type("list", "stt-worker", "smpt")
     assert ann.read("list", "stt-worker", "smpt") == []
 
 
