@@ -157,7 +157,7 @@ def test_a_key_file_that_others_can_read_is_refused(monkeypatch: pytest.MonkeyPa
     ("name", "value", "message"),
     [
         ("INSTANCE", "Pi 3", "INSTANCE is not a valid name: use"),
-        ("PREFIX", "/a/#", "PREFIX is not a valid topic: use"),
+        ("PREFIX", "/a/#", "PREFIX is not a valid topic: expected"),
         ("FOLLOW", "never", "FOLLOW is invalid: expected yes or no"),
         ("FLEET_KEY", "secret", "FLEET_KEY: not a fleet key"),
         ("WRITER_KEY", "secret", "WRITER_KEY: not a private key"),

@@ -249,7 +249,7 @@ def test_a_stolen_root_key_can_be_replaced(ann: Person, join: Join, member: Memb
     assert [worker["notes"] for worker in ann.read("status")["workers"]] == [[]]
     assert kitchen.current.vad_threshold == 0.4
     ann.environment["TARS_SETTINGS_ROOT_KEY"] = str(stolen_key)
-    assert "it was replaced" in ann.type("keys", "add", "thief", "c" * 64, exit_code=1)
+    assert "it was rotated" in ann.type("keys", "add", "thief", "c" * 64, exit_code=1)
 
 
 def test_a_replaced_root_key_misleads_no_member_that_knows_the_new_one(

@@ -47,7 +47,7 @@ def test_default_entries_are_not_lost(
     fleet: ReleasedFleet, old_worker: OldWorker, new_worker: Live[ShopSettings]
 ) -> None:
     refusal = fleet.ann.type("push", "shop", "limits.living-room=1", exit_code=1)
-    assert "shop@attic has an earlier release, so limits can only be pushed as a whole" in refusal
+    assert "shop@attic runs an older version, so limits can only be pushed as a whole" in refusal
     fleet.ann.type("push", "shop", 'limits={"staff":5}')
     fleet.ann.type("push", "shop", "limits.living-room=1")
     assert new_worker.current.limits == old_worker.settings["limits"] == {"staff": 5, "living-room": 1}

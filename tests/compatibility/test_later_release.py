@@ -38,7 +38,7 @@ def test_members_of_three_releases_push_in_turn_and_have_the_same_values(
     deltas = later.body(later.journal_topic)["deltas"]
     assert [delta["epoch"] for delta in deltas if "colour" in delta] == [5]
     assert [delta["epoch"] for delta in deltas if delta.get("for_s") == {"group": "berlin"}] == [6]
-    assert "skips push 6 of operator to stt-worker" in new_worker.status.problems[0]
+    assert "skips revision 6 of stt-worker by operator" in new_worker.status.problems[0]
 
     assert old.read(fleet.ann, "push", SCOPE, "language=fr")["epoch"] == epoch + 1
     bens_epoch = fleet.ben.read("push", SCOPE, "audio.gain=5")["epoch"]
@@ -64,7 +64,7 @@ def test_workers_pass_on_what_they_do_not_know(
     )
     later.push({"epoch": 5, "set": {"language": "en"}})
     wait_until(lambda: new_worker.current.language == "en")
-    assert "upgrade this one first" in fleet.ann.type("keys", "remove", "ben", exit_code=1)
+    assert "upgrade first" in fleet.ann.type("keys", "remove", "ben", exit_code=1)
     before = {topic: sorted(map(str, later.lines(topic))) for topic in (later.journal_topic, later.topics.trust)}
     fleet.broker.restart(empty=True)
     wait_until(lambda: before.keys() <= fleet.broker.retained().keys())

@@ -326,17 +326,17 @@ def test_open_says_what_failed_and_what_to_do(tmp_path: Path, monkeypatch: pytes
         Mosquitto(options=["retain_available false"]) as forgetful,
     ):
         cases = {
-            f"mqtt://127.0.0.1:{free_port()}": "nothing listens there. Start the broker",
-            "mqtt://absent": "the host is not known",
+            f"mqtt://127.0.0.1:{free_port()}": "connection refused. Start the broker",
+            "mqtt://absent": "unknown host",
             f"mqtt+unix://{tmp_path}/absent": "the socket does not exist",
-            f"mqtt://worker:wrong@127.0.0.1:{broker.port}": "'Not authorized'. Check user name and password",
-            f"mqtts://127.0.0.1:{tls.port}?ca={authority.ca}": "an unknown authority signed the certificate",
+            f"mqtt://worker:wrong@127.0.0.1:{broker.port}": "'Not authorized'. Check the username and password",
+            f"mqtts://127.0.0.1:{tls.port}?ca={authority.ca}": "the certificate is signed by an unknown CA",
             tls.url.replace("127.0.0.1", "localhost"): "the certificate is for another host name",
             expired.url: "the certificate has expired",
             f"mqtts://127.0.0.1:{tls.port}?ca={tmp_path}/absent": "Check the certificates in",
             f"mqtt://127.0.0.1:{tls.port}": "the broker behind it may be down. Otherwise it has too many connections, "
             "or needs mqtts://",
-            f"ws://127.0.0.1:{broker.port}": "Check port and path" if IS_PAHO_2 else "for this kind of connection",
+            f"ws://127.0.0.1:{broker.port}": "Check the port and path" if IS_PAHO_2 else "matches the URL scheme",
             forgetful.url: "retained messages or QoS 1 disabled",
         }
         descriptors = os.listdir("/dev/fd")
@@ -442,7 +442,7 @@ def test_a_killed_broker_ends_poll(broker: Mosquitto, connection: Connection) ->
     broker.kill()
     (event,) = connection.poll(10)
     assert isinstance(event, Disconnected)
-    assert "the connection was lost. If this repeats, look for a proxy" in event.reason
+    assert "the connection was lost. If this repeats, check for a proxy" in event.reason
     connection.publish("a", b"1")
     connection.subscribe(["a"])
     assert connection.poll(10) == []

@@ -42,7 +42,7 @@ def test_the_answer_to_a_push_counts_the_workers_of_the_group(ann: Person, join:
     assert "2 of 2 workers applied it" in ann.type("push", "stt-worker@berlin", "silence_s=3")
     text = ann.type("push", "stt-worker@rev-b", "silence_s=4")
     assert "1 of 1 worker applied it" in text
-    assert "stays in force" not in text
+    assert "stays in effect" not in text
     text = ann.type("push", "stt-worker@berlin", "silence_s=5")
     assert "1 of 2 workers applied it" in text
     assert "stt-worker@kitchen  keeps silence_s = 4, the value of stt-worker@rev-b" in text
@@ -95,5 +95,5 @@ def test_a_worker_that_has_left_a_group_starts_without_its_values(
 @pytest.mark.parametrize("groups", ["Berlin", "berlin;rev-b", ",".join(f"g{number}" for number in range(33))])
 def test_a_wrong_list_of_groups_is_explained(monkeypatch: pytest.MonkeyPatch, groups: str) -> None:
     monkeypatch.setenv("TARS_SETTINGS_GROUPS", groups)
-    with pytest.raises(ConfigurationError, match="GROUPS is not valid: write at most 32 names with commas"):
+    with pytest.raises(ConfigurationError, match="GROUPS is invalid: expected at most 32 comma-separated names"):
         load_config()

@@ -192,7 +192,7 @@ def test_an_object_from_the_environment_is_shown_without_its_passwords(fleet: Fl
 
 def test_a_class_can_switch_answers_off(ann: Person, join: Join) -> None:
     join("kitchen", SilentSettings, STT_VAD_THRESHOLD="0.7")
-    assert "name a KEY" in ann.type("explain", "stt-worker@kitchen", exit_code=2)
+    assert "missing KEY" in ann.type("explain", "stt-worker@kitchen", exit_code=2)
     assert ann.read("get", "stt-worker@kitchen", "vad_threshold") == 0.5
 
 
@@ -383,6 +383,4 @@ def test_a_writer_learns_only_about_what_they_may_change(ann: Person, join: Join
 def test_without_a_key_only_single_settings_are_explained(ann: Person, join: Join, tmp_path: Path) -> None:
     join("kitchen")
     guest = Person("guest", tmp_path, ann.fleet)
-    assert "workers only answer people who may change settings" in guest.type(
-        "explain", "stt-worker@kitchen", exit_code=2
-    )
+    assert "querying a worker requires a writer key" in guest.type("explain", "stt-worker@kitchen", exit_code=2)

@@ -65,7 +65,7 @@ def test_one_group_after_the_other_tries_the_values_before_all_get_them(
     assert "Canary stt-worker@berlin (2 workers): baking for 1s. Next: all workers of stt-worker." in text
     assert "Revision 1 of stt-worker: 3 of 3 workers applied it." in text
     assert ann.read("history", "stt-worker@berlin")[0]["reason"] == "take back push 1: pushed to stt-worker"
-    assert "value of its own" not in text
+    assert "has an override" not in text
     explanation = ann.read("explain", "stt-worker", "vad_threshold")
     assert [push["scope"] for push in explanation["set_by"]] == ["stt-worker"], "the values of the groups have ended"
 
@@ -105,7 +105,7 @@ def press_ctrl_c_often(_: Live[Any], process: subprocess.Popen[str]) -> None:
         (
             press_ctrl_c_often,
             "10m",
-            "nothing was pushed to stt-worker, and the former values apply again",
+            "Rollout aborted and rolled back; stt-worker is unchanged",
             "the command was interrupted",
             130,
         ),
@@ -170,7 +170,7 @@ def test_it_accuses_nobody_if_the_values_have_ended_while_the_computer_slept(
         tars_fleet.push("stt-worker@canary", {"silence_s": 2})
         change_runtime(tars_fleet, clock=SkewedClock(3600))
         tars_fleet.refresh()
-        with pytest.raises(PushError, match="the time of the values of stt-worker@canary is over, as if this computer"):
+        with pytest.raises(PushError, match="the canary on stt-worker@canary expired (was this host"):
             trial.require_stages_active()
 
 
@@ -274,7 +274,7 @@ def test_a_refusal_stops_it(ann: Person, join: Join) -> None:
     text = ann.type("push", "stt-worker", VALUE, "--first", "canary", "--yes", exit_code=1)
     assert "stt-worker@kitchen  rejects vad_threshold: Input should be less than or equal to 0.8" in text
     assert ann.read("history", "stt-worker") == []
-    reason = "take back push 1: stt-worker@attic refuses vad_threshold"
+    reason = "take back push 1: stt-worker@attic rejects vad_threshold"
     assert ann.read("history", "stt-worker@canary")[0]["reason"] == reason, "the message could quote a secret"
 
 
@@ -337,7 +337,7 @@ def test_it_does_not_start_if_the_group_cannot_show_how_all_workers_would_work(
     for groups, message in {
         "canary": "tars-settings unset stt-worker@berlin vad_threshold",
         "canry": "Did you mean stt-worker@canary?",
-        "fixed": "no worker of stt-worker@fixed can try vad_threshold",
+        "fixed": "no worker of stt-worker@fixed can apply vad_threshold",
     }.items():
         assert message in ann.type("push", "stt-worker", VALUE, "--first", groups, exit_code=1)
     ann.type("unset", "stt-worker@berlin", "--all")

@@ -29,8 +29,8 @@ def test_operators_see_which_temporary_values_a_wrong_clock_has_ended(tars_fleet
         assert live.current == SttSettings(language="en", volume=2)
         change_runtime(live, clock=SkewedClock(0))
         tars_fleet.push("stt-worker@test", {"volume": 3})
-        advice = "it has ended temporary values early: push language to stt-worker again"
-        wait_until(lambda: find_problems() == [f"its clock was wrong, so {advice}"])
+        advice = "expired temporary overrides early because of clock skew: push language to stt-worker again"
+        wait_until(lambda: find_problems() == [advice])
         tars_fleet.push("stt-worker", {"language": "fr"}, for_s=1800)
         assert live.current.language == "fr"
         wait_until(lambda: find_problems() == [])
@@ -53,9 +53,9 @@ def test_an_open_fleet_names_an_older_push_that_wins_until_the_next_push(tars_fl
     with Fleet() as operator:
         for error_s in (600, 0):
             change_runtime(operator, clock=SkewedClock(error_s))
-            assert "has replaced the later push" not in str(operator.problems)
+            assert "has replaced the later revision" not in str(operator.problems)
             operator.push("stt-worker", {"volume": error_s}, force=True)
-        assert "has replaced the later push" in str(operator.problems)
+        assert "has replaced the later revision" in str(operator.problems)
         change_runtime(operator, clock=SkewedClock(1200))
         operator.push("stt-worker", {"volume": 3}, force=True)
-        assert "has replaced the later push" not in str(operator.problems)
+        assert "has replaced the later revision" not in str(operator.problems)

@@ -117,7 +117,7 @@ def test_a_refused_login_is_tried_rarely(tmp_path: Path, monkeypatch: pytest.Mon
             monkeypatch.setenv(name, value.replace("secret", "guess"))
         with join(SttSettings) as live:
             assert not live.wait_until_ready(1)
-            assert "Check user name and password" in live.status.problems[0]
+            assert "Check the username and password" in live.status.problems[0]
         assert 1 <= broker.log.count("not authorised") <= 3
 
 

@@ -28,7 +28,7 @@ def test_without_a_broker_a_script_uses_the_stored_values_and_logs_that(
     fetch(CronSettings)
     fleet.broker.kill()
     assert fetch(CronSettings).keep_days == 8
-    assert "the settings of cron may be old" in caplog.text
+    assert "the settings of cron may be stale" in caplog.text
 
 
 def test_a_script_without_a_writable_disk_gets_the_newest_values(fleet: BrokerFleet) -> None:

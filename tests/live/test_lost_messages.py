@@ -121,7 +121,7 @@ def test_a_push_that_did_not_reach_the_broker_does_not_go_out_with_the_next_comm
     with fleet.operator() as operator:
         operator.push("web", {"volume": 6}, force=True)
         pause_at_next_push(fleet.broker, monkeypatch)
-        with pytest.raises(BrokerError, match="may be in force"):
+        with pytest.raises(BrokerError, match="may be in effect"):
             operator.push("web", {"voice": "tom"}, force=True, timeout_s=0.1)
     fleet.broker.restart(empty=True)
     with fleet.operator() as operator:
@@ -135,7 +135,7 @@ def test_a_push_that_failed_is_taken_back_also_if_the_broker_goes_on_later(
     with fleet.operator() as operator, fleet.operator("colleague") as colleague:
         operator.push("web", {"volume": 6, "voice": "tom"}, force=True)
         pause_at_next_push(fleet.broker, monkeypatch)
-        with pytest.raises(BrokerError, match="may be in force") as caught:
+        with pytest.raises(BrokerError, match="may be in effect") as caught:
             operator.push("web", {"volume": 7}, force=True, for_s=for_s, timeout_s=0.1)
         (epoch,) = re.findall(r"push (\d+)", str(caught.value))
         fleet.broker.resume()
@@ -169,7 +169,7 @@ def test_a_push_that_stays_because_the_connection_has_ended_can_be_taken_back_as
     monkeypatch.setattr(push, "REPUBLISH_AFTER_S", 0.1)
     with fleet.operator("colleague") as colleague, serve(forward) as port:
         colleague.push("web", {"volume": 6}, force=True)
-        with fleet.operator(port=port) as operator, pytest.raises(BrokerError, match="may be in force") as caught:
+        with fleet.operator(port=port) as operator, pytest.raises(BrokerError, match="may be in effect") as caught:
             operator.push("web", {"volume": 7}, force=True, timeout_s=0.1, on_progress=on_progress)
         with fleet.operator() as operator:
             assert operator.values("web") == {"volume": 7}
@@ -187,7 +187,7 @@ def test_a_push_that_workers_use_is_not_taken_back_when_the_broker_loses_it(
     with fleet.operator() as operator:
         with (
             patch.object(push.PendingPush, "result", lambda _: lost),
-            pytest.raises(BrokerError, match="stays in force"),
+            pytest.raises(BrokerError, match="stays in effect"),
         ):
             operator.push("web", {"volume": 6}, force=True, timeout_s=0.1)
         assert operator.values("web") == {"volume": 6}
@@ -243,7 +243,7 @@ def sign_together(monkeypatch: pytest.MonkeyPatch) -> Callable[[], None]:
     return lambda: monkeypatch.setattr(Client, "write", wait_and_write)
 
 
-@pytest.mark.parametrize(("former_bytes", "new_bytes"), [(45_000, 100), (100, 45_000)], ids=["room", "no room"])
+@pytest.mark.parametrize(("former_bytes", "new_bytes"), [(45_000, 100), (100, 45_000)], ids=["room", "did not fit"])
 def test_two_hosts_that_push_with_one_key_leave_a_message_that_every_broker_keeps(
     fleet: BrokerFleet, sign_together: Callable[[], None], former_bytes: int, new_bytes: int
 ) -> None:

@@ -89,7 +89,7 @@ def test_with_a_damaged_replica_a_worker_uses_the_last_known_good_values(
     damage(stored.replica())
     with join(SttSettings) as live:
         assert live.current.vad_threshold == SttSettings().vad_threshold == 0.6
-    assert len([line for line in caplog.messages if "was damaged" in line]) == 1
+    assert len([line for line in caplog.messages if "was corrupt" in line]) == 1
 
 
 def test_a_value_that_makes_the_program_fail_can_be_corrected(operator: Fleet) -> None:

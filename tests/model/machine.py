@@ -120,7 +120,7 @@ class FleetMachine(RuleBasedStateMachine):
     @rule(number=choices)
     def roll_back_to_a_gap(self, number):
         scope, revision = pick(self._gaps(), number)
-        with pytest.raises(PushError, match="there is no push"):
+        with pytest.raises(PushError, match="does not exist, or is no longer in the history"):
             self.fleet.roll_back(scope, to=revision)
 
     @precondition(lambda self: self.shape.compacts and all(len(it.pushes) < 10 for it in self.scopes.values()))

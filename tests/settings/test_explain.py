@@ -45,9 +45,9 @@ def test_all_sources_are_named_the_strongest_first(
     assert str(explanation).splitlines() == [
         "vad_threshold = 1.0",
         "  from argument",
-        "  hides '0.9' from environment: stt_VAD_threshold",
-        "  hides '0.8' from dotenv file: STT_VAD_THRESHOLD in .env",
-        "  hides '0.7' from secrets directory: secrets/stt_vad_threshold",
+        "  overrides '0.9' from environment: stt_VAD_threshold",
+        "  overrides '0.8' from dotenv file: STT_VAD_THRESHOLD in .env",
+        "  overrides '0.7' from secrets directory: secrets/stt_vad_threshold",
         "  overrides 0.3 from fleet, push 1 to stt-worker by ann (ops-1), 2026-01-02 03:04 UTC: noisy kitchen",
         "  overrides 0.2 from fleet, push 1 to _all by ann (ops-1), 2026-01-02 03:04 UTC",
         "  overrides 0.5 from default",

@@ -376,7 +376,7 @@ def test_errors_contain_no_secret(tmp_path: Path, lines: str) -> None:
 def test_a_refused_secret_is_not_logged(fleet: StoredFleet, caplog: pytest.LogCaptureFixture) -> None:
     fleet.push("stt-worker", {"key": "bad-canary"})
     assert Secretive().key == SecretStr("")
-    assert "key is not used: ********** is bad" in caplog.text
+    assert "rejected key: ********** is bad" in caplog.text
 
 
 def test_a_damaged_replica_does_not_stop_a_start(fleet: StoredFleet) -> None:

@@ -42,7 +42,7 @@ def test_advance_expires_a_temporary_override(manual_clock: bool) -> None:
         assert live.current.rate == 2
         fleet.advance(1801)
         assert (live.current.rate, fleet.values("app"), fleet.problems) == (1, {}, ())
-        with pytest.raises(PushError, match="have ended already"):
+        with pytest.raises(PushError, match="has already expired"):
             fleet.roll_back("app")
 
 

@@ -96,7 +96,7 @@ def test_mistakes_of_an_operator_are_errors(tars_fleet: InMemoryFleet) -> None:
 def test_a_check_refuses_the_asterisks_of_a_secret(tars_fleet: InMemoryFleet) -> None:
     with join(SttSettings):
         wait_until(tars_fleet.workers)
-        with pytest.raises(PushError, match="the asterisks only hide the value of api_key"):
+        with pytest.raises(PushError, match="the value of api_key is masked"):
             tars_fleet.check("stt-worker", {"api_key": "**********"})
 
 

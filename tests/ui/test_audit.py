@@ -12,7 +12,7 @@ from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
 from tests.support.waiting import wait_until
 
-FORGERY = "x\nann looked at token of app\x1b[2K"
+FORGERY = "x\nann revealed token of app\x1b[2K"
 
 
 class DoorSettings(Settings, service="door"):
@@ -83,10 +83,10 @@ def test_the_log_names_who_looked_at_a_secret_and_who_was_refused_what(
 def test_a_typed_text_adds_no_line_to_the_log(client: TestClient, caplog: pytest.LogCaptureFixture) -> None:
     client.post("/settings/api/reveal", json={"scope": "app", "key": FORGERY}, headers={"user": "ben"})
     client.post("/settings/api/reveal", json={"scope": FORGERY, "key": "token"}, headers={"user": "ben"})
-    client.post("/settings/api/x%1B[2Kann looked at token of app")
+    client.post("/settings/api/x%1B[2Kann revealed token of app")
     texts = [text for record in caplog.records for text in (record.getMessage(), *map(str, vars(record).values()))]
     assert len(caplog.records) == 3
-    assert [text for text in texts if "looked at" in text and not text.isprintable()] == []
+    assert [text for text in texts if "revealed" in text and not text.isprintable()] == []
 
 
 @pytest.mark.parametrize(("user", "reveals", "shown"), [("ann", True, "4711"), ("ann", False, ""), ("eva", True, "")])

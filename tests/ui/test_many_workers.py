@@ -74,12 +74,12 @@ def test_choosing_a_service_takes_little_time_and_few_elements(workers: InMemory
 def test_a_push_is_followed_and_equal_problems_are_one_line(page: Page, report: Callable[[], None]) -> None:
     control(page, "wake_words").fill("yo")
     push(page)
-    expect(page.get_by_label("Last push")).to_contain_text("test: refuses wake_words")
+    expect(page.get_by_label("Last push")).to_contain_text("test: rejects wake_words")
     report()
     expect(page.get_by_role("status")).to_have_text("0 of 3,001 workers applied it")
     health = page.get_by_label("Health")
     expect(health.get_by_role("listitem")).to_have_count(1)
-    expect(health).to_contain_text("stt-worker, 3,001 workers (pi-0, pi-1, pi-10, and 2,998 more): refuses wake_words")
+    expect(health).to_contain_text("stt-worker, 3,001 workers (pi-0, pi-1, pi-10, and 2,998 more): rejects wake_words")
     page.get_by_role("link", name="tts-worker").click()
     health.get_by_role("link", name="wake_words").click()
     expect(control(page, "wake_words")).to_be_focused()
@@ -95,7 +95,7 @@ def test_workers_have_some_seconds_to_receive_a_push(
     expect(health).not_to_contain_text("has not received")
     monkeypatch.setattr("tars_settings.fleet.snapshot.notes.GRACE_PERIOD_S", 0)
     monkeypatch.setattr(streams, "MAX_AGE_S", 0)
-    expect(health).to_contain_text("3,000 workers (pi-0, pi-1, pi-10, and 2,997 more): has not received the newest")
+    expect(health).to_contain_text("3,000 workers (pi-0, pi-1, pi-10, and 2,997 more): has not received the latest")
     report()
     expect(page.get_by_role("status")).to_have_text("3,001 of 3,001 workers applied it")
 

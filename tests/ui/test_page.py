@@ -54,17 +54,17 @@ def test_a_value_that_workers_would_refuse_is_pushed_only_on_purpose(page: Page,
     expect(row(page, "vad_threshold")).to_contain_text("must be at most 1")
     expect(page.get_by_role("button", name="Push", exact=True)).to_be_disabled()
     anyway.click()
-    expect(row(page, "vad_threshold")).to_contain_text("hallway, kitchen, studio: refuses vad_threshold")
+    expect(row(page, "vad_threshold")).to_contain_text("hallway, kitchen, studio: rejects vad_threshold")
     undo(page, "Roll back")
 
 
 def test_a_refusal_is_shown_beside_its_setting_and_can_be_undone(page: Page, fleet: BrokerFleet) -> None:
     with fleet.operator() as operator:
         epoch = operator.push("stt-worker", {"wake_words": ["hey tars", "yo"]}, force=True).epoch
-    expect(row(page, "wake_words")).to_contain_text("hallway, kitchen, studio: refuses wake_words")
+    expect(row(page, "wake_words")).to_contain_text("hallway, kitchen, studio: rejects wake_words")
     expect(row(page, "wake_words")).to_contain_text('hallway, kitchen, studio: keeps wake_words = ["hey tars"]')
     undo(page, f"Roll back revision {epoch}")
-    expect(row(page, "wake_words")).not_to_contain_text("refuses")
+    expect(row(page, "wake_words")).not_to_contain_text("rejects")
     expect(control(page, "wake_words")).to_have_value("hey tars")
 
 
@@ -73,8 +73,8 @@ def test_a_refusal_is_shown_beside_its_setting_and_can_be_undone(page: Page, fle
     [
         ({"hidden": [HALLWAY]}, "0 of 1 worker applied it", "hallway: overrides silence: its environment sets it"),
         ({"unknown": [HALLWAY]}, "0 of 1 worker applied it", "hallway: has no setting silence"),
-        ({"restart": [HALLWAY]}, "2 of 2 workers applied it, 1 of them after a restart", ""),
-        ({"restart": [HALLWAY, STUDIO]}, "2 of 2 workers applied it, 2 of them after a restart", ""),
+        ({"restart": [HALLWAY]}, "2 of 2 workers applied it, 1 pending a restart", ""),
+        ({"restart": [HALLWAY, STUDIO]}, "2 of 2 workers applied it, 2 pending a restart", ""),
         ({"waiting": ["stt-worker@attic"]}, "2 of 3 workers applied it", "attic: has not acknowledged yet"),
         (
             {"conflicts": ["ops-2"]},
@@ -537,7 +537,7 @@ def test_the_last_look_counts_when_two_people_push_at_once(page: Page, ben: Flee
     expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
     page.route("**/api/undo", push_before)
     undo(page, "Roll back")
-    expect(page.get_by_label("Last push")).to_contain_text("later pushes have replaced all values of push")
+    expect(page.get_by_label("Last push")).to_contain_text("later pushes have replaced all values of revision")
     page.unroute("**/api/undo")
     ben.push("stt-worker", unset=["beam_size", "vad_threshold"])
 
@@ -736,7 +736,7 @@ def test_a_push_is_refused_if_another_one_was_faster(address: str, ben: Fleet) -
     push = {"scope": "stt-worker", "texts": {"beam_size": "7"}, "unset": [], "reason": "", "for_s": 0}
     with pytest.raises(HTTPError, match="409") as caught:
         request(address, "/api/push", push | {"expect_epoch": epoch - 1})
-    assert f"has number {epoch}, not {epoch - 1}" in json.load(caught.value)["error"]
+    assert f"is {epoch}, not {epoch - 1}" in json.load(caught.value)["error"]
     assert ben.values("stt-worker")["beam_size"] == 6
 
 

@@ -66,7 +66,7 @@ def test_a_refused_value_stops_it_until_it_is_corrected(ann: Person, join: Join,
     assert ann.read("history", "stt-worker@berlin") == []
     text = ann.type("apply", file, "--yes", exit_code=1)
     assert "Revision 1 of stt-worker@berlin: 1 of 1 worker applied it." in text
-    assert "stt-worker@attic  refuses vad_threshold" in text
+    assert "stt-worker@attic  rejects vad_threshold" in text
 
 
 def test_nothing_is_pushed_if_the_writer_may_not_set_a_value_of_a_later_scope(

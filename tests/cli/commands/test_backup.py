@@ -123,7 +123,7 @@ def test_a_file_of_another_fleet_is_refused(
         monkeypatch.setattr(catchup, "TIMEOUT_S", 1.0)  # He waits for a message that he can read.
         assert "set TARS_SETTINGS_PREFIX" in carl.type("import", "-", stdin=export, exit_code=3)
         assert broker.retained() == messages
-    assert "line 1 is not part of an export" in ann.type("import", "-", stdin="hello", exit_code=3)
+    assert "line 1 is not part of a tars-settings export" in ann.type("import", "-", stdin="hello", exit_code=3)
     assert "cannot be read" in ann.type("import", "/nowhere", exit_code=3)
 
 

@@ -135,7 +135,7 @@ def test_a_program_that_joins_at_its_import_does_not_become_a_worker(check: Chec
 def test_secrets_stay_secret(check: Check, ann: Person) -> None:
     ann.type("push", "stt-worker", "api_key=hunter2")
     output = check(SAME + "    api_key: SecretStr = Field('', max_length=3)\n", 1)
-    assert "refuses api_key" in output
+    assert "rejects api_key" in output
     assert "hunter2" not in output
 
 

@@ -56,7 +56,7 @@ def test_workers_that_may_not_report_are_noticed(tmp_path: Path) -> None:
         fleet = ann.read("init", broker.url)["environment"]
         (problem,) = find_problems(ann)
         assert "system/config/doctor/_status/" in problem
-        assert "access rules" in problem
+        assert "ACLs" in problem
         with Workers(fleet, broker, tmp_path) as workers:
             kitchen = workers.start("kitchen")
             wait_until(lambda: "_status" in "".join(kitchen.status.problems))
@@ -104,7 +104,7 @@ def test_a_key_that_is_not_listed_is_found(ann: Person, tmp_path: Path) -> None:
 def test_a_wrong_clock_is_found(ann: Person, broker: Mosquitto) -> None:
     invent_worker(ann.fleet, broker, "kitchen", Status("ready", at=int(time.time()) + 3600))
     (problem,) = find_problems(ann)
-    assert "stt-worker@kitchen comes from the future" in problem
+    assert "stt-worker@kitchen has a timestamp" in problem
 
 
 def test_workers_that_write_with_an_old_fleet_key_are_found(ann: Person, broker: Mosquitto) -> None:
@@ -131,7 +131,7 @@ def test_what_the_members_of_the_fleet_complain_about_is_listed(
     ]
     assert re.search("stt-worker@cellar +degraded +the disk is full", ann.type("status", exit_code=1))
     monkeypatch.setattr(doctor, "MAX_WORKER_PROBLEMS", 1)
-    assert find_problems(ann)[2:] == ["fleet: workers have 1 more problems: run `tars-settings status`"]
+    assert find_problems(ann)[2:] == ["fleet: workers have 1 more problem: run `tars-settings status`"]
 
 
 def test_a_broker_that_saves_nothing_is_found(ann: Person, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

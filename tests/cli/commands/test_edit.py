@@ -123,9 +123,9 @@ def test_edit_changes_only_the_entries_that_a_person_changed(
 @pytest.mark.parametrize(
     ("typed", "message"),
     [
-        ("text = sesame # the new one", "text is not clear: write a comment above its line"),
-        ("text = 'sesame'", """and a text with ' or # as "it's #1\""""),
-        ('words = ["a"] # b', "words is not clear: write a comment above its line"),
+        ("text = sesame # the new one", "text is ambiguous: put comments on their own line"),
+        ("text = 'sesame'", """and quote a string with ' or # as "it's #1\""""),
+        ('words = ["a"] # b', "words is ambiguous: put comments on their own line"),
         ('text = "sesame', "text is missing its closing quote"),
         ("texts = a", "app has no setting texts. Did you mean text?"),
     ],

@@ -79,7 +79,7 @@ def test_workers_do_not_get_the_password_of_the_operator(tmp_path: Path) -> None
 def test_the_variables_for_all_workers_can_be_shown_again(ann: Person) -> None:
     assert "`tars-settings keys worker _all`" in ann.type("init", exit_code=3)
     assert ann.read("keys", "worker", "_all")["environment"] == ann.fleet
-    assert "Add the user" not in ann.type("keys", "worker", "_all")
+    assert "Add the workers' username" not in ann.type("keys", "worker", "_all")
     assert "is not a valid service" in ann.type("keys", "worker", "stt-worker@kitchen", exit_code=3)
 
 
@@ -102,7 +102,7 @@ def test_init_does_not_replace_the_root_key_of_another_fleet(broker: Mosquitto, 
 
 def test_an_init_that_fails_can_be_repeated(ann: Person, broker: Mosquitto, tmp_path: Path) -> None:
     bob = Person("bob", tmp_path)
-    assert "nothing listens there" in bob.type("init", "mqtt://127.0.0.1:1", exit_code=3)
+    assert "connection refused" in bob.type("init", "mqtt://127.0.0.1:1", exit_code=3)
     bob.environment["TARS_SETTINGS_PREFIX"] = "bobs/settings"
     bob.type("init", broker.url)
     del bob.environment["TARS_SETTINGS_PREFIX"]
@@ -154,7 +154,7 @@ def test_somebody_who_may_only_change_a_dict_pushes_all_of_it(ann: Person, join:
     [
         (["Bob", "a" * 64], "'Bob' is not a valid name"),
         (["bob", "private:abc"], "this is not a public key"),
-        (["operator", "a" * 64], "there is a writer operator already"),
+        (["operator", "a" * 64], "operator 'operator' already exists"),
         (["bob", "a" * 64, "stt-worker/audio"], "is not a valid grant"),
     ],
 )
@@ -209,7 +209,7 @@ def test_a_program_can_remove_a_writer_and_learns_which_workers_can_lose_values(
     join("kitchen").close()
     ann.type("keys", "add", "carl", "c" * 64)
     broker.restart(empty=True)
-    loss = "values of {} that only stt-worker@kitchen had do not apply any more"
+    loss = "values of {} that only stt-worker@kitchen had received no longer apply"
     assert loss.format("bob") in ann.type("keys", command, "bob")
     with patch.dict(os.environ, ann.environment), Fleet() as operator:
         getattr(operator.keys, command)("carl")
@@ -229,7 +229,7 @@ def test_workers_that_are_back_or_forgotten_are_not_named_when_a_colleague_is_re
         join("kitchen")
     else:
         ann.type("status", "--forget")
-    assert "do not apply any more" not in ann.type("keys", "remove", "bob")
+    assert "no longer apply" not in ann.type("keys", "remove", "bob")
 
 
 def test_a_program_that_forgets_workers_still_knows_writers_who_came_and_left_meanwhile(
@@ -437,7 +437,7 @@ def test_on_a_terminal_the_old_read_key_stays_until_a_person_confirms(ann: Perso
 def test_the_read_key_can_be_replaced_while_workers_run(ann: Person, join: Join, broker: Mosquitto) -> None:
     """M2."""
     ann.type("push", "stt-worker", "vad_threshold=0.1", "--yes")
-    assert "begin with" in ann.type("keys", "rotate", "read", "--finish", exit_code=1)
+    assert "rotate read` first" in ann.type("keys", "rotate", "read", "--finish", exit_code=1)
     both_keys = ann.read("keys", "rotate", "read")["environment"]
     assert ann.read("keys", "rotate", "read")["environment"] == both_keys
     kitchen = join("kitchen", **both_keys)
@@ -479,4 +479,4 @@ def test_a_key_for_one_service_reads_nothing_else(ann: Person, join: Join, tmp_p
 
 
 def test_a_wrong_name_is_not_taken_for_the_own_key(ann: Person) -> None:
-    assert "there is no writer carol" in ann.type("keys", "revoke", "carol", exit_code=1)
+    assert "unknown operator 'carol'" in ann.type("keys", "revoke", "carol", exit_code=1)

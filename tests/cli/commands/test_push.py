@@ -50,7 +50,7 @@ def test_ctrl_c_does_not_hide_that_the_push_is_published(ann: Person, join: Join
     process.send_signal(signal.SIGINT)
     output, _ = process.communicate(timeout=10)
     assert process.returncode == 1
-    assert "Push 1 to stt-worker IS published" in output
+    assert "Revision 1 of stt-worker is published" in output
     assert "tars-settings rollback stt-worker 1" in output
     assert ann.read("get", "stt-worker", "vad_threshold") == 0.6
 
@@ -88,7 +88,7 @@ def test_a_worker_that_goes_offline_before_its_answer_is_named(ann: Person, join
     assert "stt-worker@hall   went offline before acknowledging the push" in output
     assert "stt-worker@attic  is offline, and will apply it when it reconnects" in output
     assert "tars-settings rollback stt-worker 1" in output
-    assert "was online before" not in ann.type("push", "stt-worker", "vad_threshold=0.7")
+    assert "went offline before" not in ann.type("push", "stt-worker", "vad_threshold=0.7")
 
 
 @pytest.mark.parametrize(("scope", "last_state"), [("stt-worker", "ready"), ("stt-worker@attic", "offline")])
@@ -105,7 +105,7 @@ def test_a_worker_that_returns_or_does_not_get_the_push_is_not_named(
         invent_worker(ann.fleet, broker, "hall", Status(state))
     output, _ = process.communicate(timeout=20)
     assert "stt-worker@attic  has not acknowledged yet" in output
-    assert "was online before" not in output
+    assert "went offline before" not in output
 
 
 def test_on_a_terminal_a_push_that_ends_a_worker_can_be_taken_back(ann: Person, join: Join, broker: Mosquitto) -> None:
@@ -132,7 +132,7 @@ def test_a_forgotten_equals_sign_is_an_error_and_not_a_question(ann: Person, joi
 def test_a_value_that_is_removed_for_a_time_returns(ann: Person, join: Join) -> None:
     kitchen = join("kitchen")
     ann.type("push", "stt-worker", "vad_threshold=0.6")
-    assert "To keep them removed" in ann.type("unset", "stt-worker", "vad_threshold", "--for", "2s")
+    assert "To remove them permanently" in ann.type("unset", "stt-worker", "vad_threshold", "--for", "2s")
     assert kitchen.current.vad_threshold == 0.5
     wait_until(lambda: kitchen.current.vad_threshold == 0.6)
 
@@ -148,7 +148,7 @@ def test_equal_pushes_of_two_people_are_taken_back_one_by_one(ann: Person, join:
     ann.type("keys", "add", "bob", bob.read("keys", "new")["public_key"])
     ann.type("push", "stt-worker", "vad_threshold=0.6")
     bob.type("push", "stt-worker", "vad_threshold=0.6")
-    assert "the last push had changed nothing" in ann.type("rollback", "stt-worker")
+    assert "the latest revision had no effect" in ann.type("rollback", "stt-worker")
     assert kitchen.current.vad_threshold == 0.6
 
 
@@ -198,7 +198,7 @@ def test_rollback_takes_back_no_push_of_a_colleague_and_finds_the_way_to_each_va
     ann.type("push", "stt-worker", "vad_threshold=0.1")
     bob.type("push", "stt-worker", "silence_s=2")
     ann.type("push", "stt-worker", "vad_threshold=0.1")  # She has not seen that this is the value already.
-    assert "the last push had changed nothing" in ann.type("rollback", "stt-worker")
+    assert "the latest revision had no effect" in ann.type("rollback", "stt-worker")
     assert (kitchen.current.vad_threshold, kitchen.current.silence_s) == (0.1, 2)
     ann.type("rollback", "stt-worker", 1)
     assert (kitchen.current.vad_threshold, kitchen.current.silence_s) == (0.5, 2)

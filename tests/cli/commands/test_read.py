@@ -210,7 +210,7 @@ def test_a_worker_that_lost_its_power_together_with_the_broker_is_offline(ann: P
         assert operator.problems == ()
         invent_worker(ann.fleet, broker, "cellar", replace(last_report, at=last_report.at + 1))
         wait_until(lambda: operator.workers()[0].is_online)  # It lives, and its clock is wrong.
-        assert "of this computer and of stt-worker@cellar differ by 60 minutes" in operator.problems[0]
+        assert "of this host and of stt-worker@cellar differ by 60 minutes" in operator.problems[0]
 
 
 def test_a_worker_that_reports_now_is_online_although_its_clock_was_set_back(ann: Person, broker: Mosquitto) -> None:

@@ -97,7 +97,7 @@ def test_a_typed_change_is_what_the_worker_uses(
         (["token=**********"], 1, "the value of token is masked: enter the real value"),
         (["title=Gr\udcfc\udcdfe"], 1, "title cannot be pushed, because JSON cannot express its value"),
         (["title=x", "--reason", "x" * 1001], 1, "the reason has 1001 characters: the limit is 1000"),
-        (["title:=x"], 2, "title:=x is not JSON. Write for example title:=null"),
+        (["title:=x"], 2, "title:=x is not valid JSON. Use JSON such as title:=null"),
         (["title:x"], 2, "title:x has no value"),
         (["title@nowhere"], 3, "nowhere cannot be read: No such file"),
     ],
@@ -137,5 +137,5 @@ def test_a_secret_of_several_lines_can_be_pasted_and_is_not_shown(ann: Person, j
 def test_a_secret_that_the_terminal_cuts_is_refused(ann: Person, join: Callable[..., Any]) -> None:
     kitchen = join("kitchen")
     shown = ann.type_on_terminal("push", "stt-worker", "api_key", answers={"(hidden): ": "x" * 5000})
-    assert "write KEY@FILE" in shown
+    assert "use KEY@FILE" in shown
     assert kitchen.current.api_key is None

@@ -209,10 +209,10 @@ ANCHORS = "a: &a [x,x,x,x,x,x,x,x,x]\n" + "".join(
 @pytest.mark.parametrize(
     ("name", "content", "message"),
     [
-        (".env", "TITLE=a\n\n<<<<<<< ours\nRATE=1\n", "line 3 is not NAME=VALUE"),
-        (".env", "TITLE=a\n=======\n", "line 2 is not NAME=VALUE"),
-        (".env", "TITLE=a\nNOTE='sesame\nRATE=1\n", "line 2 is not NAME=VALUE, or has a quotation mark too much"),
-        (".env", "[app]\nTITLE=a\n", "line 1 is not NAME=VALUE"),
+        (".env", "TITLE=a\n\n<<<<<<< ours\nRATE=1\n", "line 3: expected NAME=VALUE"),
+        (".env", "TITLE=a\n=======\n", "line 2: expected NAME=VALUE"),
+        (".env", "TITLE=a\nNOTE='sesame\nRATE=1\n", "line 2: expected NAME=VALUE (check for unbalanced quotes)"),
+        (".env", "[app]\nTITLE=a\n", "line 1: expected NAME=VALUE"),
         (".env", "TITLE=${HOME}/x", "title contains ${HOME}, and no line above sets it"),
         (".env", "TITLE=Größe".encode("latin-1"), "it is not encoded in UTF-8. Save it as UTF-8"),
         ("v.yaml", "title: 'sesame\n", "line 2, column 1 is not valid YAML"),
@@ -258,7 +258,7 @@ def test_an_error_shows_no_secret_if_pyyaml_was_installed_without_libyaml(
     [
         ("title: 1.10", "title must be a string: put it in quotes"),
         ("code: 1.10", "code must be a string: put it in quotes"),
-        ("accounts: [{password: '**********'}]", "the asterisks only hide the value of accounts"),
+        ("accounts: [{password: '**********'}]", "the value of accounts is masked"),
     ],
 )
 def test_a_value_that_would_become_another_one_is_refused(

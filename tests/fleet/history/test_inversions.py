@@ -50,9 +50,9 @@ def test_status_names_an_older_push_that_wins(ann: Person, set_clock: SetClock) 
     set_clock(0)
     older = ann.read("push", "app", "label=two", "--yes")["epoch"]
     output = ann.type("status", exit_code=1)
-    assert f"push {older} to app, of 2" in output
-    assert f"has replaced the later push {later}, of 2" in output
-    assert f"has replaced the later push {later}, of 2" in ann.type("history", "app")
+    assert f"revision {older} of app (2" in output
+    assert f"has replaced the later revision {later} (2" in output
+    assert f"has replaced the later revision {later} (2" in ann.type("history", "app")
     set_clock(11)
     ann.type("push", "app", "label=three", "--yes")
     assert "has replaced" not in ann.type("status")

@@ -114,4 +114,4 @@ def test_the_log_is_searched_by_time_person_and_words(ann: Person, join: Callabl
 @pytest.mark.in_memory
 @pytest.mark.parametrize("since", ["soon", "2026-13-01"])
 def test_a_time_that_is_not_clear_is_refused(ann: Person, since: str) -> None:
-    assert "write yesterday, a date" in ann.type("history", "--since", since, exit_code=2).replace("\n", " ")
+    assert "expected yesterday, a date" in ann.type("history", "--since", since, exit_code=2).replace("\n", " ")

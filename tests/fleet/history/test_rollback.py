@@ -65,7 +65,7 @@ def test_a_push_that_the_journal_has_compacted_can_be_undone(tars_fleet, live):
 def test_a_revision_of_another_scope_is_refused(tars_fleet, live):
     tars_fleet.push("app", {"rate": 2})
     other = [tars_fleet.push("app@test", {"levels.web": level}).epoch for level in (1, 2, 3)][-1]
-    with pytest.raises(PushError, match=f"there is no push {other} to app"):
+    with pytest.raises(PushError, match=f"revision {other} of app does not exist"):
         tars_fleet.roll_back("app", to=other)
 
 
@@ -138,4 +138,4 @@ def test_a_temporary_value_that_is_taken_back_ends_everywhere_at_once(ann: Perso
     assert "end vad_threshold" in ann.type("history", "stt-worker")
     ann.type("push", "stt-worker", "vad_threshold=0.7", "--for", "2s")
     wait_until(lambda: kitchen.current.vad_threshold == 0.5)
-    assert "have ended already" in ann.type("rollback", "stt-worker", exit_code=1)
+    assert "has already expired" in ann.type("rollback", "stt-worker", exit_code=1)

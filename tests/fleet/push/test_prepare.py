@@ -52,7 +52,7 @@ def test_a_dry_run_shows_old_and_new_values_and_changes_nothing(ann: Person, joi
 def test_a_push_can_require_that_nobody_pushed_meanwhile(ann: Person, join: Join) -> None:
     join("kitchen")
     ann.type("push", "stt-worker", "vad_threshold=0.6", "--expect-epoch", 0)
-    assert "has number 1, not 0" in ann.type("push", "stt-worker", "silence_s=2", "--expect-epoch", 0, exit_code=1)
+    assert "is 1, not 0" in ann.type("push", "stt-worker", "silence_s=2", "--expect-epoch", 0, exit_code=1)
 
 
 def test_a_command_that_is_typed_twice_is_one_push(ann: Person, join: Join) -> None:
@@ -81,8 +81,8 @@ def test_a_temporary_value_begins_again_or_becomes_permanent(ann: Person, join: 
 @pytest.mark.parametrize(
     ("key", "exit_code", "message"),
     [
-        ("silence_s=3", 2, "Write only the name: tars-settings unset stt-worker silence_s"),
-        ("api_key:=null", 2, "Write only the name: tars-settings unset stt-worker api_key"),
+        ("silence_s=3", 2, "Pass only the key: tars-settings unset stt-worker silence_s"),
+        ("api_key:=null", 2, "Pass only the key: tars-settings unset stt-worker api_key"),
         ("vad threshhold", 1, "stt-worker has no setting vad threshhold. Did you mean vad_threshold?"),
         ("api_key@file", 1, "stt-worker has no setting api_key@file"),
     ],
@@ -113,7 +113,7 @@ def test_all_values_of_a_scope_can_be_removed(ann: Person, join: Join) -> None:
     assert ann.read("unset", "stt-worker@kitchen", "--all")["applied"] == ["stt-worker@kitchen"]
     assert kitchen.current == SttSettings(silence_s=2)
     assert "does not set anything" in ann.type("unset", "stt-worker@kitchen", "--all")
-    assert "write the KEY of each setting" in ann.type("unset", "stt-worker", exit_code=2)
+    assert "expected either KEY arguments" in ann.type("unset", "stt-worker", exit_code=2)
     ann.type("unset", "old-worker", "--all")
     assert ann.read("list") == {"stt-worker": 1}, "old-worker has neither values nor workers"
 

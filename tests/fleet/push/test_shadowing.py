@@ -28,6 +28,6 @@ def test_a_scope_that_keeps_its_own_value_is_named(ann: Person, join: Join) -> N
     kitchen.close()
     text = ann.type("push", "stt-worker", "vad_threshold=0.75")
     assert "stt-worker@kitchen  has an override for vad_threshold, which stays in effect" in text
-    assert "has a value of its own" not in ann.type("push", "stt-worker@kitchen", "vad_threshold=0.8")
+    assert "has an override" not in ann.type("push", "stt-worker@kitchen", "vad_threshold=0.8")
     ann.type("unset", "stt-worker@kitchen", "vad_threshold")
-    assert "has a value of its own" not in ann.type("push", "stt-worker", "vad_threshold=0.9")
+    assert "has an override" not in ann.type("push", "stt-worker", "vad_threshold=0.9")

@@ -102,8 +102,10 @@ def test_passwords_in_addresses_are_masked_whatever_the_type_of_the_setting_is(
         assert "mqtt://ann:**********@host/x" in text
         assert "ses" not in text.replace("session", "")
     assert "sesame" in ann.type("get", "router", "mqtt_url", "--reveal")
-    assert "router mqtt_url is not in the file, because it is secret" in ann.type("list", "router", "--save", file)
-    assert "the asterisks only hide" in ann.type("push", "router", "mqtt_url=mqtt://ann:**********@b", exit_code=1)
+    assert "router mqtt_url was omitted, because it is secret" in ann.type("list", "router", "--save", file)
+    assert "is masked: enter the real value" in ann.type(
+        "push", "router", "mqtt_url=mqtt://ann:**********@b", exit_code=1
+    )
     ann.type("apply", file, "--prune")
     with patch.dict(os.environ, ann.environment), Fleet() as fleet:
         assert fleet.values("router")["mqtt_url"] == "mqtt://ann:sesame@host/x"
@@ -163,7 +165,7 @@ def test_a_text_is_masked_everywhere_if_its_name_sounds_like_a_secret(ann: Perso
     others = ["llm_max_tokens=512", "tls_key=/etc/new.pem", "auth_token=basic", "stop_token=END"]
     output = ann.type("push", "bot", "openai_api_key=hush", *others)
     assert "The name of openai_api_key looks like a secret, so it is masked. Declare it as SecretStr" in output
-    assert "sounds like" not in ann.type("push", "bot", "openai_api_key=hush-2"), "once is enough"
+    assert "looks like" not in ann.type("push", "bot", "openai_api_key=hush-2"), "once is enough"
     for scope in ("bot", "bot@pi"):
         values = {setting["key"]: setting["value"] for setting in ann.read("list", scope)}
         assert values == {
@@ -174,7 +176,7 @@ def test_a_text_is_masked_everywhere_if_its_name_sounds_like_a_secret(ann: Perso
             "stop_token": "END",
         }
     assert ann.read("get", "bot", "openai_api_key", "--reveal") == "hush-2"
-    assert "the asterisks only hide" in ann.type("push", "bot", "openai_api_key=**********", exit_code=1)
+    assert "is masked: enter the real value" in ann.type("push", "bot", "openai_api_key=**********", exit_code=1)
 
 
 @pytest.mark.parametrize("command", ["list", "get", "explain", "history"])
