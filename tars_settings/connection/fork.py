@@ -44,7 +44,7 @@ def diagnose_fork() -> str:
     uwsgi: Any = sys.modules.get("uwsgi")
     will_fork = uwsgi and not uwsgi.worker_id() and (uwsgi.masterpid() or uwsgi.numproc > 1)
     if will_fork and "py-call-uwsgi-fork-hooks" not in uwsgi.opt:
-        return "uWSGI processes do not receive live updates: add `lazy-apps = true` to its configuration"
+        return "uWSGI processes do not receive live updates: add `lazy-apps = true` to the uWSGI configuration"
     return ""
 
 

@@ -19,7 +19,6 @@ class AppSettings(Settings, service="app"):
     label: str = ""
 
 
-@pytest.mark.usefixtures("broker")
 def test_key_space_value_on_a_terminal_suggests_an_equals_sign(ann: Person, workers: Workers) -> None:
     workers.join("kitchen")
     output = ann.type_on_terminal("push", "stt-worker", "vad_threshold", "0.6", answers={"(hidden)": "0.7"})

@@ -170,7 +170,7 @@ def test_it_accuses_nobody_if_the_values_have_ended_while_the_computer_slept(
         tars_fleet.push("stt-worker@canary", {"silence_s": 2})
         change_runtime(tars_fleet, clock=SkewedClock(3600))
         tars_fleet.refresh()
-        with pytest.raises(PushError, match="the canary on stt-worker@canary expired (was this host"):
+        with pytest.raises(PushError, match="the canary on stt-worker@canary expired"):
             trial.require_stages_active()
 
 
@@ -364,7 +364,7 @@ def test_the_values_end_by_themselves_if_the_computer_of_the_operator_dies(
     process = start("canary,berlin", "--after", "10m")
     wait_until(lambda: canary.current.vad_threshold == 0.9)
     process.kill()
-    assert "first try for stt-worker" in ann.type("history", "stt-worker")
+    assert "Canary for stt-worker" in ann.type("history", "stt-worker")
     (value,) = ann.read("status")["temporary_values"]
     assert value["scope"] == "stt-worker@canary"
     assert 24 * 60 < value["seconds_left"] <= 25 * 60, "two stages and five minutes"

@@ -95,7 +95,7 @@ class RollbackPlanner:
         if all(push.epoch != epoch for push in self.history):
             raise PushError(
                 f"revision {epoch} of {self.scope} does not exist, or is no longer in the history",
-                f"`tars-settings history {self.scope}` lists them",
+                f"`tars-settings history {self.scope}` lists the revisions",
                 separator=". ",
             )
 

@@ -110,7 +110,7 @@ class PushResult(Struct, frozen=True):
         if self.undeclared:
             texts.append(
                 f"The name of {', '.join(self.undeclared)} looks like a secret, so it is masked. Declare it as "
-                'SecretStr, or json_schema_extra={"secret": False} if it is not secret.'
+                'SecretStr, or set json_schema_extra={"secret": False} if it is not secret.'
             )
         if self.is_final:
             texts.append(

@@ -32,7 +32,7 @@ def test_a_working_fleet_has_no_problems(ann: Person, join: Join, broker: Mosqui
     assert ann.type("doctor").splitlines() == [
         "ok       environment: TARS_SETTINGS_BROKER and TARS_SETTINGS_FLEET_KEY are set",
         f"ok       local files: only you can use {ann.state_dir}",
-        f"ok       broker: {broker.url} answers",
+        f"ok       broker: {broker.url} is reachable",
         "ok       broker: it retains journals",
         "ok       broker: it retains status",
         "ok       broker: it retains schemas",

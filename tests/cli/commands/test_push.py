@@ -125,7 +125,7 @@ def test_on_a_terminal_a_push_that_ends_a_worker_can_be_taken_back(ann: Person, 
 def test_a_forgotten_equals_sign_is_an_error_and_not_a_question(ann: Person, join: Join) -> None:
     join("kitchen")
     shown = ann.type_on_terminal("push", "stt-worker", "vad_threshold", "0.9", answers={": ": "sesame"})
-    assert shown.startswith("Error: stt-worker has no setting 0.9.")
+    assert shown.startswith("Error: expected KEY=VALUE.")
 
 
 @pytest.mark.in_memory

@@ -246,8 +246,8 @@ def test_an_old_report_of_a_broker_that_lost_its_power_does_not_show_a_worker_as
         ((0, 1), ""),
         ((60,), "the clocks of this host and of w0 differ by 60 minutes"),
         ((60, 60), "this host's clock differs by 60 minutes"),
-        ((0, -60), "the clock of w1 is wrong"),
-        ((60, 60, 0), "the clock of w0, w1 is wrong"),
+        ((0, -60), "the clock of w1 is off"),
+        ((60, 60, 0), "the clock of w0, w1 is off"),
         ((0, 60, -60, -30_000_000), "the clock of w1, w2, w3 is off by 60 minutes or more"),
     ],
 )

@@ -30,7 +30,11 @@ def file(tmp_path: Path) -> Path:
     ("files", "message", "exit_code"),
     [
         ({"a.yaml": FLEET, "b.json": '{"stt-worker": {"log_level": 3}}'}, "log_level must be 'DEBUG'", 1),
-        ({"a.yaml": FLEET, "b.toml": "[stt-worker]\naudio.gain=3"}, "b.toml set audio.gain of stt-worker: remove", 3),
+        (
+            {"a.yaml": FLEET, "b.toml": "[stt-worker]\naudio.gain=3"},
+            "b.toml both set audio.gain of stt-worker: remove",
+            3,
+        ),
         ({"a.yaml": "app: {audio: {gain: 1}, audio.gain: 2}"}, "a.yaml repeats audio.gain of app: remove", 3),
         ({"a.yaml": "stt-worker: {api_key: sesame}"}, "api_key of stt-worker is a secret: remove it", 1),
         ({"a.yaml": "stt-wroker: {silence_s: 1}"}, "Did you mean stt-worker?", 1),

@@ -39,7 +39,7 @@ def test_the_number_of_a_push_tells_how_many_seconds_have_passed(set_clock: SetC
     ann.type("push", "new", "label=x", "--yes")
     assert [push["epoch"] for push in ann.read("history", "app")] == [662, 62, 2, 1]
     assert [push["epoch"] for push in ann.read("history", "new")] == [60], "it begins ten minutes after the fleet"
-    assert "lacks" not in ann.type("history")
+    assert "may be incomplete" not in ann.type("history")
     assert re.findall(r"after\W+(\d+)", ann.type("export", "-")) == ["2", "62"], "the pushes say that none is missing"
 
 

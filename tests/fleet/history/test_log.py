@@ -61,7 +61,7 @@ def test_a_computer_that_was_on_has_all_pushes_and_another_one_says_what_is_miss
 def test_a_push_that_the_broker_has_refused_is_neither_in_the_history_nor_in_a_backup(tmp_path: Path) -> None:
     with Mosquitto() as other_broker, Mosquitto(acl="topic read #") as broker:
         laptop = BrokerFleet(broker, tmp_path).operator()
-        with laptop, pytest.raises(BrokerError, match="it was taken back"):
+        with laptop, pytest.raises(BrokerError, match="it was rolled back"):
             laptop.push("stt-worker", {"volume": 9}, force=True, timeout_s=0.1)
         with laptop:
             assert laptop.history("stt-worker") == []

@@ -35,7 +35,7 @@ def test_the_list_has_what_the_author_of_the_class_wrote(ann: Person, join: Join
         ["eu", "us"],
         "[a-z]{2}",
     )
-    assert "text like [a-z]{2}  default  Where it runs. Far regions are slow. Examples: eu, us" in ann.type(
+    assert "string matching [a-z]{2}  default  Where it runs. Far regions are slow. Examples: eu, us" in ann.type(
         "list", "cloud", "slow"
     )
     services = {setting["key"]: setting["services"] for setting in ann.read("list", "_all")}
