@@ -119,7 +119,7 @@ def test_an_error_about_an_address_does_not_repeat_it(url: str) -> None:
 
 @pytest.mark.parametrize("character", "/#?[")
 def test_an_address_with_a_special_character_in_the_password_is_explained(character: str) -> None:
-    with pytest.raises(ConfigurationError, match=rf"Write .*{re.escape(character)}.* in a password as"):
+    with pytest.raises(ConfigurationError, match=rf"Encode .*{re.escape(character)}.* in a password as"):
         BrokerAddress.parse(f"mqtt://ann:a{character}b@broker")
 
 
@@ -420,7 +420,7 @@ def test_open_ends_in_time_if_the_server_is_silent(scheme: Scheme) -> None:
             pass
 
     def open_connection() -> None:
-        with pytest.raises(BrokerError, match="answer"):
+        with pytest.raises(BrokerError, match="not responding|no response"):
             Connection(BrokerAddress.parse(f"{scheme}://127.0.0.1:{port}"), "test").open(timeout_s=0.5)
 
     with serve(silent_server) as port:

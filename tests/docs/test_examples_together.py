@@ -37,7 +37,7 @@ def test_access_rules_groups_ci_and_a_stolen_key(tmp_path: Path) -> None:
             ben.type("push", "stt-worker@berlin", "vad_threshold=0.7")
             ann.type("push", "stt-worker", "silence_s=5")
             assert kitchen.current.silence_s == 5
-            assert "fleet, push" in ann.type("explain", "stt-worker@kitchen", "silence_s")
+            assert "fleet, revision" in ann.type("explain", "stt-worker@kitchen", "silence_s")
             assert guest.read("status")["workers"][0]["is_ok"]
             ann.type("keys", "remove", "ci")
             assert "does not list your writer key" in ci.type("push", "stt-worker", "silence_s=6", exit_code=1)

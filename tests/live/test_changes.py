@@ -349,7 +349,7 @@ def test_changed_files_apply_as_a_whole_after_a_reload(
             wait_until(lambda: (live.current.silence_s, live.current.vad_threshold) == (7, 0.7))
             (tmp_path / ".env").write_text("SILENCE_S=8\nVAD_THRESHOLD=high\n")
             signal.raise_signal(signal.SIGUSR2)
-            wait_until(lambda: "not valid: vad_threshold: Input should be a valid number" in caplog.text)
+            wait_until(lambda: "invalid: vad_threshold: Input should be a valid number" in caplog.text)
             assert live.current.silence_s == 7
             wait_until(lambda: bool(live.status.problems) == has_fleet)  # It is logged first.
             (tmp_path / ".env").write_text("")

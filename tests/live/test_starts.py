@@ -147,7 +147,7 @@ def test_changed_last_known_good_values_are_not_used(stored: BrokerFleet, caplog
             damage(path)
     with join(SttSettings) as live:
         assert live.current.vad_threshold == 0.5
-    assert len([line for line in caplog.messages if "last known good" in line]) == 1
+    assert len([line for line in caplog.messages if "last-known-good" in line]) == 1
 
 
 def test_last_known_good_values_stay_in_use_until_the_broker_has_journals_again(

@@ -210,7 +210,7 @@ def test_a_full_disk_keeps_the_saved_settings(directory: Path, store: LastKnownG
 
 
 def test_settings_that_cannot_be_saved_raise_a_storage_error(tmp_path: Path, store: LastKnownGood) -> None:
-    with pytest.raises(StorageError, match="too many"):
+    with pytest.raises(StorageError, match="exceed the size limit"):
         store.save("stt", bytes(1_000_001))
     (tmp_path / "file").touch()
     with pytest.raises(StorageError, match="cannot be used"):

@@ -103,7 +103,7 @@ def test_an_error_replaces_the_answers_to_a_push(page: Page) -> None:
     page.route("**/api/push", lambda route: route.fulfill(body=body), times=1)
     control(page, "silence").fill("7")
     push(page)
-    expect(page.get_by_label("Last push")).to_have_text("Revision 99 has a problempush 99 may be in forceClose")
+    expect(page.get_by_label("Last push")).to_have_text("Revision 99 has a problemrevision 99 may be in effectClose")
     expect(page.get_by_role("form")).to_contain_text("→ 7s")
 
 
