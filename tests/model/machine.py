@@ -336,7 +336,11 @@ class FleetMachine(RuleBasedStateMachine):
         for key in (key for key in old.keys() & new.keys() if old[key] != new[key] and not overlaps(key, *ignored)):
             assert not self.was_valid[host.name], f"{key} has changed on {host.name}"
             is_later = new[key] in self.pushed and self._is_preferred(host, new[key], old[key])
-            assert is_later or look_up(tree, key) in (UNSET, new[key]), f"{key} was reset on {host.name}"
+            # A rejected object that has become valid replaces the older values inside it.
+            trees = (self.scopes[name].tree(self.now) for name in host.scopes if name in self.scopes)
+            is_replaced = old[key] in self.pushed and all(look_up(it, key) != old[key] for it in trees)
+            is_replaced = is_replaced and new[key] not in self.pushed
+            assert is_later or is_replaced or look_up(tree, key) in (UNSET, new[key]), f"{key} was reset on {host.name}"
 
     def _is_preferred(self, host, value, other):
         """Return whether a value comes after another one in the order of the host's scopes and their pushes."""
