@@ -420,7 +420,7 @@ def test_open_ends_in_time_if_the_server_is_silent(scheme: Scheme) -> None:
             pass
 
     def open_connection() -> None:
-        with pytest.raises(BrokerError, match="not responding|no response"):
+        with pytest.raises(BrokerError, match=r"not responding|no response"):
             Connection(BrokerAddress.parse(f"{scheme}://127.0.0.1:{port}"), "test").open(timeout_s=0.5)
 
     with serve(silent_server) as port:

@@ -137,7 +137,7 @@ def test_a_push_that_failed_is_taken_back_also_if_the_broker_goes_on_later(
         pause_at_next_push(fleet.broker, monkeypatch)
         with pytest.raises(BrokerError, match="may be in effect") as caught:
             operator.push("web", {"volume": 7}, force=True, for_s=for_s, timeout_s=0.1)
-        (epoch,) = re.findall(r"push (\d+)", str(caught.value))
+        (epoch,) = re.findall(r"revision (\d+)", str(caught.value))
         fleet.broker.resume()
         wait_until(lambda: [push.reason for push in colleague.history("web")[:1]] == [f"take back push {epoch}"])
         assert colleague.values("web") == operator.values("web") == {"volume": 6, "voice": "tom"}
