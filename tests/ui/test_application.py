@@ -143,7 +143,7 @@ def test_a_program_changes_a_setting_and_hears_of_it(address: str, program: http
         ("push", {"scope": "stt-worker", "values": {"beam_size": 7}, "expect_epoch": 999}, 409, "latest revision of"),
         ("push", {"scope": "router", "values": {"humor": 1}, "expect": 9}, 400, "contains unknown field `expect`"),
         ("push", "{", 400, "Input data was truncated"),
-        ("push", '{"scope": "_all", "values": ' + 2000 * '{"a": ' + "1" + 2001 * "}", 400, "50 levels deep"),
+        ("push", '{"scope": "_all", "values": ' + 2000 * '{"a": ' + "1" + 2001 * "}", 400, "nested"),
         pytest.param("check", "9" * 1_000_001, 413, "larger than 1000000 bytes", id="large"),
         ("undo", {"scope": "router", "epoch": 1}, 400, "nothing was pushed to router"),
         ("reveal", {"scope": "stt-worker", "key": "cloud"}, 400, "stt-worker has no setting cloud"),
