@@ -13,7 +13,6 @@ from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.rollout import Rollout
 from tars_settings.fleet.snapshot.notes import Note
-from tars_settings.text import plural
 
 
 def run_rollout(
@@ -35,19 +34,15 @@ def run_rollout(
     stopped = f"Rollout aborted and rolled back; {service} is unchanged."
     problems: list[Note] = []
     with Rollout(fleet, service, changes, timeout_s) as rollout:
+        rollout.check(*groups)
         try:
-            for group in groups:
-                rollout.check(group)
             if dropped := rollout.dropped_entries():
                 warn(f"The canary stages keep {', '.join(dropped)}: only the final push removes dict entries.")
             for stage, group in enumerate(groups):
                 if stage:
                     preflight(fleet, f"{service}@{group}", changes, force=force)
                 result = rollout.push(group, after_s * (len(groups) - stage))
-                text = (
-                    f"Canary {result.scope} ({plural(len(result.applied), 'worker')}): "
-                    f"baking for {format_duration(after_s)}."
-                )
+                text = f"Canary {result.scope}: {result.summary}. Baking for {format_duration(after_s)}."
                 following = [f"{service}@{name}" for name in groups[stage + 1 :]]
                 then = f"Next: {following[0] if following else f'all workers of {service}'}."
                 yield Result(report(result).data, [] if result.refused else [f"{text} {then}"])

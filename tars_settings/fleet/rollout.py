@@ -69,8 +69,12 @@ class Rollout:
         if remaining:
             raise BrokerError("; ".join(remaining))
 
-    def check(self, group: str) -> None:
-        """Raise PushError if a group cannot be a canary: it is offline, or overrides one of the keys."""
+    def check(self, *groups: str) -> None:
+        """Raise PushError if a group cannot be a canary: it is unknown or offline, or overrides one of the keys."""
+        for group in groups:
+            self._check_group(group)
+
+    def _check_group(self, group: str) -> None:
         scope = f"{self._service}@{group}"
         snapshot = require_snapshot(self._fleet, scope)
         workers = snapshot.workers(scope)

@@ -61,8 +61,10 @@ def test_one_group_after_the_other_tries_the_values_before_all_get_them(
         live.on_change(lambda change, name=name: order.append((name, change.new.vad_threshold)))
     text = ann.type("push", "stt-worker", VALUE, "--first", "stt-worker@canary,berlin", "--after", "1s")
     assert order == [("canary", 0.9), ("hall", 0.9), ("attic", 0.9)]
-    assert "Canary stt-worker@canary (1 worker): baking for 1s. Next: stt-worker@berlin." in text
-    assert "Canary stt-worker@berlin (2 workers): baking for 1s. Next: all workers of stt-worker." in text
+    assert "Canary stt-worker@canary: 1 of 1 worker applied it. Baking for 1s. Next: stt-worker@berlin." in text
+    assert (
+        "Canary stt-worker@berlin: 2 of 2 workers applied it. Baking for 1s. Next: all workers of stt-worker." in text
+    )
     assert "Revision 1 of stt-worker: 3 of 3 workers applied it." in text
     assert ann.read("history", "stt-worker@berlin")[0]["reason"] == "take back push 1: pushed to stt-worker"
     assert "has an override" not in text
@@ -346,7 +348,17 @@ def test_it_does_not_start_if_the_group_cannot_show_how_all_workers_would_work(
         "push", "stt-worker", VALUE, "--first", "berlin,canary", exit_code=1
     )
     assert hall.current.vad_threshold == 0.5
-    assert "cannot be combined" in ann.type("push", "_all", VALUE, "--first", "canary", exit_code=2)
+    assert "cannot be used with _all" in ann.type("push", "_all", VALUE, "--first", "canary", exit_code=2)
+    assert "with --for" in ann.type("push", "stt-worker", VALUE, "--first", "berlin", "--for", "1m", exit_code=2)
+
+
+@pytest.mark.in_memory
+@pytest.mark.parametrize("options", [[], ["--dry-run"]])
+def test_an_unknown_group_is_refused_before_the_first_stage(ann: Person, canary: Live[Any], options: list[str]) -> None:
+    text = ann.type("push", "stt-worker", VALUE, "--canary", "canary,berln", *options, exit_code=1)
+    assert "Did you mean stt-worker@berlin?" in text
+    assert "rolled back" not in text
+    assert ann.read("history", "stt-worker@canary") == []
 
 
 @pytest.mark.in_memory

@@ -87,12 +87,9 @@ def push(
     timeout_s = parse_duration_option("--timeout", timeout)
     for_s = _parse_ttl(for_)
     after_s = parse_duration_option("--bake", "10m" if bake is None else bake)
-    names = [name for option in canary for name in option.split(",")]
-    groups = list(dict.fromkeys(name.strip().removeprefix(f"{service}@") for name in names))
-    if "" in groups or (bake is not None and not groups):  # Never fall back to pushing to all workers.
-        raise UsageError("expected one or more canary groups, as in --canary canary,berlin")
-    if groups and (for_s or expect_epoch is not None or "@" in service or service == ALL):
-        raise UsageError("--canary needs a service, and cannot be combined with --for or --expect-revision")
+    groups = _parse_groups(service, canary, has_bake_time=bake is not None)
+    if groups and (for_s or expect_epoch is not None):
+        raise UsageError("--canary cannot be combined with --for or --expect-revision")
     with tars_settings.Fleet() as fleet:
         parts = [split_change(change) for change in changes]
         if is_interactive() and not force:  # Reject unknown keys before prompting for their values.
@@ -115,6 +112,10 @@ def push(
         for key in [key for key, value in values.items() if isinstance(value, str) and value.lower() == "null"]:
             warn(f"{key} is set to the string '{values[key]}'. For a null value, use {key}:=null")
         if dry_run:
+            if is_rollout:
+                from tars_settings.fleet.rollout import Rollout  # Rarely needed, so imported lazily.
+
+                Rollout(fleet, service, new, timeout_s).check(*groups)
             yield preview(fleet, service, new)
         elif is_rollout:
             from tars_settings.cli.rollout import run_rollout  # Rarely needed, so imported lazily.
@@ -122,6 +123,17 @@ def push(
             yield from run_rollout(fleet, service, new, groups, after_s, notes, timeout_s, force=force)
         else:
             yield from push_and_wait(fleet, service, new, notes, expect_epoch=expect_epoch, timeout_s=timeout_s)
+
+
+def _parse_groups(service: str, canary: Sequence[str], *, has_bake_time: bool) -> list[str]:
+    """Parse the `--canary` options into unique group names, in order."""
+    names = [name for option in canary for name in option.split(",")]
+    groups = list(dict.fromkeys(name.strip().removeprefix(f"{service}@") for name in names))
+    if "" in groups or (has_bake_time and not groups):  # Never fall back to pushing to all workers.
+        raise UsageError("expected one or more canary groups, as in --canary canary,berlin")
+    if groups and ("@" in service or service == ALL):
+        raise UsageError(f"--canary rolls out to one whole service, so it cannot be used with {service}")
+    return groups
 
 
 def _check_prompted_keys(fleet: tars_settings.Fleet, service: str, parts: Sequence[tuple[str, str, str]]) -> None:
