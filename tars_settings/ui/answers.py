@@ -57,11 +57,11 @@ class SettingAnswer(Struct, frozen=True):
     inherited: str | None
     """The value that would apply if this scope set none, as a string. Empty if it is secret."""
     assignment: Assignment | None
-    """The assignment that set the value, with the value itself omitted. None for the default."""
+    """Who pushed the value, when and why. The value itself is omitted. Null for a default value."""
     services: tuple[str, ...] = ()
     """The services that define the setting."""
     source: str = ""
-    """The source of a worker's value if it differs from the fleet's value."""
+    """The source of a worker's value if it differs from the fleet's value, and otherwise empty."""
 
 
 class SettingsAnswer(Struct, frozen=True):
@@ -92,7 +92,7 @@ class WorkerAnswer(Struct, frozen=True):
 
 
 class WorkersAnswer(Struct, frozen=True):
-    """The first workers that match a search, unhealthy workers first."""
+    """A limited number of the workers that match a search, with unhealthy workers listed first."""
 
     total: int
     """The total number of matching workers."""
@@ -100,7 +100,7 @@ class WorkersAnswer(Struct, frozen=True):
 
 
 class NoteGroup(Struct, frozen=True):
-    """A problem or remark that applies to one or more workers of a service."""
+    """A problem or informational message that applies to one or more workers of a service."""
 
     service: str
     text: str
