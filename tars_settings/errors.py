@@ -56,8 +56,8 @@ class ConflictError(PushError):
     """Another push was published after the revision given as `expect_epoch` or `seen_epoch`."""
 
 
-class NotOpenError(TarsSettingsError, AttributeError):
-    """A `Fleet` was used before it was opened or after it was closed."""
+class NotOpenError(BrokerError, AttributeError):
+    """A `Fleet` was used before it was opened, or needed the broker after it was closed."""
 
 
 class FrozenSettingsError(TarsSettingsError, AttributeError):

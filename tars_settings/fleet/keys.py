@@ -12,7 +12,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from tars_settings.config import ENVIRONMENT_FILE, PREFIX, CompleteConfig
-from tars_settings.errors import BrokerError, ConfigurationError, NotOpenError, PushError, StorageError
+from tars_settings.errors import BrokerError, ConfigurationError, PushError, StorageError
 from tars_settings.fleet.credentials import (
     ROOT_KEY_FILE,
     load_root_key,
@@ -244,8 +244,6 @@ class Keys:
 
     @property
     def _store(self) -> JournalStore:
-        if self._client.is_closed:
-            raise NotOpenError("these keys belong to a closed fleet", "use `fleet.keys` of an open one")
         return self._observer.store
 
     @property
@@ -273,6 +271,7 @@ class Keys:
 
     def _take_over(self, writer: Writer, remaining_grants: tuple[str, ...]) -> None:
         """Copy a writer's values to this operator's journals, except those that its remaining grants cover (X1)."""
+        self._observer.require_open()
         self._load_root_key()  # Fail before changing any journal if the grants cannot be changed.
         store, remaining, topics = self._store, replace(writer, grants=remaining_grants), []
         own_id = self._config.writer_key.key_id if self._config.writer_key else ""
@@ -332,6 +331,7 @@ class Keys:
 
     def _publish(self, document: TrustDocument, reason: str, *new_root: Signer) -> None:
         """Sign and publish the next version of the trust document, and block until it is in effect."""
+        self._observer.require_open()
         store, root_key = self._store, self._load_root_key()
         # An attacker with the root key must not be able to exhaust the version numbers (T2).
         previous_version = store.trust.root_since if new_root and document.version > FREE_VERSIONS else document.version

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from tars_settings.connection.client import Client
 from tars_settings.connection.handler import ClientHandler
+from tars_settings.errors import NotOpenError
 from tars_settings.fleet.history.journals import Journals, LocalHistory
 from tars_settings.fleet.snapshot.index import WorkerIndex
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
@@ -71,6 +72,11 @@ class Observer(ClientHandler):
 
     def _now(self) -> float:
         return self.client.runtime.clock.time()
+
+    def require_open(self) -> None:
+        """Raise NotOpenError if the connection has been closed. Call this before anything that needs the broker."""
+        if self.client.is_closed:
+            raise NotOpenError("this fleet is closed", "use it inside its `with` block, or call `open()` again")
 
     def snapshot(self) -> FleetSnapshot:
         """Return the current snapshot. The same object is returned until something changes."""

@@ -1,4 +1,4 @@
-"""The state that exists only while a `Fleet` is open."""
+"""The state of a `Fleet` that belongs to one connection."""
 
 from collections.abc import Collection, Sequence
 
@@ -78,6 +78,14 @@ class Session:
         """Return a value that compares equal to an earlier one as long as nothing has changed."""
         return self.snapshot(), self.problems
 
+    def has_news(self, seen: object, timeout_s: float | None) -> bool:
+        """Return whether anything has changed since *seen*. Raises NotOpenError if a wait for that would never end."""
+        if self.change_token() != seen:
+            return True
+        if timeout_s is None:
+            self.observer.require_open()
+        return False
+
     def snapshot(self, *scopes: str) -> FleetSnapshot:
         """Return the current snapshot, after subscribing to *scopes* and the scopes that they inherit from."""
         if scopes:
@@ -94,6 +102,7 @@ class Session:
                 )
             self.require_readable(scope)
         if new_scopes := set(scopes) - self.observer.store.scopes:
+            self.observer.require_open()
             self.client.add_scopes(new_scopes)
             self.client.catch_up(TIMEOUT_S)
 

@@ -1,4 +1,4 @@
-"""A fleet is either open and current, or raises immediately."""
+"""A closed fleet serves its last state, and raises immediately for anything that needs the broker."""
 
 import dataclasses
 import pickle
@@ -11,25 +11,50 @@ from tars_settings import BrokerError, ConfigurationError, Fleet, FleetConfig, N
 from tars_settings.testing import InMemoryFleet
 from tests.support.waiting import wait_until
 
-USES: dict[str, Callable[[Fleet], object]] = {
-    "snapshot": Fleet.snapshot,
+READS: dict[str, Callable[[Fleet], object]] = {
     "values": lambda fleet: fleet.values("app"),
-    "push": lambda fleet: fleet.push("app", {"rate": 2}, force=True),
-    "refresh": Fleet.refresh,
-    "wait_for_news": Fleet.wait_for_news,
+    "history": lambda fleet: fleet.history("app"),
+    "settings": lambda fleet: fleet.settings("app"),
+    "plan_rollback": lambda fleet: fleet.plan_rollback("app"),
+    "export": Fleet.export,
     "problems": lambda fleet: fleet.problems,
-    "keys": lambda fleet: fleet.keys,
+    "writers": lambda fleet: fleet.keys.writers,
+}
+NEEDS_BROKER: dict[str, Callable[[Fleet], object]] = {
+    "push": lambda fleet: fleet.push("app", {"rate": 3}, force=True),
+    "refresh": Fleet.refresh,
+    "new scope": lambda fleet: fleet.values("other"),
+    "ask": lambda fleet: fleet.ask([]),
+    "forget": lambda fleet: fleet.forget([]),
+    "add a key": lambda fleet: fleet.keys.add("bob", "ab" * 32),
+    "endless wait": lambda fleet: fleet.wait_for_news(fleet.wait_for_news()),
 }
 
 
-@pytest.mark.parametrize("use", USES.values(), ids=USES)
-def test_use_before_open_or_after_close_raises(tars_fleet: InMemoryFleet, use: Callable[[Fleet], object]) -> None:
-    fleet = Fleet()
+@pytest.mark.parametrize("use", (READS | NEEDS_BROKER).values(), ids=READS | NEEDS_BROKER)
+def test_use_before_open_raises(tars_fleet: InMemoryFleet, use: Callable[[Fleet], object]) -> None:
     with pytest.raises(NotOpenError, match="not open"):
-        use(fleet)
-    with fleet:
-        use(fleet)
-    with pytest.raises(NotOpenError, match="closed"):
+        use(Fleet())
+
+
+@pytest.mark.parametrize("kind", [Fleet, InMemoryFleet])
+def test_reads_after_close_return_the_last_state(tars_fleet: InMemoryFleet, kind: type[Fleet]) -> None:
+    with kind() as fleet:
+        fleet.push("app", {"rate": 2}, force=True)
+    results = {name: read(fleet) for name, read in READS.items()}
+    assert results["values"] == {"rate": 2}
+    assert [push.values for push in results["history"]] == [{"rate": 2}]
+    assert list(results["plan_rollback"].unset) == ["rate"]
+    assert len(results["writers"]) == 1
+    assert not results["problems"]
+    assert fleet.wait_for_news(seen := fleet.wait_for_news(), 0) == seen
+
+
+@pytest.mark.parametrize("use", NEEDS_BROKER.values(), ids=NEEDS_BROKER)
+def test_using_the_broker_after_close_raises(tars_fleet: InMemoryFleet, use: Callable[[Fleet], object]) -> None:
+    with Fleet() as fleet:
+        fleet.push("app", {"rate": 2}, force=True)
+    with pytest.raises(BrokerError, match="this fleet is closed"):  # What programs for 0.4.0 catch.
         use(fleet)
 
 
@@ -61,16 +86,16 @@ def test_only_the_outermost_block_closes(tars_fleet: InMemoryFleet) -> None:
         assert fleet.open().keys is keys
     fleet.close()
     with pytest.raises(NotOpenError):
-        fleet.snapshot()
+        fleet.refresh()
 
 
 def test_close_reaches_views_keys_and_waiting_threads(tars_fleet: InMemoryFleet) -> None:
     with ThreadPoolExecutor() as executor:
         with Fleet() as fleet:
             view, keys = fleet.for_readers(), fleet.keys
-            waiting = executor.submit(fleet.wait_for_news, fleet.wait_for_news(), 40)
+            waiting = executor.submit(fleet.wait_for_news, fleet.wait_for_news())
             wait_until(waiting.running)
-        for use in (view.services, keys.create, lambda: waiting.result(20)):
+        for use in (view.refresh, lambda: keys.add("bob", "ab" * 32), lambda: waiting.result(20)):
             with pytest.raises(NotOpenError):
                 use()
 
