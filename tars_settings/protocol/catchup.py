@@ -57,8 +57,10 @@ class CatchUp:
         """Whether the broker retains a trust document that the fleet key cannot decrypt (P5)."""
         self._requested = set(self.known)
         self._unacked: set[str] = set()
+        self._trust_copies_due = 0
+        """How many retained copies of the trust document the subscriptions of R2 have yet to deliver."""
         self._has_trust_arrived = False
-        """Whether the trust document arrived after all subscriptions were acknowledged."""
+        """Whether all subscriptions are acknowledged, and the trust document that they requested has arrived."""
         self._awaits_end_marker = False
         """Whether the end marker was requested and has not arrived yet."""
         self._is_marker_stale = False
@@ -98,6 +100,7 @@ class CatchUp:
             self._requested.update(new)
             self._unacked.update(new)
             self._has_trust_arrived = self._awaits_end_marker = self.has_read_everything = False
+            self._trust_copies_due += 1 + (trust in new)
             if trust in new:
                 # The document arrives before the next SUBACK, so a slow one is never mistaken for a missing one.
                 yield Subscribe((trust,))
@@ -112,7 +115,9 @@ class CatchUp:
         """Record a subscription's acknowledgement. The pass does not wait for denied topics."""
         if not self._unacked.isdisjoint(event.topics):
             self.progress_s = now_s
-        self._unacked.difference_update(event.topics)
+            self._unacked.difference_update(event.topics)
+            if not (self._unacked or self._trust_copies_due):  # MQTT lets retained messages precede the SUBACK.
+                self._has_trust_arrived = self.store.topics.trust in self.retained_ids
         self.denied.update({topic: event.advice for topic in event.denied if topic in self._requested})
 
     def on_other_received(self, event: OtherReceived, now_s: float) -> None:
@@ -137,6 +142,7 @@ class CatchUp:
             return
         is_readable = ids or not event.payload or self.store.cipher.decrypt(event.topic, event.payload)
         self.has_foreign_trust = not is_readable
+        self._trust_copies_due = max(0, self._trust_copies_due - event.retained)
         if self._awaits_end_marker and event.retained:
             self._awaits_end_marker = False
             self.has_read_everything = not self._is_marker_stale

@@ -97,3 +97,19 @@ def test_a_broker_that_never_stops_replaying_cannot_keep_a_peer_catching_up(
     host.world.run(301)
     assert (peer.completed_catch_ups, host.settings) == (1, {"a": 1})
     assert ["timed out" in problem for problem in peer.problems(host.now)] == [True]
+
+
+def test_retained_messages_may_precede_the_acknowledgement(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    """MQTT allows a broker to send them before the SUBACK."""
+
+    def subscribe(link: Link, topics: tuple[str, ...]) -> None:
+        link.subscriptions.update(topics)
+        for topic in filter(link.broker.retained.__contains__, topics):
+            link.deliver(Received(topic, link.broker.retained[topic], True))
+        link.deliver(Subscribed(topics))
+
+    monkeypatch.setattr(Link, "_on_subscribe", subscribe)
+    peer = start(host)
+    host.world.run(2)  # Less than the timeout.
+    assert peer.completed_catch_ups == 1
+    assert [assignment.value for assignment in peer.store.assignments([SERVICE])] == [1]
