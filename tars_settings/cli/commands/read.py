@@ -49,12 +49,12 @@ from tars_settings.text import author, plural, to_text
 def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bool, save: str) -> Result:
     """List the settings of a service, or all services, or save the values to a file."""
     with tars_settings.Fleet() as fleet:
+        snapshot = require_snapshot(fleet, service) if service else fleet.snapshot()
         if save:
             from tars_settings.cli.formats.dump import save_values  # Rarely needed, so imported lazily.
 
-            return save_values(fleet.snapshot(*filter(None, [service])), service, save, reveal=reveal)
+            return save_values(snapshot, service, save, reveal=reveal)
         if not service:
-            snapshot = fleet.snapshot()
             services = {name: len(snapshot.workers(name)) for name in snapshot.services()}
             groups = Counter(scope for worker in snapshot.workers() for scope in worker.group_scopes)
             unused = {
@@ -62,7 +62,6 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
             }
             table = Table(("SERVICE", "WORKERS"), sorted({**unused, **services, **groups}.items()))
             return Result(services, [table if services else "There are no services yet."])
-        snapshot = require_snapshot(fleet, service)
         settings = masked_settings(snapshot, service, in_use=ask_worker(fleet, service), reveal=reveal)
     for term in terms:
         settings = [s for s in settings if term.lower() in f"{s.info.key} {format_description(s.info)}".lower()]

@@ -180,3 +180,10 @@ def test_an_editor_accepts_parts_of_objects_and_other_names(tars_fleet: InMemory
         database = Person("ann", tmp_path).read("schema")["properties"]["server"]["properties"]["database"]
     assert database["properties"].keys() == {"host", "port", "old_port"}
     assert "required" not in database
+
+
+def test_a_misspelled_service_does_not_overwrite_the_file(ann: Person, tmp_path: Path) -> None:
+    file = tmp_path / "saved.yaml"
+    file.write_text("app: {retries: 9}")
+    assert "Did you mean app?" in ann.type("list", "appp", "--save", file, exit_code=1)
+    assert file.read_text() == "app: {retries: 9}"
