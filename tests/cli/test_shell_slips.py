@@ -96,3 +96,9 @@ def test_each_first_adds_a_stage(ann: Person, join: Callable[..., Any]) -> None:
         live.on_change(lambda _, group=group: order.append(group))
     ann.type("push", "stt-worker", "silence_s=2", "--first", "canary", "--first", "berlin", "--after", "1s")
     assert order == ["canary", "berlin"]
+
+
+def test_an_overflowing_duration_is_a_usage_error(change: Change) -> None:
+    changes, output = change(AppSettings, "push", "rate=2", "--for", "9" * 400, exit_code=2)
+    assert changes == {}
+    assert "--for" in output

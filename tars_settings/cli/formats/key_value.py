@@ -86,6 +86,8 @@ def parse_duration_option(option: str, text: str) -> int:
         raise ValueError("the duration must be greater than zero")
     except ValueError as error:
         raise UsageError(f"{option}: {error}") from None
+    except OverflowError:
+        raise UsageError(f"{option}: the duration is too long") from None
 
 
 def _parse_json(name: str, text: str) -> Any:
