@@ -45,11 +45,15 @@ class ObjectionError(PushError):
     *message* in `str(error)` when its examples need shell quoting.
     """
 
-    def __init__(self, message: str, hint: str = "", *, is_mistake: bool = False, shell_message: str = "") -> None:
+    def __init__(
+        self, message: str, hint: str = "", *, is_mistake: bool = False, shell_message: str = "", unknown: str = ""
+    ) -> None:
         super().__init__(shell_message or message, hint)
         self.message = message
         self.is_mistake = is_mistake
         """Whether a typo is the likely cause. If not, the workers may just predate the setting."""
+        self.unknown = unknown
+        """The scope or key that no worker knows, if that is the objection."""
 
 
 class ConflictError(PushError):

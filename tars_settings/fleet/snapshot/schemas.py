@@ -158,7 +158,8 @@ class ScopeSchema:
             if not any(schema.find(key) for schema in self.schemas):
                 right_key = find_keys(self.schemas, [key])[key]
                 advice = suggest(key, self.settings) if right_key == key else f" Did you mean {right_key}?"
-                raise ObjectionError(f"{self._service} has no setting {key}.{advice}", is_mistake=bool(advice))
+                message = f"{self._service} has no setting {key}.{advice}"
+                raise ObjectionError(message, is_mistake=bool(advice), unknown=key)
 
     def check_values(self, values: Mapping[str, Any]) -> None:
         """Raise ObjectionError if one of the Python *values* is invalid, or if its setting is local-only."""

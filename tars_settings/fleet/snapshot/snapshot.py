@@ -90,7 +90,7 @@ class FleetSnapshot:
             advice = suggest(scope, [*services, *(other for worker in self.workers() for other in worker.scopes)])
             others = f" Its services are {list_names(services, MAX_NAMES)}." if services else ""
             message = f"no worker of {scope} has ever joined this fleet.{advice or others}"
-            raise ObjectionError(message, is_mistake=bool(advice))
+            raise ObjectionError(message, is_mistake=bool(advice), unknown=scope)
         own = {assignment.key for assignment in self.pushes.store.assignments([scope])} if keys else ()
         self.report(scope).check_keys(key for key in keys if key not in own)
 
