@@ -52,7 +52,7 @@ def next_epoch(
     order within the journal breaks the tie.
     """
     highest = last_epoch(journals)
-    times = {delta.time or delta.at for journal in journals for delta in journal.deltas}
+    times = {delta.pushed_at for journal in journals for delta in journal.deltas}
     if not highest and trust:  # The scope may have received pushes that this peer has not seen.
         times = {trust.began_at + NEW_FLEET_S}
     last_unix_s = max((time for time in times if time <= now_unix_s), default=now_unix_s)
@@ -73,5 +73,5 @@ def next_order(store: JournalStore, scope: str, unix_s: int) -> int:
     """Return the `order` that sorts a new push after all known pushes that can reach the same workers (W8)."""
     related = (o for o in store.scopes if o != scope and (ALL in (o, scope) or service_of(o) == service_of(scope)))
     deltas = (delta for other in related for journal in store.journals(other) for delta in journal.deltas)
-    latest = max((order_of(delta.time or delta.at, delta.order) for delta in deltas), default=-1)
+    latest = max((order_of(delta.pushed_at, delta.order) for delta in deltas), default=-1)
     return min(latest + 1, MAX_INTEGER) if latest >= order_of(unix_s, 0) else 0

@@ -50,6 +50,11 @@ class Delta(Struct, frozen=True, omit_defaults=True, dict=True):
     order: Count = 0
     """The sort key across scopes, in milliseconds, or 0 if the timestamp already gives the right order (W8)."""
 
+    @property
+    def pushed_at(self) -> int:
+        """The Unix time of the push (V2)."""
+        return self.time or self.at
+
     @cached_property
     def keys(self) -> tuple[str, ...]:
         """The keys of all assignments in alphabetical order, so `audio` is applied before `audio.gain`."""
@@ -126,7 +131,7 @@ class Journal(Struct, frozen=True, dict=True):
     @cached_property
     def changed_at(self) -> int:
         """The writer's timestamp of the latest push, or 0 if the journal is empty."""
-        return max((delta.time or delta.at for delta in self.deltas), default=0)
+        return max((delta.pushed_at for delta in self.deltas), default=0)
 
     @cached_property
     def last_epoch(self) -> int:

@@ -233,8 +233,7 @@ def _flatten(
     keys = snapshot.find_keys(scope, [prefix + name for name in values])
     for name, value in values.items():
         key = keys[prefix + name]
-        has_fields = any(option.properties for part in schema.find(key) for option in part.options)
-        if has_fields and isinstance(value, dict):
+        if isinstance(value, dict) and any(part.has_fields for part in schema.find(key)):
             yield from _flatten(snapshot, scope, schema, value, f"{key}.")
         else:
             yield key, value

@@ -113,7 +113,7 @@ class Publisher:
             self._save_repaired_topics(self._repaired_topics - (repaired - {topics.trust}))
             last_known = last_epoch(journals)
             delta = replace(delta, epoch=epoch, after=last_known if last_known < epoch - 1 else 0)
-            delta = replace(delta, order=next_order(store, scope, delta.time or delta.at))
+            delta = replace(delta, order=next_order(store, scope, delta.pushed_at))
             push = PendingPush(self._observer, signer, scope, delta)
             on_progress(PushResult(scope, epoch, is_stored=False))  # From here on, the push may take effect.
             push.publish()
