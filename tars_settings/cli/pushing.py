@@ -125,7 +125,7 @@ def _shadowing_notes(snapshot: FleetSnapshot, result: PushResult, changes: Chang
 
 
 def report(result: PushResult, *notes: str, answers: Iterable[Note] | None = None) -> Result:
-    """Report which workers applied a push, and why the rest did not. *others* are additional notes for the table."""
+    """Report which workers applied a push, and why the rest did not. *answers* replaces the result's notes."""
     advice = list(result.warnings)
     if not result.online:
         advice.append("If workers are running, run `tars-settings doctor` to find out why they are not reporting.")

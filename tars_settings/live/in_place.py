@@ -154,9 +154,8 @@ class _Update:
             child_path, value, previous = (*path, name), values.get(name, MISSING), old.get(name, MISSING)
             is_nested = _is_mutable_model(value) and not name.startswith("_")
             if is_nested and type(own.get(name)) is type(seen_values.get(name)) is type(value):
-                self.plan(
-                    own[name], seen_values[name], previous, value, child_path
-                )  # A module may hold this nested model.
+                # Updated in place, because a module may hold this nested model.
+                self.plan(own[name], seen_values[name], previous, value, child_path)
             elif child_path in self._different and (child_path in self._replaced or not are_same(previous, value)):
                 changes[name] = detached(value, self._copies)
                 self._changed.add(child_path)

@@ -39,9 +39,8 @@ def save_values(snapshot: FleetSnapshot, scope: str, name: str, *, reveal: bool)
     if suffix not in SUFFIXES and not scope:
         raise StorageError(f"{name} cannot hold several services: specify one, or use a .yaml file")
     content, notes = {}, []
-    for saved in (
-        [scope] if scope else sorted(snapshot.scopes())
-    ):  # Sorted, because the snapshot's order depends on the current workers.
+    # Sorted, because the snapshot's order depends on the current workers.
+    for saved in [scope] if scope else sorted(snapshot.scopes()):
         values = dict(sorted(keys_to_prune(snapshot.assignments(saved), ()).items()))
         secret = set() if reveal else masked_keys(snapshot, saved, values)
         notes += [f"{saved} {key} was omitted, because it is secret or no worker defines it." for key in sorted(secret)]
