@@ -1,7 +1,7 @@
 """The workers of the model test: what their applications hold, and what plain pydantic-settings would give them."""
 
 import os
-from dataclasses import asdict, dataclass, is_dataclass
+from dataclasses import asdict, dataclass, field, is_dataclass
 from functools import cache, reduce
 from typing import Annotated, Any
 from unittest.mock import patch
@@ -69,6 +69,8 @@ class Host:
     is_renamed: bool = False
     live: Live | None = None
     settings: Any = None
+    assigned: dict = field(default_factory=dict)
+    """What the application has assigned to `settings`."""
 
     @property
     def scopes(self):
@@ -93,7 +95,7 @@ class Host:
 
     def stop(self, fleet):
         self.live.close()
-        self.live = None
+        self.live, self.assigned = None, {}
         fleet.settle()
 
     def state(self):
@@ -106,7 +108,7 @@ class Host:
 
     def twin(self, tree):
         """Return what plain pydantic-settings makes of the fleet's merged values, or None if they are invalid."""
-        values = overlay(tree, self.environment)
+        values = overlay(overlay(tree, self.environment), self.assigned)
         for text, default in self.shape.defaults.items():
             pushed = look_up(values, key := to_key(text))
             if isinstance(pushed, dict) and (text in self.shape.models or not isinstance(pushed, Whole)):

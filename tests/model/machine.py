@@ -13,7 +13,7 @@ from hypothesis import note
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
 
-from tars_settings import PushError
+from tars_settings import PushError, explain
 from tars_settings.errors import ObjectionError
 from tars_settings.testing import InMemoryFleet
 from tests.model.hosts import Host, holds, to_key
@@ -154,6 +154,24 @@ class FleetMachine(RuleBasedStateMachine):
         assert self.states["other"].comparable == before.comparable, "a restart has changed the settings"
         self._check([])
 
+    @precondition(lambda self: self._assignable())
+    @rule(key=choices, other_key=choices)
+    def assign_in_the_application(self, key, other_key):
+        """An assigned value survives a push of another key, and gives way to a push of its own key."""
+        host, name, keys = self.other, pick(self._assignable(), key), list(self.shape.keys)
+        other_name, value = pick([text for text in keys if text != name], other_key), 1000 + next(self.serial)
+        if not (self._twin(host) and host.twin(overlay(self._tree(host), {name: value}))):
+            return
+        setattr(host.settings, name, value)
+        host.assigned = {name: value}
+        assert explain(host.settings, name).winner.source == "assignment"
+        if self._push("app@west", [(keys.index(other_name), 1, 0)], 0, force=True) and self._twin(host):
+            host.assigned = {}
+            self._push("app@east", [(keys.index(name), 1, 0)], 0, force=True)
+        host.stop(self.fleet)  # The other operations expect an object without assigned values.
+        self._start(host)
+        self.was_valid[host.name] = self._twin(host) is not None
+
     @precondition(lambda self: self.shape.renames and not all(host.is_renamed for host in self.hosts))
     @rule(everywhere=st.booleans())
     def deploy_rename(self, everywhere):
@@ -209,6 +227,14 @@ class FleetMachine(RuleBasedStateMachine):
         number = 1000 * thousands + next(self.serial)
         self.pushed.add(value := number if pattern == NUMBER else f"text{number}")
         return value
+
+    def _assignable(self):
+        """Return the top-level numbers that only the fleet sets, if the class has another key to push."""
+        if vars(self.other.settings).keys() - type(self.other.settings).model_fields.keys():
+            return []  # As in plain Python, an assignment leaves cached properties stale.
+        taken = {*self.shape.environment, *self.shape.renames, *self.shape.derived, *(self.shape.copy or ())}
+        names = [text for text, patterns in self.shape.keys.items() if patterns[0] == NUMBER and "." not in text]
+        return [name for name in names if name not in taken and len(self.shape.keys) > 1]
 
     def _undoable(self):
         """Return the pushes that still have all their effect."""
@@ -332,7 +358,7 @@ class FleetMachine(RuleBasedStateMachine):
         if is_undo and named:
             return
         old, new, tree = flatten(before.tree), flatten(state.tree), self._tree(host)
-        ignored = [*named, *map(to_key, (*self.shape.derived, *self.shape.generated))]
+        ignored = [*named, *map(to_key, (*self.shape.derived, *self.shape.generated, *host.assigned))]
         for key in (key for key in old.keys() & new.keys() if old[key] != new[key] and not overlaps(key, *ignored)):
             assert not self.was_valid[host.name], f"{key} has changed on {host.name}"
             is_later = new[key] in self.pushed and self._is_preferred(host, new[key], old[key])
