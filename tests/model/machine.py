@@ -46,7 +46,7 @@ class FleetMachine(RuleBasedStateMachine):
         super().__init__()
         self.shape, self.now, self.serial = shape, 0, count(1)
         self.scopes = {name: Scope() for name in SCOPES}
-        self.pushed = set()
+        self.pushed, self.assigned = set(), []
         self.kept = set()
         """The values whose removal a worker has rejected."""
         self.one = Host(shape, "one", ("east",), SMALL_HOST, joins_instance=True)
@@ -164,6 +164,7 @@ class FleetMachine(RuleBasedStateMachine):
             return
         setattr(host.settings, name, value)
         host.assigned = {name: value}
+        self.assigned.append(value)
         assert explain(host.settings, name).winner.source == "assignment"
         if self._push("app@west", [(keys.index(other_name), 1, 0)], 0, force=True) and self._twin(host):
             host.assigned = {}
@@ -306,7 +307,8 @@ class FleetMachine(RuleBasedStateMachine):
             if remark.kind == "refused":
                 assert self._twin(host) is None, "a valid push was reported as rejected"
             elif remark.kind == "hidden":
-                assert look_up(host.environment, key) is not UNSET, "the environment does not set it"
+                is_assigned = look_up(state.tree, key) in self.assigned
+                assert is_assigned or look_up(host.environment, key) is not UNSET, "no local source sets it"
             else:
                 assert remark.kind == "stronger"
                 held = look_up(state.tree, key)
