@@ -1,5 +1,6 @@
 """A closed fleet serves its last state, and raises immediately for anything that needs the broker."""
 
+import asyncio
 import dataclasses
 import pickle
 from collections.abc import Callable
@@ -112,3 +113,14 @@ def test_an_incomplete_config_names_the_missing_variable(tars_fleet: InMemoryFle
 def test_an_error_keeps_its_hint_when_pickled() -> None:
     error = pickle.loads(pickle.dumps(BrokerError("it failed", "try again")))
     assert (str(error), error.message, error.hint) == ("it failed: try again", "it failed", "try again")
+
+
+def test_close_reaches_waiting_tasks(tars_fleet: InMemoryFleet) -> None:
+    async def main() -> None:
+        with Fleet() as fleet:
+            task = asyncio.create_task(fleet.wait_for_news_async(fleet.wait_for_news()))
+            await asyncio.sleep(0)  # Lets the task start.
+        with pytest.raises(NotOpenError):
+            await asyncio.wait_for(task, 20)
+
+    asyncio.run(main())

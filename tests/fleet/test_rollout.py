@@ -15,6 +15,7 @@ from tars_settings import Live, PushError, PushResult, join
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.rollout import Rollout, find_new_problems
 from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.reasons import is_canary
 from tars_settings.protocol.status import Status
 from tars_settings.testing import InMemoryFleet
 from tests.support.brokers import Mosquitto
@@ -355,7 +356,7 @@ def test_it_does_not_start_if_the_group_cannot_show_how_all_workers_would_work(
 @pytest.mark.in_memory
 @pytest.mark.parametrize("options", [[], ["--dry-run"]])
 def test_an_unknown_group_is_refused_before_the_first_stage(ann: Person, canary: Live[Any], options: list[str]) -> None:
-    text = ann.type("push", "stt-worker", VALUE, "--canary", "canary,berln", *options, exit_code=1)
+    text = ann.type("push", "stt-worker", VALUE, "--canary", "canary,berln", "--bake", "1s", *options, exit_code=1)
     assert "Did you mean stt-worker@berlin?" in text
     assert "rolled back" not in text
     assert ann.read("history", "stt-worker@canary") == []
@@ -388,3 +389,16 @@ def test_a_program_can_report_a_problem_and_take_it_back(ann: Person, canary: Li
     assert "microphone: not connected" in ann.type("status", exit_code=1)
     canary.set_problem("microphone", None)
     wait_until(lambda: not read_status(ann.fleet, broker, "stt-worker", "kitchen").problems)
+
+
+@pytest.mark.in_memory
+def test_force_skips_the_preflight_check_between_stages(ann: Person, canary: Live[Any], join: Join) -> None:
+    join("hall", SmallHostSettings, TARS_SETTINGS_GROUPS="berlin")
+    ann.type("push", "stt-worker", VALUE, "--canary", "canary,berlin", "--bake", "1s", "--force", exit_code=1)
+    assert ann.read("history", "stt-worker@berlin")
+
+
+def test_a_canary_marker_counts_only_on_a_group_of_its_service() -> None:
+    assert is_canary("first try for app", "app@test")
+    assert not is_canary("first try for other", "app@test")
+    assert not is_canary("first try for app", "app")

@@ -297,3 +297,9 @@ def test_the_application_ends_while_a_page_is_open(open_page: OpenPage, start: S
         process.send_signal(signal.SIGINT)
         process.wait(10)
         expect(page.get_by_role("alert")).to_contain_text("Cannot reach the server. Reconnecting")
+
+
+def test_a_reason_cannot_imitate_a_rollback(program: httpx.Client) -> None:
+    body = {"scope": "stt-worker", "values": {"vad_threshold": 0.4}, "reason": "take back push 1"}
+    program.post("/api/push", json=body).raise_for_status()
+    assert program.get("/api/history", params={"scope": "stt-worker"}).json()[0]["reason"] == " take back push 1"
