@@ -313,6 +313,7 @@ def test_an_unexpected_error_of_one_class_does_not_hold_back_the_others(
 def test_a_temporary_value_ends_by_itself(operator: Fleet) -> None:
     with join(SttSettings) as live:
         push(operator, vad_threshold=0.6)
+        wait_until(lambda: live.current.vad_threshold == 0.6)
         changes = live.watch("vad_threshold")
         operator.push("stt-worker", {"vad_threshold": 0.9}, for_s=3, force=True)
         assert [next(changes).new.vad_threshold for _ in range(2)] == [0.9, 0.6]
@@ -322,7 +323,8 @@ def test_a_temporary_value_does_not_begin_again_on_a_board_whose_clock_starts_in
     operator: Fleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with join(SttSettings) as live:
-        operator.push("stt-worker", {"silence_s": 3}, for_s=2, force=True)
+        wait_for_worker(operator, "stt-worker")
+        assert operator.push("stt-worker", {"silence_s": 3}, for_s=2, force=True).applied
         wait_until(lambda: live.current.silence_s == 2)
     clock = time.time
     monkeypatch.setattr(time, "time", lambda: clock() - 86_400)

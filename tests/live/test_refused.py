@@ -183,6 +183,7 @@ def test_a_local_value_that_becomes_invalid_later_does_not_stop_pushes(
     monkeypatch.setenv("RECOGNISER__MODEL", str(model))
     with join(FileSettings) as live:
         operator.push("router", {"recogniser.beams": 8}, force=True)
+        wait_until(lambda: live.current.recogniser.beams == 8)
         model.unlink()
         push(operator, volume=6)
         wait_until(lambda: live.current.volume == 6)
@@ -252,6 +253,7 @@ def test_valid_keys_of_a_push_apply_at_once_and_the_others_are_reported_until_th
     operator: Fleet,
 ) -> None:
     with join(RouterSettings) as live:
+        wait_for_worker(operator, "router")
         result = operator.push("router", {"volume": 50, "preset": "good"}, force=True)
         assert [(refusal.key, refusal.message) for refusal in result.refused] == [
             ("volume", "Input should be less than or equal to 10")

@@ -10,8 +10,10 @@ from functools import wraps
 from typing import Any
 
 from tars_settings.connection.client import Client
+from tars_settings.live.worker import LocalWorker
 
 MAX_DELAY_S = 0.5
+LATE_START_S = 0.3
 _random = random.Random()
 
 
@@ -24,5 +26,18 @@ def _delay(method: Callable[..., Any]) -> Callable[..., Any]:
     return delayed
 
 
+def _start_late(run: Callable[[Client], None]) -> Callable[[Client], None]:
+    """Let every worker come online after the operator's next push, unless the test waits for the worker."""
+
+    @wraps(run)
+    def delayed(client: Client) -> None:
+        if isinstance(client._handler, LocalWorker):
+            time.sleep(LATE_START_S)
+        run(client)
+
+    return delayed
+
+
+Client._run = _start_late(Client._run)
 for _name in "_run", "_connect", "_report":
     setattr(Client, _name, _delay(getattr(Client, _name)))
