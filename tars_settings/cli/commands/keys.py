@@ -114,7 +114,10 @@ def _parse_day(_ctx: click.Context, _param: click.Parameter, text: str | None) -
 @command("keys revoke", example="tars-settings keys revoke ben --since 2026-01-31")
 @_name_argument
 @option(
-    "--since", metavar="DATE", callback=_parse_day, help="The date of the compromise. Values pushed before it are kept."
+    "--since",
+    metavar="DATE",
+    callback=_parse_day,
+    help="The date of the compromise. Values that this host received before that date are kept.",
 )
 def revoke(name: str, since: date | None) -> Iterator[Result]:
     """Revoke a compromised key, and drop the values that it signed."""
@@ -141,7 +144,7 @@ def _keep_values(fleet: Fleet, name: str, day: date | None) -> Generator[Result,
     visible = [a for a, value in lost if value == a.value and not a.for_s]
     if not visible:
         return confirm("Remove the key and these values?")
-    if confirm("Keep all of them except secrets, and push them with your own key?"):
+    if confirm("Keep all of them except secrets and temporary overrides, and push them with your own key?"):
         for scope, group in groupby(visible, key=attrgetter("scope")):
             values, reason = {a.key: a.value for a in group}, f"keep before revoking {name}"
             fleet.push(scope, values, reason=reason, force=True, timeout_s=0)  # Do not wait for the workers.
