@@ -171,8 +171,10 @@ class Rollout:
         end_s, news = time.monotonic() + duration_s, None
         while (remaining_s := end_s - time.monotonic()) > 0:
             snapshot = self.require_stages_active()
-            if problems := find_new_problems(self._before, self._workers(snapshot), self._stages, self._clean_exits()):
+            workers = self._workers(snapshot)
+            if problems := find_new_problems(self._before, workers, self._stages, self._clean_exits()):
                 return problems
+            self._forget_cleared_problems(workers)
             on_progress(remaining_s)
             news = self._fleet.wait_for_news(news, min(remaining_s, PROGRESS_INTERVAL_S))
         self._fleet.refresh()  # The connection may have dropped during the bake time.
@@ -186,6 +188,14 @@ class Rollout:
             *(Note(name, "left") for name in lost),
             *(Note(name, "late") for name in late),
         ]
+
+    def _forget_cleared_problems(self, workers: Iterable[Worker]) -> None:
+        """Stop excusing a worker's earlier problem once it has cleared, so that a recurrence aborts the rollout."""
+        for worker in workers:
+            if worker.is_online and (before := self._before.get(worker.name)):
+                remaining = set(map(_without_numbers, worker.status.problems))
+                problems = tuple(text for text in before.status.problems if _without_numbers(text) in remaining)
+                self._before[worker.name] = replace(before, status=replace(before.status, problems=problems))
 
     def _clean_exits(self) -> set[str]:
         """Return the workers that applied the values and then exited once, cleanly. More exits are a restart loop."""
@@ -231,4 +241,8 @@ def has_restarted(before: Worker, worker: Worker) -> bool:
 
 def _fingerprint(note: Note) -> tuple[str, str]:
     """Return an identity for a problem that stays the same when `disk: 91% full` becomes `disk: 92% full`."""
-    return note.worker, re.sub(r"\d+", "", note.message)
+    return note.worker, _without_numbers(note.message)
+
+
+def _without_numbers(text: str) -> str:
+    return re.sub(r"\d+", "", text)

@@ -269,6 +269,21 @@ def test_a_known_problem_with_another_number_is_not_a_new_one() -> None:
     assert [str(note) for note in find_new_problems({before.name: before}, [after], {})] == ["fan: stopped"]
 
 
+def test_a_problem_that_clears_and_returns_during_the_bake_time_is_new(tars_fleet: InMemoryFleet) -> None:
+    kitchen = tars_fleet.join(SttSettings, instance="kitchen", groups=["canary"])
+    texts = iter([None, "too quiet"])
+
+    def report(text: str | None) -> None:
+        kitchen.set_problem("microphone", text)
+        wait_until(lambda: bool(tars_fleet.workers("stt-worker")[0].status.problems) == bool(text))
+
+    report("too quiet")
+    with Rollout(tars_fleet, "stt-worker", Changes({"vad_threshold": 0.9}), 10) as rollout:
+        rollout.push("canary", 30)
+        problems = rollout.watch(30, lambda _: report(next(texts, "too quiet")))
+    assert [str(problem) for problem in problems] == ["microphone: too quiet"]
+
+
 @pytest.mark.in_memory
 def test_a_refusal_stops_it(ann: Person, join: Join) -> None:
     for room in ("attic", "kitchen"):
