@@ -105,7 +105,8 @@ class Settings(BaseSettings, _SourceValues):
     __arguments__: ClassVar[Mapping[str, Any]]
     __called_with__: ClassVar[Call]
     __provenance__: ClassVar[Provenance]
-    model_config: ClassVar[SettingsConfigDict] = SettingsConfigDict(service=None)
+    # Our type would reject pydantic-settings' own, and theirs would reject our keys. mypy reduces the union to theirs.
+    model_config: ClassVar[Any] = SettingsConfigDict(service=None)
 
     def __init__(__pydantic_self__, **values: Any) -> None:  # noqa: N805 - a field can have the name `self`
         if step := getattr(__pydantic_self__, STEP, None):
@@ -178,7 +179,7 @@ record_local_files(Settings)
 
 def service_name(model: type[Settings]) -> str:
     """Return the service that a class belongs to. Raises ConfigurationError if it declares none."""
-    service = model.model_config.get("service")
+    service: str | None = model.model_config.get("service")
     if service is None:
         name = model.__name__
         raise ConfigurationError(
