@@ -16,7 +16,7 @@ from tars_settings.settings.model import (
     require_fleet_source,
     service_name,
 )
-from tars_settings.settings.stored_values import load_last_known_good
+from tars_settings.settings.stored_values import load_last_known_good, unfreeze
 from tars_settings.settings.testing_state import objects
 from tars_settings.settings.validation.snapshot import build_snapshot
 
@@ -37,6 +37,7 @@ def fetch(model: type[S], timeout_s: float = 5.0) -> S:
         log_no_live_updates(model, config)
         return model()
     require_fleet_source(model, local)
+    unfreeze(config, service)
     client = new_client(config.require_fleet(), service, resolve_runtime(config.broker))
     reader = ClientHandler()
     reader.continues_after_fork = False  # Only this thread needs the result, and a forked child does not inherit it.

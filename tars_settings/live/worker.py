@@ -26,6 +26,7 @@ from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import FROZEN_MESSAGE, Status, encode_status, parse_status, truncate_strings
 from tars_settings.settings.model import Settings
 from tars_settings.settings.stored_values import (
+    apply_kill_switch,
     fill_gaps,
     load_last_known_good,
     open_last_known_good,
@@ -45,6 +46,7 @@ class LocalWorker(ClientHandler):
 
     def __init__(self, config: FleetConfig, service: str, runtime: Runtime) -> None:
         self.client = new_client(config.require_fleet(), service, runtime)
+        apply_kill_switch(config, service)
         self.config = config
         self.service = service
         self.bindings: tuple[Binding[Any], ...] = ()

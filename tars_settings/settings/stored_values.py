@@ -1,8 +1,14 @@
-"""Loading and saving the fleet's values on this host: the local replica, and the last-known-good values."""
+"""Loading and saving the fleet's values on this host: the local replica, and the last-known-good values.
+
+Other processes on the host keep updating both, so a frozen process reads them once and pins the result on disk. A
+service and instance has two pins: one for its worker, and one for scripts that never join. Each lasts until its owner
+runs without the kill switch, so a cron job cannot unfreeze a worker.
+"""
 
 import os
 from collections.abc import Iterable, Sequence
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -15,6 +21,7 @@ from tars_settings.protocol.store import JournalStore
 from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.validation.attempt import S
 from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot
+from tars_settings.storage.pinned import Pin
 from tars_settings.storage.replica import Replica
 
 if TYPE_CHECKING:
@@ -24,6 +31,13 @@ LAST_KNOWN_GOOD = "last-known-good"
 """The directory that holds one file per service."""
 GROUPS = "@"
 """The suffix of the separate file for group values. In the main file, version 0.1.0 would apply them forever."""
+FROZEN = "frozen"
+"""The directory that holds the pins of the kill switch."""
+
+_frozen: dict[tuple[Path, str, str], Sequence[Assignment]] = {}
+"""This process's frozen values by fleet directory, service and instance. They hold even if no pin can be saved."""
+_captured: dict[tuple[Path, str, str], bytes] = {}
+"""What this process pinned itself. Its worker adopts these values, but not an earlier script's, which may be stale."""
 
 
 def open_replica(config: FleetConfig, *, sync: bool = True) -> Replica:
@@ -41,11 +55,18 @@ def load_assignments(config: FleetConfig, service: str) -> Sequence[Assignment]:
     """Return the cached assignments that apply to a service. Empty without a fleet key."""
     if config.fleet_key is None:
         return ()
+    if not config.may_follow:
+        return _load_frozen(config, service)
+    unfreeze(config, service)
+    return _load_replica(config, service)
+
+
+def _load_replica(config: FleetConfig, service: str) -> Sequence[Assignment]:
     scopes = config.scopes_of(service)
-    store = JournalStore(config.fleet_key, Topics(config.prefix), scopes)
+    store = JournalStore(config.require_fleet_key(), Topics(config.prefix), scopes)
     store.load(open_replica(config).load())
     if store.has_gaps:
-        return fill_gaps(store.assignments(scopes), store, scopes, load_last_known_good(config, service))
+        return fill_gaps(store.assignments(scopes), store, scopes, _load_saved(config, service) or ())
     return store.assignments(scopes)
 
 
@@ -74,12 +95,77 @@ def load_last_known_good(config: FleetConfig, service: str) -> Sequence[Assignme
     """Return the assignments of the last valid live settings. Empty without a fleet key.
 
     They are filtered and ordered by the worker's current scopes, because its groups or their order may have changed.
+    A frozen process gets its frozen values.
     """
-    if config.fleet_key is None or not os.path.isdir(config.fleet_dir / LAST_KNOWN_GOOD):
-        return ()  # Avoids the slow import of diskcache.
+    if config.fleet_key is None:
+        return ()
+    return (_load_saved(config, service) or ()) if config.may_follow else _load_frozen(config, service)
+
+
+def _load_saved(config: FleetConfig, service: str) -> Sequence[Assignment] | None:
+    """Return the service's last-known-good assignments, or None if it has no usable file."""
+    if not os.path.isdir(config.fleet_dir / LAST_KNOWN_GOOD):
+        return None  # Avoids the slow import of diskcache.
     files = open_last_known_good(config, service)
-    assignments = [a for name in (service, service + GROUPS) for a in decode_assignments(files.load(name))]
+    contents = [content for name in (service, service + GROUPS) if (content := files.load(name))]
+    assignments = [a for content in contents for a in decode_assignments(content)]
+    return _in_scope_order(config, service, assignments) if contents else None
+
+
+def _in_scope_order(config: FleetConfig, service: str, assignments: Sequence[Assignment]) -> Sequence[Assignment]:
     return [a for scope in config.scopes_of(service) for a in assignments if a.scope == scope]
+
+
+def apply_kill_switch(config: FleetConfig, service: str) -> None:
+    """Pin the values of a starting worker if it is frozen, and otherwise delete its pins."""
+    if config.may_follow:
+        _pin(config, service, is_worker=True).delete()
+        unfreeze(config, service)
+    else:
+        _freeze(config, service, is_worker=True)
+
+
+def unfreeze(config: FleetConfig, service: str) -> None:
+    """Forget the frozen values of this process and of scripts, so that the next freeze pins newer ones."""
+    key = config.fleet_dir, service, config.instance
+    _frozen.pop(key, None)
+    _captured.pop(key, None)
+    _pin(config, service, is_worker=False).delete()
+
+
+def _load_frozen(config: FleetConfig, service: str) -> Sequence[Assignment]:
+    assignments = _frozen.get((config.fleet_dir, service, config.instance))
+    return _in_scope_order(config, service, _freeze(config, service) if assignments is None else assignments)
+
+
+def _freeze(config: FleetConfig, service: str, *, is_worker: bool = False) -> Sequence[Assignment]:
+    """Load the pinned values into this process, or pin the current ones if there are none."""
+    key = config.fleet_dir, service, config.instance
+    pin = _pin(config, service, is_worker=True)
+    content = pin.load()
+    if content is None and not is_worker:
+        pin = _pin(config, service, is_worker=False)
+        content = pin.load()
+    if content is None:
+        content = _captured[key] = _captured.get(key) or msgspec.json.encode(_values_to_pin(config, service))
+    pin.save(content)  # Also reseals an existing pin during a key rotation.
+    assignments = _frozen[key] = decode_assignments(content)
+    return assignments
+
+
+def _values_to_pin(config: FleetConfig, service: str) -> Sequence[Assignment]:
+    """Return what the service last ran on this host. The replica also has pushes that only other services received."""
+    saved, cached = _load_saved(config, service), _load_replica(config, service)
+    if saved is None:
+        return cached
+    # Instances that share a state directory overwrite each other's last-known-good values.
+    lost = set(config.scopes_of(service)) - {a.scope for a in saved}
+    return [*saved, *(a for a in cached if a.scope in lost and a.scope.startswith(f"{service}@"))]
+
+
+def _pin(config: FleetConfig, service: str, *, is_worker: bool) -> Pin:
+    name = f"{service}@{config.instance}.{'worker' if is_worker else 'script'}"
+    return Pin(config.fleet_dir / FROZEN, name, config.require_fleet_key().keys_for(service))
 
 
 def open_last_known_good(
