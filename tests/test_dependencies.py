@@ -1,11 +1,19 @@
 """Which releases of other libraries `pyproject.toml` allows."""
 
+import ast
+import sys
 import tomllib
+from importlib.metadata import packages_distributions
 from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
 from packaging.version import Version
+
+ROOT = Path(__file__).parents[1]
+EXTRA_OF = {"cli": "cli", "ui": "ui", "testing/plugin.py": "test"}
+"""The extra whose packages a part of the library may also import. Only pytest loads the plugin."""
 
 REPAIRED = [
     ("PyNaCl", "1.6.2", "CVE-2025-69277"),
@@ -17,7 +25,7 @@ REPAIRED = [
 
 @pytest.mark.parametrize(("name", "repaired", "advisories"), REPAIRED)
 def test_no_release_with_a_known_weakness_is_allowed(name: str, repaired: str, advisories: str) -> None:
-    project = tomllib.loads((Path(__file__).parents[1] / "pyproject.toml").read_text())["project"]
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     texts = [
         *project["dependencies"],
         *project["optional-dependencies"]["cli"],
@@ -26,3 +34,29 @@ def test_no_release_with_a_known_weakness_is_allowed(name: str, repaired: str, a
     (bounds,) = [requirement.specifier for requirement in map(Requirement, texts) if requirement.name == name]
     lowest = [Version(bound.version) for bound in bounds if bound.operator == ">="]
     assert lowest >= [Version(repaired)], advisories
+
+
+def imported_modules(path: Path) -> set[str]:
+    nodes = list(ast.walk(ast.parse(path.read_bytes())))
+    names = [alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names]
+    names += [node.module for node in nodes if isinstance(node, ast.ImportFrom) and node.module]
+    return {name.partition(".")[0] for name in names} - sys.stdlib_module_names - {"tars_settings"}
+
+
+def test_every_imported_package_is_declared_with_a_lower_bound() -> None:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    distributions, package, undeclared = packages_distributions(), ROOT / "tars_settings", []
+    for path in package.rglob("*.py"):
+        extras = [extra for part, extra in EXTRA_OF.items() if path.is_relative_to(package / part)]
+        texts = project["dependencies"] + [text for extra in extras for text in project["optional-dependencies"][extra]]
+        declared = {
+            canonicalize_name(requirement.name)
+            for requirement in map(Requirement, texts)
+            if any(bound.operator == ">=" for bound in requirement.specifier)
+        }
+        undeclared += [
+            f"{path.relative_to(ROOT)} imports {module}"
+            for module in imported_modules(path)
+            if declared.isdisjoint(map(canonicalize_name, distributions.get(module, [module])))
+        ]
+    assert undeclared == []
