@@ -11,6 +11,7 @@ from contextlib import suppress
 from datetime import timedelta
 from typing import Any
 
+from tars_settings.schema.choices import match_choices
 from tars_settings.schema.encoding import to_json
 from tars_settings.schema.model import Schema, type_name
 from tars_settings.schema.validation import ValueValidator, validation_error
@@ -64,7 +65,8 @@ def parse_texts(schemas: Sequence[Schema], texts: Mapping[str, Any]) -> dict[str
         if type(value) is str:
             candidates = [parse_text(schema, key, value) for schema in known or [_UNKNOWN]]
         else:
-            candidates = [parse_value(schema.find(key), value) for schema in known] or [parse_value([], value)]
+            types = [schema.find(key) for schema in known] or [[]]
+            candidates = [match_choices(parts, parse_value(parts, value)) for parts in types]
         is_unambiguous = len(set(map(repr, candidates))) == 1 or not isinstance(value, str)
         if is_unambiguous or any(validation_error(schema, key, str(value)) for schema in known):
             result[key] = candidates[0]
@@ -109,14 +111,16 @@ def parse_text(schema: Schema, key: str, text: str) -> Any:
     options = [option for part in parts for option in part.options]
     parsers = {part.parser for part in (*parts, *options)}
     is_json = "text" not in parsers and any(option.type in ("array", "object") for option in options)
-    decoded = _decode(text) if is_json else text  # Mirrors pydantic-settings.
+    text = match_choices(parts, text)
+    decoded = match_choices(parts, _decode(text)) if is_json else text  # Mirrors pydantic-settings.
     is_container = isinstance(decoded, list | dict)
     if parsers != {""}:
         return decoded if is_container else text
     if decoded is None or _means_none(options, text):
         return None
     type_ = ValueValidator(parts)
-    for value in (decoded, *(() if is_container else (text, *_parse_shorthands(options, text)))):
+    shorthands = (match_choices(parts, value) for value in _parse_shorthands(options, text))
+    for value in (decoded, *(() if is_container else (text, *shorthands))):
         with suppress(ValueError):
             return _normalize(value, type_.convert(value))
     return decoded if value == text else value  # Prefer the list, so that the error points at the invalid item.

@@ -12,6 +12,7 @@ from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_FILE_BYTES
 from tars_settings.protocol.names import is_at_or_above
+from tars_settings.schema.choices import match_choices
 from tars_settings.schema.parsing import parse_duration
 from tars_settings.storage.text_file import read_text_file
 from tars_settings.text import to_text
@@ -66,7 +67,7 @@ def parse_changes(snapshot: FleetSnapshot, scope: str, changes: Iterable[tuple[s
             case "=":
                 texts[key] = operand
             case ":=":
-                values[key] = _parse_json(name, operand)
+                values[key] = match_choices(snapshot.schema(scope).find(key), _parse_json(name, operand))
             case "@":  # Editors append a trailing newline.
                 texts[key] = read_text_file(operand, max_bytes=MAX_FILE_BYTES).rstrip("\r\n")
             case _:
