@@ -29,8 +29,10 @@ MAX_KEY_LENGTH = 128
 MAX_REASON_LENGTH = 1_000
 MAX_FILE_BYTES = 1_000_000
 """The maximum size of a file of values to push."""
-MAX_FILE_VALUES = 100_000
-"""The maximum number of values in such a file, including nested ones. YAML aliases can expand to many values."""
+MAX_EXPANDED_BYTES = 50_000_000
+"""The maximum size of a backup, and of a file of values after YAML aliases or .env variables are expanded."""
+VALUE_OVERHEAD_BYTES = 100
+"""What each YAML value or backup line counts in addition to its text, because even an empty one takes memory."""
 
 # Worker statuses and schemas, which any member of the fleet can write
 

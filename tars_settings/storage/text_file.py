@@ -9,14 +9,23 @@ from pathlib import Path
 from tars_settings.errors import StorageError
 
 
-def read_text_file(name: str | Path, encoding: str = "utf-8", max_bytes: int = 0, errors: str = "strict") -> str:
-    """Read and decode a file, or standard input if *name* is `-`. Raises StorageError on failure."""
+def read_text_file(
+    name: str | Path,
+    encoding: str = "utf-8",
+    max_bytes: int = 0,
+    errors: str = "strict",
+    remedy: str = "Split it into several files",
+) -> str:
+    """Read and decode a file, or standard input if *name* is `-`. Raises StorageError on failure.
+
+    If the file exceeds *max_bytes*, the error message ends with *remedy*.
+    """
     try:
         # Shells do not expand the ~ in KEY@~/FILE.
         with nullcontext(sys.stdin.buffer) if str(name) == "-" else open(os.path.expanduser(name), "rb") as file:
             content = file.read(max_bytes + 1 if max_bytes else -1)
         if 0 < max_bytes < len(content):
-            raise ValueError(f"it has more than {max_bytes} bytes. Split it into several files")
+            raise ValueError(f"it has more than {max_bytes} bytes. {remedy}")
         return decode_text(content, encoding, errors)
     except (OSError, ValueError) as error:
         raise StorageError(f"{name} cannot be read: {getattr(error, 'strerror', error)}") from None

@@ -4,6 +4,7 @@ import json
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from functools import partial
 from io import StringIO
 from itertools import chain
@@ -12,10 +13,11 @@ from typing import Any, ClassVar
 
 from dotenv.parser import parse_stream
 
+from tars_settings.cli.formats.budget import Budget, YamlBudget
 from tars_settings.cli.output import warn
-from tars_settings.errors import StorageError
+from tars_settings.errors import PushError, StorageError
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.limits import MAX_FILE_BYTES, MAX_FILE_VALUES
+from tars_settings.limits import MAX_CONTENT_BYTES, MAX_FILE_BYTES
 from tars_settings.protocol.lines import is_nested_too_deeply
 from tars_settings.protocol.names import keys_above
 from tars_settings.schema.lookup import resolve_variables
@@ -77,9 +79,17 @@ def read_values(snapshot: FleetSnapshot, scope: str, content: Mapping[str, Any])
     """Convert a parsed YAML, TOML or JSON object to the values to push, by key."""
     schema = snapshot.schema(scope)
     values = dict(_flatten(snapshot, scope, schema, content))
+    _require_pushable_size(scope, values)
     if schema.properties:  # Strings are parsed by the field's type: "10m" may be a duration.
         return snapshot.parse(scope, values)
     return {key: parse_value([], value) for key, value in values.items()}
+
+
+def _require_pushable_size(scope: str, values: Mapping[str, Any]) -> None:
+    """Raise PushError for a value that fits in no message, before it is validated and masked, which is slow."""
+    for key, value in values.items():
+        if len(json.dumps(value, default=str, ensure_ascii=False, separators=(",", ":"))) > MAX_CONTENT_BYTES:
+            raise PushError(f"{key} of {scope} is too large for one MQTT message: keep large values in files")
 
 
 def _parse(name: str, parser: Callable[[str], Any], text: str) -> dict[str, Any]:
@@ -119,6 +129,7 @@ def _read_variables(snapshot: FleetSnapshot, schema: Schema, scope: str, content
         raise ValueError(
             f"no worker has reported which setting {unclear[0]} sets: start a worker, or use the setting's key"
         )
+    _require_pushable_size(scope, texts)
     for key, text in texts.items():
         if variable := _VARIABLE.search(text):
             raise ValueError(f"{key} contains {variable[0]}, and no line above sets it")
@@ -131,9 +142,12 @@ def parse_dotenv(content: str) -> dict[str, str]:
     The workers' environment may differ from this host's, so any other reference without a default is left unexpanded.
     """
     texts: dict[str, str | None] = {}
+    budget = Budget("its variables expand to", "Use fewer ${NAME} references, or split the file")
 
     def expand(match: re.Match[str]) -> str:
-        return texts.get(match[1], match[0] if match[2] is None else match[2]) or ""
+        text = texts.get(match[1], match[0] if match[2] is None else match[2]) or ""
+        budget.spend(len(text.encode(errors="replace")))
+        return text
 
     # A worker opens the file with universal newlines, which `newline=None` reproduces.
     for line in parse_stream(StringIO(content, newline=None)):
@@ -196,6 +210,8 @@ def _parse_yaml(duplicates: list[str], text: str) -> Any:
         Loader.add_constructor(
             f"tag:yaml.org,2002:{name}", lambda loader, node: _to_number(loader.construct_scalar(node))
         )
+    with suppress(yaml.YAMLError):  # Loading stops at the same place, and reports the error.
+        YamlBudget().spend_events(yaml.parse(text, Loader))
     try:
         documents = [content for content in yaml.load_all(text, Loader) if content is not None]
     except (yaml.YAMLError, ValueError, AttributeError, KeyError) as error:  # `!!int x` and `!!bool x`
@@ -204,8 +220,6 @@ def _parse_yaml(duplicates: list[str], text: str) -> Any:
         problem = getattr(error, "problem", None) or "a value does not fit its tag"
         reason = re.sub("(alias|handle|tag) '.*", r"\1", problem)
         raise ValueError(f"{place} is not valid YAML: {reason}") from None
-    if _count(documents, {}) > MAX_FILE_VALUES:
-        raise ValueError(f"its anchors expand to more than {MAX_FILE_VALUES} values")
     if not all(isinstance(content, dict) for content in documents):
         return documents
     duplicates.extend(_find_duplicates(chain(*documents)))
@@ -216,14 +230,6 @@ def _to_number(text: str) -> Number:
     number = Number(re.sub(r"\.(inf|nan)", r"\1", text.lower()))
     number.read()  # Raises ValueError for `!!int x`.
     return number
-
-
-def _count(value: Any, known: dict[int, int]) -> int:
-    """Count the values in nested lists and dicts. With anchors, the count can far exceed the size of the file."""
-    if id(value) not in known:
-        inner = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
-        known[id(value)] = 1 + sum(_count(item, known) for item in inner)
-    return known[id(value)]
 
 
 def _flatten(

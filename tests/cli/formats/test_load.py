@@ -15,6 +15,7 @@ from pydantic import BaseModel, Field, SecretStr, StringConstraints
 from pydantic.alias_generators import to_camel
 
 from tars_settings import Settings
+from tars_settings.cli.formats.load import parse_dotenv, parse_object
 
 Change = Callable[..., tuple[dict[str, Any], str]]
 
@@ -204,6 +205,30 @@ def test_a_file_with_a_part_of_an_object_keeps_what_was_pushed_before(change: Ch
 ANCHORS = "a: &a [x,x,x,x,x,x,x,x,x]\n" + "".join(
     f"{name}: &{name} [{','.join([f'*{other}'] * 9)}]\n" for other, name in pairwise("abcdefg")
 )
+MERGES = "a0: &a0 {x: 1}\n" + "".join(f"a{n + 1}: &a{n + 1} {{<<: [*a{n}, *a{n}]}}\n" for n in range(20))
+
+
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        ("v.yaml", f"note: &t {'a' * 10_000}\nwords: [{'*t,' * 200}]"),
+        (".env", f"A={'a' * 10_000}\nNOTE={'${A}' * 200}"),
+    ],
+    ids=["yaml", "env"],
+)
+def test_a_value_that_expands_beyond_any_message_is_rejected(
+    change: Change, tmp_path: Path, name: str, content: str
+) -> None:
+    (tmp_path / name).write_text(content)
+    assert "of app is too large for one" in change(AppSettings, "push", "--file", tmp_path / name, exit_code=1)[1]
+
+
+def test_large_files_with_ordinary_anchors_and_variables_load() -> None:
+    shared = "".join(f"  setting_{n}: https://example.org/{n}\n" for n in range(1_000))
+    services = "".join(f"service-{n}: {{<<: *shared, rate: {n}}}\n" for n in range(100))
+    assert len(parse_object(".yaml", f"_all: &shared\n{shared}{services}")["service-99"]) == 1_001
+    lines = "".join(f"URL_{n}=${{BASE}}/{n}\n" for n in range(1_000))
+    assert parse_dotenv(f"BASE=https://example.org\n{lines}")["URL_999"] == "https://example.org/999"
 
 
 @pytest.mark.parametrize(
@@ -220,7 +245,13 @@ ANCHORS = "a: &a [x,x,x,x,x,x,x,x,x]\n" + "".join(
         ("v.yaml", "title: !!int sesame", "one of its lines is not valid YAML"),
         ("v.yaml", "title: !!bool sesame", "one of its lines is not valid YAML"),
         ("v.yaml", "rate: 0x" + "f" * 4_000, "one of its lines is not valid YAML"),
-        ("v.yaml", ANCHORS, "its anchors expand to more than 100000 values"),
+        ("v.yaml", ANCHORS, "its anchors expand to more than 50,000,000 bytes. Use fewer aliases"),
+        ("v.yaml", f"title: &t {'a' * 10_000}\nwords: [{'*t,' * 6_000}]", "its anchors expand to more than"),
+        ("v.yaml", MERGES, "its anchors expand to more than"),
+        ("v.yaml", "words: &w [*w]", "nested too deeply"),
+        ("v.yaml", "a: " + "[" * 400_000, "nest"),
+        (".env", "A=xxxxxxxxxx\n" + "A=${A}${A}\n" * 24, "its variables expand to more than 50,000,000 bytes. Use"),
+        (".env", f"A={'x' * 10_000}\nB={'${A}' * 3_000}\nC=${{B}}", "its variables expand to more than"),
         ("v.json", "{", "v.json cannot be read: Expecting"),
         ("v.json", None, "v.json cannot be read: No such file"),
         ("v.json", "[1]", "does not contain a mapping of keys to values"),

@@ -1,0 +1,51 @@
+"""The limit on how much data an input file may expand to, shared by YAML, .env and backup files."""
+
+from collections.abc import Iterable
+from typing import Any
+
+from tars_settings.limits import MAX_EXPANDED_BYTES, MAX_NESTING, VALUE_OVERHEAD_BYTES
+
+
+class Budget:
+    """Counts the expanded size of one file. The *cause* and *remedy* make up the error message."""
+
+    def __init__(self, cause: str, remedy: str) -> None:
+        self.spent_bytes = 0
+        self._message = f"{cause} more than {MAX_EXPANDED_BYTES:,} bytes. {remedy}"
+
+    def spend(self, size_bytes: int, values: int = 0) -> None:
+        """Count data before it is built. Raises ValueError once the total exceeds the limit."""
+        self.spent_bytes += size_bytes + values * VALUE_OVERHEAD_BYTES
+        if self.spent_bytes > MAX_EXPANDED_BYTES:
+            raise ValueError(self._message)
+
+
+class YamlBudget(Budget):
+    """Counts YAML parser events, because PyYAML already expands `<<` and recurses while it loads."""
+
+    def __init__(self) -> None:
+        super().__init__("its anchors expand to", "Use fewer aliases, or split the file")
+
+    def spend_events(self, events: Iterable[Any]) -> None:
+        """Count a stream of events. Raises ValueError as `spend` does, and RecursionError for deep nesting."""
+        import yaml  # Imported lazily to keep startup fast.
+
+        sizes: dict[str | None, int] = {}
+        parents: list[tuple[str | None, int]] = []
+        for event in events:
+            start = self.spent_bytes
+            if isinstance(event, yaml.AliasEvent):
+                if any(anchor == event.anchor for anchor, _ in parents):
+                    raise RecursionError
+                self.spend(sizes.get(event.anchor, 0))  # The loader reports an unknown alias.
+            elif isinstance(event, yaml.ScalarEvent):
+                self.spend(len(event.value.encode(errors="replace")), values=1)
+                sizes[event.anchor] = self.spent_bytes - start
+            elif isinstance(event, yaml.CollectionStartEvent):
+                self.spend(0, values=1)
+                parents.append((event.anchor, start))
+                if len(parents) > MAX_NESTING:
+                    raise RecursionError
+            elif isinstance(event, yaml.CollectionEndEvent):
+                anchor, start = parents.pop()
+                sizes[anchor] = self.spent_bytes - start
