@@ -30,7 +30,7 @@ MAX_REASON_LENGTH = 1_000
 MAX_FILE_BYTES = 1_000_000
 """The maximum size of a file of values to push."""
 MAX_EXPANDED_BYTES = 50_000_000
-"""The maximum size of a backup, and of a file of values after YAML aliases or .env variables are expanded."""
+"""The maximum size of an input file after YAML aliases or .env variables are expanded. Real backups are exempt."""
 VALUE_OVERHEAD_BYTES = 100
 """What each YAML value or backup line counts in addition to its text, because even an empty one takes memory."""
 

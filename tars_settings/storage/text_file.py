@@ -3,10 +3,13 @@
 import json
 import os
 import sys
+from collections.abc import Callable
 from contextlib import nullcontext
 from pathlib import Path
 
 from tars_settings.errors import StorageError
+
+HEAD_BYTES = 4096
 
 
 def read_text_file(
@@ -15,17 +18,21 @@ def read_text_file(
     max_bytes: int = 0,
     errors: str = "strict",
     remedy: str = "Split it into several files",
+    is_exempt: Callable[[str], bool] = lambda _: False,
 ) -> str:
     """Read and decode a file, or standard input if *name* is `-`. Raises StorageError on failure.
 
-    If the file exceeds *max_bytes*, the error message ends with *remedy*.
+    If the file exceeds *max_bytes*, the error message ends with *remedy*. *is_exempt* receives the start of such a
+    file, and can lift the limit.
     """
     try:
         # Shells do not expand the ~ in KEY@~/FILE.
         with nullcontext(sys.stdin.buffer) if str(name) == "-" else open(os.path.expanduser(name), "rb") as file:
             content = file.read(max_bytes + 1 if max_bytes else -1)
-        if 0 < max_bytes < len(content):
-            raise ValueError(f"it has more than {max_bytes} bytes. {remedy}")
+            if 0 < max_bytes < len(content):
+                if not is_exempt(decode_text(content[:HEAD_BYTES], encoding, "replace")):
+                    raise ValueError(f"it has more than {max_bytes} bytes. {remedy}")
+                content += file.read()
         return decode_text(content, encoding, errors)
     except (OSError, ValueError) as error:
         raise StorageError(f"{name} cannot be read: {getattr(error, 'strerror', error)}") from None

@@ -135,26 +135,24 @@ def test_an_empty_backup_is_refused(tmp_path: Path) -> None:
 
 @pytest.mark.in_memory
 @pytest.mark.parametrize(("line", "count"), [(b"x", 50_000_001), (b"x\n", 500_000), (b"x\r", 500_000)])
-def test_an_oversized_backup_is_rejected_with_a_remedy(ann: Person, tmp_path: Path, line: bytes, count: int) -> None:
+def test_an_oversized_file_that_is_no_backup_is_rejected(ann: Person, tmp_path: Path, line: bytes, count: int) -> None:
     file = tmp_path / "backup"
     file.write_bytes(line * count)
     output = ann.type("import", file, exit_code=3)
     file.unlink()
-    assert "50000000 bytes. If it is a backup, import only its first lines" in output.replace("50,000,", "50000")
+    assert "50000000 bytes. It does not look like a backup" in output.replace("50,000,", "50000")
 
 
-def test_export_warns_of_an_oversized_backup_whose_first_lines_restore_the_values(
-    ann: Person, broker: Mosquitto, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+def test_a_backup_larger_than_the_input_limit_is_imported_whole(
+    ann: Person, broker: Mosquitto, tmp_path: Path, encoding: str
 ) -> None:
     file = tmp_path / "backup"
-    for value in (0.5, 0.6, 0.7):
-        ann.type("push", "stt-worker", f"vad_threshold={value}", "--yes")
-    assert "too large" not in ann.type("export", file)
-    monkeypatch.setattr("tars_settings.cli.formats.budget.MAX_EXPANDED_BYTES", file.stat().st_size)
-    assert "too large for `import`" in ann.type("export", file)
-    monkeypatch.setattr("tars_settings.cli.formats.budget.MAX_EXPANDED_BYTES", 2 * file.stat().st_size)
-    file.write_bytes(b"".join(file.read_bytes().splitlines(keepends=True)[:2]))
+    ann.type("push", "stt-worker", "vad_threshold=0.7", "--force")
+    trust, *journals = ann.type("export", "-").splitlines()
+    file.write_text("\n".join([trust, " " * 50_000_000, *journals]), encoding)
     broker.restart(empty=True)
     bob = Person("bob", tmp_path, ann.fleet)
     bob.type("import", file)
+    file.unlink()
     assert bob.read("get", "stt-worker", "vad_threshold", "--reveal") == 0.7
