@@ -79,4 +79,5 @@ def broker(set_runtime: SetRuntime) -> Iterator[Mosquitto]:
     """A running, empty mosquitto that accepts everybody."""
     with Mosquitto() as running:
         set_runtime(running.url, query_timeout_s=10.0)  # On a busy machine, workers need seconds to respond.
+        set_runtime(running.url, cached_connect_wait_s=10.0)
         yield running

@@ -39,6 +39,8 @@ class Runtime:
     """The mean delay before new messages are written to disk."""
     query_timeout_s: float = 1.0
     """How long an operator waits for workers to respond to a query."""
+    cached_connect_wait_s: float = 1.0
+    """How long `fetch` waits for a connection if it has cached values. A network that drops packets gives no error."""
     transport: Callable[[BrokerAddress, str, Publish | None], Transport] = Connection
     """Creates a session from the broker's address, a client id and a will."""
     sync_to_disk: bool = True

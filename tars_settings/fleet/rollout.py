@@ -121,6 +121,11 @@ class Rollout:
         self._refused += [note for note in result.notes if note.kind == "refused"]
         unused = [note for note in result.notes if note.kind in ("hidden", "unknown", "restart")]
         for key in self._changes.values:
+            if result.online and result.online == {it.worker for it in result.restart if overlap(it.key, key)}:
+                raise PushError(
+                    f"no worker of {scope} can apply {key} without a restart, so a canary would not test it. "
+                    f"Push it to {scope} without a canary, and restart those workers"
+                )
             if result.online and result.online == {note.worker for note in unused if overlap(note.key, key)}:
                 raise PushError(
                     f"no worker of {scope} can apply {key}: the setting is unknown, set by the environment, "

@@ -14,12 +14,12 @@ from pydantic import ValidationError
 from tars_settings.config import FleetConfig
 from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.live.in_place import update_instance, with_assigned
-from tars_settings.live.watch import values_differ
+from tars_settings.live.restart import pending_restart
 from tars_settings.mask import mask_passwords
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.status import hash_schema
-from tars_settings.schema.model import describe, parse_schema
-from tars_settings.settings.fields import fields_of, variables
+from tars_settings.schema.model import parse_schema
+from tars_settings.settings.fields import fields_of, needs_restart, variables
 from tars_settings.settings.model import (
     Settings,
     config_of,
@@ -34,7 +34,6 @@ from tars_settings.settings.schema_builder import encode_schema
 from tars_settings.settings.state.assigned import overwritten_keys
 from tars_settings.settings.state.object_tree import are_equal
 from tars_settings.settings.stored_values import encode_assignments, load_assignments, load_last_known_good
-from tars_settings.settings.validation.aliases import field_key
 from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot, reject_changes
 
 if TYPE_CHECKING:
@@ -94,8 +93,8 @@ class Binding(Generic[S]):
         self._saved: Sequence[Assignment] | None = None
         self._previous_secrets: deque[str] = deque(maxlen=MAX_PREVIOUS_SECRETS)
         """Secrets that have been replaced. The application may still use them and quote them in an error."""
-        self._restart_keys: tuple[str, ...] = ()
-        """The keys that the application reads only at startup."""
+        self._pending_restart: tuple[object, object, bytes, list[str]] = (None, None, b"", [])
+        """The last result of `restart_keys`, after the two objects and the schema that it was computed from."""
         self._in_use: S | None = None
         """The settings from which the application read the restart-only keys."""
 
@@ -165,6 +164,8 @@ class Binding(Generic[S]):
             self._set_problem("assigned values", problem)
         if self.snapshot:
             self._remember_secrets(self.snapshot.settings, snapshot.settings)
+        if self._in_use is None:
+            self._in_use = snapshot.settings if self.instance is None else self.instance.__provenance__.before_join
         self._on_update(snapshot.settings)
         self.snapshot, self._local = snapshot, local  # Last: the worker acknowledges whatever the snapshot contains.
         log_rejections(snapshot.refused)
@@ -197,13 +198,14 @@ class Binding(Generic[S]):
                 )
                 self._schema = b"{}"
             self.schema_hash = hash_schema(self._schema)
-            if b'"restart"' in self._schema:
-                self._restart_keys = tuple(info.key for info in describe(parse_schema(self._schema)) if info.restart)
         return self._schema
 
     def mark_in_use(self) -> None:
-        """Record the current settings as the ones from which the application reads its restart-only keys."""
-        if self.snapshot:
+        """Record the current settings as the ones from which the application reads its restart-only keys.
+
+        Has no effect on a joined instance, which the application could read before it joined.
+        """
+        if self.snapshot and self.instance is None:
             self._in_use = self.snapshot.settings
 
     def overwritten_keys(self) -> list[str]:
@@ -212,9 +214,15 @@ class Binding(Generic[S]):
 
     def restart_keys(self) -> list[str]:
         """Return the keys whose new value takes effect only after a restart."""
-        new, old = self.snapshot, self._in_use
-        keys = {key: field_key(self._model, key) for key in self._restart_keys}
-        return [key for key, own_key in keys.items() if new and old and values_differ(old, new.settings, (own_key,))]
+        snapshot, old, is_default = self.snapshot, self._in_use, needs_restart(self._model)
+        schema = self.load_schema() if is_default else self._schema  # Without it, live keys would be listed too.
+        if snapshot is None or old is None or not (is_default or b'"restart"' in schema):
+            return []
+        last_old, last_new, last_schema, keys = self._pending_restart
+        if not (last_old is old and last_new is snapshot.settings and last_schema is schema):
+            keys = pending_restart(parse_schema(schema), old, snapshot.settings)
+            self._pending_restart = old, snapshot.settings, schema, keys
+        return keys
 
     def set_problem(self, subject: str, text: str | None) -> None:
         """Set the problem for a subject, with secrets masked, or clear it if *text* is empty or None."""

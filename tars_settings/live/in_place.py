@@ -132,7 +132,8 @@ def _apply_changes(settings: S, seen: S, before: S, new: S, replaced: Set[Path])
     update = _Update(differences(leaves(seen), leaves(new)), replaced)
     update.plan(settings, seen, before, new, ())
     update.commit()
-    provenance = replace(new.__provenance__, is_live=False, built=new)
+    earlier = getattr(getattr(settings, "__provenance__", None), "before_join", None)
+    provenance = replace(new.__provenance__, is_live=False, built=new, before_join=seen if earlier is None else earlier)
     object.__setattr__(settings, "__provenance__", provenance)
 
 

@@ -14,6 +14,7 @@ from tars_settings.connection.notifier import Notifier
 from tars_settings.errors import NotReady
 from tars_settings.live.binding import Binding, log_error
 from tars_settings.live.in_place import require_mutable_settings
+from tars_settings.live.startup import set_stale_start
 from tars_settings.live.watch import Change, Watch
 from tars_settings.live.worker import FrozenWorker, LocalWorker, join_worker, leave_worker, log_no_live_updates
 from tars_settings.protocol.status import Status
@@ -80,13 +81,13 @@ class Live(Generic[S]):
         self._binding = binding
         try:
             binding.update(is_first=True)
-            binding.mark_in_use()
         except BaseException:
             self.close()
             raise
         lives.add(self)
         bindings.add(binding)
         if self._worker:
+            set_stale_start(binding.config, binding.service, is_stale=False)
             self._worker.client.wake()  # The status must include this class's rejections.
         return self
 
@@ -189,11 +190,13 @@ class Live(Generic[S]):
         return self._finish_wait(binding)
 
     def _finish_wait(self, binding: Binding[S]) -> bool:
-        """Return whether the worker is ready. The first time it is, the application reads its restart-only keys."""
-        if is_ready := self._is_ready():
-            if not self._has_waited:
-                binding.mark_in_use()
+        """Return whether the worker is ready. After the first wait, the application reads its restart-only keys."""
+        is_ready = self._is_ready()
+        if not self._has_waited:  # Also after a timeout: the application may go on with the values that it has.
             self._has_waited = True
+            binding.mark_in_use()
+            if self._worker:
+                self._worker.client.wake()
         return is_ready
 
     def _start_callback(self, callback: Callable[[Change[S]], object], watch: Watch[S]) -> None:
@@ -241,6 +244,7 @@ def join(model: type[S] | S) -> Live[S]:
 
     Given an instance, as in `with tars_settings.join(settings):`, each push updates the changed fields in place. Two
     consecutive reads can then see values from different pushes; read `live.current` for a consistent snapshot.
+    Create the instance with `fetch`, so that it holds the fleet's values before the application first reads it.
 
     Raises TypeError if the instance is frozen.
     """

@@ -20,6 +20,7 @@ from tars_settings.connection.runtime import Runtime
 from tars_settings.limits import MAX_SHADOWS, MAX_STATUS_ITEMS, MAX_STATUS_KEYS
 from tars_settings.live.binding import Binding, log_error
 from tars_settings.live.responder import Responder
+from tars_settings.live.startup import unsaved_messages
 from tars_settings.protocol.events import Disconnected, Publish, Received
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import Topics
@@ -305,7 +306,7 @@ def log_no_live_updates(model: type[Settings], config: FleetConfig) -> None:
 
 def new_client(config: CompleteConfig, service: str, runtime: Runtime) -> Client:
     """Return a client for the journals of a service. Raises ConfigurationError."""
-    return Client(
+    client = Client(
         BrokerAddress.parse(config.broker),
         f"{service}-{config.instance}",
         config.fleet_key,
@@ -314,6 +315,9 @@ def new_client(config: CompleteConfig, service: str, runtime: Runtime) -> Client
         open_replica(config, sync=runtime.sync_to_disk),
         runtime,
     )
+    if messages := unsaved_messages.get((config.fleet_dir, service)):
+        client.peer.load(messages, runtime.now())
+    return client
 
 
 _workers: dict[tuple[FleetConfig, str], LocalWorker] = {}

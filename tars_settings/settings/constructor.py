@@ -33,14 +33,14 @@ def run_init(settings: BaseModel, call: Call, step: Callable[[dict[str, Any]], N
         object.__delattr__(settings, STEP)
 
 
-def capture_arguments(model: type[BaseModel]) -> dict[str, Any] | None:
-    """Return what a class's `__init__` passes to `super().__init__()`. None if it needs arguments."""
+def capture_arguments(model: type[BaseModel], call: Call | None = None) -> dict[str, Any] | None:
+    """Return what a class's `__init__` passes to `super().__init__()`. None if it fails for *call*."""
 
     def stop(values: dict[str, Any]) -> None:
         raise _SuperInitReached(values)
 
     try:
-        run_init(model.__new__(model), Call((), {}), stop)
+        run_init(model.__new__(model), call or Call((), {}), stop)
     except _SuperInitReached as reached:
         return dict(reached.args[0])
     except Exception:  # It is the application's code, which earlier versions did not run here.

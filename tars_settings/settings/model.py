@@ -16,7 +16,7 @@ from tars_settings.config import PREFIX, FleetConfig, resolve_config
 from tars_settings.errors import ConfigurationError, FrozenSettingsError
 from tars_settings.protocol.names import is_name
 from tars_settings.settings.constructor import STEP, Call, capture_arguments
-from tars_settings.settings.fields import fields_of, settings_classes_in
+from tars_settings.settings.fields import declare_restart, fields_of, settings_classes_in
 from tars_settings.settings.local_files import LOCAL_FILES, LocalFiles, LocalFilesSource, record_local_files
 from tars_settings.settings.provenance import LocalValues, Provenance
 from tars_settings.settings.redact import Redactor
@@ -41,6 +41,8 @@ class SettingsConfigDict(pydantic_settings.SettingsConfigDict, total=False):
     service: str | None
     answers: bool
     """Whether workers respond to operators' queries. Defaults to True."""
+    restart: bool
+    """Whether every setting needs a restart, except those with `json_schema_extra={"restart": False}`."""
 
 
 class FleetSettingsSource(PydanticBaseSettingsSource):
@@ -129,12 +131,15 @@ class Settings(BaseSettings, _SourceValues):
     def __deepcopy__(self, memo: dict[int, Any] | None = None) -> Self:
         return _remember_original(self, super().__deepcopy__(memo))
 
-    def __init_subclass__(cls, *, service: str | None = None, **kwargs: Unpack[ConfigDict]) -> None:
+    def __init_subclass__(
+        cls, *, service: str | None = None, restart: bool | None = None, **kwargs: Unpack[ConfigDict]
+    ) -> None:
         # pydantic passes class keywords both here and to `__pydantic_init_subclass__`.
         super().__init_subclass__(**kwargs)
 
     @classmethod
     def __pydantic_init_subclass__(cls, *, service: str | None = None, **kwargs: Any) -> None:
+        declare_restart(cls, kwargs.pop("restart", None))
         super().__pydantic_init_subclass__(**kwargs)
         record_local_files(cls)
         if service is not None:
@@ -212,6 +217,11 @@ def read_sources(model: type[Settings], settings: Settings | None = None) -> Loc
         call = settings.__provenance__.local.call
     elif has_own_init(model) and (own := capture_arguments(model)) is not None:
         arguments, call = {**own, **arguments}, Call((), {})
+    return read_with_arguments(model, arguments, call)
+
+
+def read_with_arguments(model: type[Settings], arguments: Mapping[str, Any], call: Call | None) -> LocalValues:
+    """Read a class's sources, given the *arguments* that its `__init__` passes to `Settings` for a *call*."""
     reader = model.__new__(model)
     BaseSettings.__init__(reader, **detached(dict(arguments)))
     return replace(reader.__provenance__.local, call=call)

@@ -52,3 +52,5 @@ class Provenance:
     """The paths at which a value that the application has assigned is in effect."""
     built: Any = field(default=None, repr=False, compare=False)
     """For a joined object, the snapshot that it was last updated from. Any difference is the application's doing."""
+    before_join: Any = field(default=None, repr=False, compare=False)
+    """For a joined object, a copy from before it was first joined. The application may have read any of its values."""

@@ -4,6 +4,7 @@ import logging
 import zlib
 from collections.abc import Collection, Mapping
 from enum import Flag
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -15,7 +16,7 @@ from pydantic_settings import ForceDecode, NoDecode
 
 from tars_settings.limits import MAX_SCHEMA_BYTES, MAX_SCHEMA_PARTS
 from tars_settings.schema.model import EnvOptions, Schema, mask_defaults
-from tars_settings.settings.fields import Field, is_secret, path_to, variables
+from tars_settings.settings.fields import Field, is_secret, needs_restart, path_to, variables
 
 _log = logging.getLogger("tars_settings")
 
@@ -71,6 +72,11 @@ class _Generator(GenerateJsonSchema):
     def emit_warning(self, kind: Any, detail: str) -> None:
         """Ignore the warning about a default that is not JSON-serialisable."""
 
+    def model_schema(self, schema: Any) -> JsonSchemaValue:
+        """Add the `restart` option of a class."""
+        restart = needs_restart(schema["cls"])
+        return super().model_schema(schema) | ({} if restart is None else {"restart": restart})
+
     def decimal_schema(self, schema: Any) -> JsonSchemaValue:
         """Describe a decimal as either a number with its constraints or a string (`DECIMAL_TEXT`)."""
         number: JsonSchemaValue = super().decimal_schema(schema).get("anyOf", [{}])[0]
@@ -122,10 +128,15 @@ class _Builder:
             config.get("env_parse_none_str"),
             config.get("env_file_encoding") or "utf-8",
         )
-        self.schema = structs.replace(self._build(schema, "", UNSET), env=env)
+        self.schema = structs.replace(self._build(schema, "", UNSET, (), restart=False), env=env)
 
-    def _build(self, raw: Mapping[str, Any], key: str | None, default: Any, seen: tuple[str, ...] = ()) -> Schema:
-        """Return the schema of the value at a key, without its default. *key* is None inside lists and dicts."""
+    def _build(
+        self, raw: Mapping[str, Any], key: str | None, default: Any, seen: tuple[str, ...], *, restart: bool
+    ) -> Schema:
+        """Return the schema of the value at a key, without its default. *key* is None inside lists and dicts.
+
+        *restart* is the flag of the enclosing value. It applies unless the field, or else its model, has its own.
+        """
         self._parts_left -= 1
         reference = raw.get("$ref", "").rpartition("/")[2]
         if reference in seen or self._parts_left < 0:
@@ -133,22 +144,25 @@ class _Builder:
         if reference:
             raw, seen = {**self._definitions[reference], **raw}, (*seen, reference)
         # The `restart` and `local` flags of an object also apply to its fields.
-        marks = {name: True for name in ("restart", "local") if raw.get(name) is True}
+        local = {"local": True} if raw.get("local") is True else {}
+        marks = local | ({"restart": raw["restart"]} if isinstance(raw.get("restart"), bool) else {})
+        restart = marks.get("restart", restart)
+        build = partial(self._build, seen=seen, restart=restart)
         parts: dict[str, Any] = {
             **{
-                name: [self._build(part | (marks if "$ref" in part else {}), key, default, seen) for part in raw[name]]
+                name: [build(part | (marks if "$ref" in part else {}), key, default) for part in raw[name]]
                 for name in ("anyOf", "oneOf")
                 if name in raw
             },
-            "prefixItems": [self._build(part, None, UNSET, seen) for part in raw.get("prefixItems", ())],
+            "prefixItems": [build(part, None, UNSET) for part in raw.get("prefixItems", ())],
             "properties": {
-                name: self._build_setting(part | marks, key, name, default, seen)
+                name: self._build_setting(part | local, key, name, default, seen, restart=restart)
                 for name, part in raw.get("properties", {}).items()
             },
         }
         for name in ("items", "additionalProperties"):
             if isinstance(raw.get(name), dict):
-                parts[name] = self._build(raw[name], None, UNSET, seen)
+                parts[name] = build(raw[name], None, UNSET)
         try:
             schema = msgspec.convert({**raw, **parts}, Schema)
         except msgspec.ValidationError:  # The class uses one of our keywords with another meaning.
@@ -156,19 +170,29 @@ class _Builder:
         return structs.replace(schema, default=UNSET)
 
     def _build_setting(
-        self, raw: Mapping[str, Any], parent: str | None, name: str, defaults: Any, seen: tuple[str, ...]
+        self,
+        raw: Mapping[str, Any],
+        parent: str | None,
+        name: str,
+        defaults: Any,
+        seen: tuple[str, ...],
+        *,
+        restart: bool,
     ) -> Schema:
+        own = {**self._definitions.get(raw.get("$ref", "").rpartition("/")[2], {}), **raw}.get("restart")
+        restart = own if isinstance(own, bool) else restart
         if parent is None:
-            return self._build(raw, None, UNSET, seen)
+            return structs.replace(self._build(raw, None, UNSET, seen, restart=restart), restart=restart)
         key = f"{parent}.{name}" if parent else name
         path = path_to(self._model, key)
         secret = bool(path) and is_secret(path[-1].annotation)
         # The default of a nested model can differ from the defaults of its fields.
         default = defaults[name] if isinstance(defaults, dict) and name in defaults else raw.get("default", UNSET)
-        schema = self._build(raw, key, default, seen)
+        schema = self._build(raw, key, default, seen, restart=restart)
         all_variables = tuple(variables(self._model, key))
         return structs.replace(
             schema,
+            restart=restart,
             secret=True if secret else False if path and path[-1].is_public else None,
             variables=all_variables if len(all_variables) > 1 else (),
             parser=_parser_for(self._model, path[-1], schema) if path else "",

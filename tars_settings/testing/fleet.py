@@ -65,6 +65,7 @@ class InMemoryFleet(Fleet):
             report_delay_s=0.0,
             save_delay_s=0.0,
             query_timeout_s=TIMEOUT_S,  # A busy machine must not change the outcome of pre-flight validation.
+            cached_connect_wait_s=TIMEOUT_S,
             transport=InMemoryConnection,
             sync_to_disk=False,
         )

@@ -1,9 +1,31 @@
-"""Scripts that read the settings once (case W11)."""
+"""Creating settings with `fetch`: scripts that read them once (case W11), and applications that then join."""
+
+import os
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
 
 import pytest
+from pydantic import ValidationError
 
-from tars_settings import Settings, fetch
+from tars_settings import Fleet, Settings, fetch, join
+from tars_settings.live import fetch as fetch_module
+from tars_settings.live import startup
+from tars_settings.testing import InMemoryFleet, override
 from tests.support.fleets import BrokerFleet
+from tests.support.runtimes import SetRuntime
+from tests.support.waiting import wait_for_worker, wait_until
+
+FOREVER_S = 3600
+"""A timeout with which the test times out if `fetch` waits for it."""
+
+
+class ApiSettings(Settings, service="api", restart=True):
+    api_key: str = ""
+    model: str = "small"
+    timeout_s: int = 1
 
 
 class CronSettings(Settings, service="cron"):
@@ -27,7 +49,7 @@ def test_without_a_broker_a_script_uses_the_stored_values_and_logs_that(
         operator.push("cron", {"keep_days": 8}, force=True)
     fetch(CronSettings)
     fleet.broker.kill()
-    assert fetch(CronSettings).keep_days == 8
+    assert fetch(CronSettings, FOREVER_S).keep_days == 8
     assert "the settings of cron may be stale" in caplog.text
 
 
@@ -38,13 +60,204 @@ def test_a_script_without_a_writable_disk_gets_the_newest_values(fleet: BrokerFl
     assert fetch(CronSettings).keep_days == 8
 
 
-def test_a_script_ignores_temporary_values(fleet: BrokerFleet) -> None:
-    with fleet.operator() as operator:
-        operator.push("cron", {"verbose": True}, for_s=600, force=True)
-        operator.push("cron", {"keep_days": 8}, force=True)
-    assert fetch(CronSettings) == CronSettings(keep_days=8)
+def test_a_script_is_told_that_it_keeps_a_temporary_value(
+    tars_fleet: InMemoryFleet, caplog: pytest.LogCaptureFixture
+) -> None:
+    tars_fleet.push("cron", {"verbose": True}, for_s=600)
+    tars_fleet.push("cron", {"keep_days": 8})
+    assert fetch(CronSettings).model_dump() == {"keep_days": 8, "verbose": True}
+    assert "cron starts with a temporary override of verbose" in caplog.text
+    assert CronSettings().model_dump() == {"keep_days": 8, "verbose": False}
+    tars_fleet.advance(600)
+    caplog.clear()
+    assert not fetch(CronSettings).verbose
+    assert not caplog.text
 
 
 def test_without_a_fleet_a_script_uses_its_own_settings(caplog: pytest.LogCaptureFixture) -> None:
     assert fetch(CronSettings).keep_days == 7
     assert "TARS_SETTINGS_BROKER" in caplog.text
+
+
+def test_a_temporary_value_is_there_at_startup_and_its_expiry_needs_a_restart(tars_fleet: InMemoryFleet) -> None:
+    tars_fleet.push("api", {"model": "large"}, for_s=600)
+    settings = fetch(model=ApiSettings, timeout_s=30)
+    assert settings.model == "large"
+    live = tars_fleet.join(settings)
+    assert (settings.model, live.status.restart) == ("large", ())
+    tars_fleet.advance(600)
+    assert (settings.model, live.status.restart) == ("small", ("model",))
+
+
+def test_arguments_reach_the_constructor_and_survive_pushes(tars_fleet: InMemoryFleet) -> None:
+    tars_fleet.join(settings := fetch(ApiSettings, arguments={"model": "mine", "timeout_s": 9}))
+    tars_fleet.push("api", {"api_key": "new", "model": "large"})
+    assert settings.model_dump() == {"api_key": "new", "model": "mine", "timeout_s": 9}
+    with pytest.raises(ValidationError, match="typo"):
+        fetch(ApiSettings, arguments={"typo": 1})
+
+
+def test_arguments_reach_a_custom_constructor(tars_fleet: InMemoryFleet) -> None:
+    class Regional(ApiSettings):
+        def __init__(self, region: str, **values: Any) -> None:
+            super().__init__(model=f"model-{region}", **values)
+            self._url = f"{region}/{self.timeout_s}"
+
+    tars_fleet.push("api", {"timeout_s": 2})
+    settings = fetch(Regional, arguments={"region": "eu"})
+    assert (settings.model, settings._url) == ("model-eu", "eu/2")
+    tars_fleet.join(settings)
+    tars_fleet.push("api", {"timeout_s": 3})
+    assert (settings.model, settings._url) == ("model-eu", "eu/3")
+    with pytest.raises(TypeError, match="region"):
+        fetch(Regional, arguments={"api_key": ""})
+
+
+def test_the_env_file_argument_can_name_the_fleet(
+    fleet: BrokerFleet, operator: Fleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path = tmp_path / "prod.env"
+    path.write_text("".join(f"{name}={value}\n" for name, value in (fleet.environment() | {"MODEL": "file"}).items()))
+    for name in fleet.environment():
+        monkeypatch.delenv(name)
+    operator.push("api", {"api_key": "first"}, force=True)
+    settings = fetch(ApiSettings, 30, arguments={"_env_file": path})
+    assert (settings.api_key, settings.model) == ("first", "file")
+    with join(settings):
+        wait_for_worker(operator, "api")
+        operator.push("api", {"api_key": "second"})
+        assert (settings.api_key, settings.model) == ("second", "file")
+
+
+def test_the_last_known_good_values_replace_a_lost_replica(fleet: BrokerFleet, operator: Fleet) -> None:
+    operator.push("api", {"api_key": "pushed"}, force=True)
+    fetch(ApiSettings, 30)
+    fleet.broker.kill()
+    fleet.replica().unlink()
+    assert fetch(ApiSettings, FOREVER_S).api_key == "pushed"
+
+
+def test_without_a_writable_disk_join_keeps_the_fetched_values(fleet: BrokerFleet, operator: Fleet) -> None:
+    fleet.state_dir().write_text("not a directory")
+    operator.push("api", {"api_key": "pushed"}, force=True)
+    settings = fetch(ApiSettings, 30)
+    fleet.broker.kill()
+    with join(settings):
+        assert settings.api_key == "pushed"
+
+
+def test_an_empty_host_waits_for_a_broker_that_starts_late(
+    fleet: BrokerFleet, operator: Fleet, caplog: pytest.LogCaptureFixture
+) -> None:
+    operator.push("api", {"api_key": "pushed"}, force=True)
+    fetch(CronSettings, 30)  # The cache of another service does not count.
+    fleet.broker.stop()
+    caplog.clear()
+    with ThreadPoolExecutor() as pool:
+        result = pool.submit(fetch, ApiSettings, 30)
+        wait_until(lambda: "refused" in caplog.text or result.done())
+        fleet.broker.start()
+        assert result.result().api_key == "pushed"
+
+
+@pytest.mark.posix
+def test_after_a_silent_network_only_a_process_that_never_joined_makes_the_next_one_wait(
+    fleet: BrokerFleet, operator: Fleet, monkeypatch: pytest.MonkeyPatch, set_runtime: SetRuntime
+) -> None:
+    operator.push("api", {"model": "old"}, force=True)
+    fetch(ApiSettings, 30)
+    operator.push("api", {"model": "new"}, force=True)
+    set_runtime(fleet.broker.url, cached_connect_wait_s=0.01)
+    monkeypatch.setattr("tars_settings.connection.client.CONNECT_TIMEOUT_S", FOREVER_S)
+    fleet.broker.pause()
+    assert fetch(ApiSettings, FOREVER_S).model == "old"
+    join(fetch(ApiSettings, FOREVER_S)).start().close()
+    startup._own_stale_starts.clear()  # A new process starts.
+    assert fetch(ApiSettings, FOREVER_S).model == "old"
+
+    def resume_and_check(*arguments: Any) -> bool:
+        fleet.broker.resume()
+        return startup.has_stale_start(*arguments)
+
+    startup._own_stale_starts.clear()
+    monkeypatch.setattr(fetch_module, "has_stale_start", resume_and_check)
+    assert fetch(ApiSettings, 30).model == "new"
+
+
+@pytest.mark.parametrize("joins_class", [False, True])
+def test_a_value_that_arrives_after_the_timeout_needs_a_restart(
+    fleet: BrokerFleet, operator: Fleet, joins_class: bool
+) -> None:
+    operator.push("api", {"api_key": "pushed"}, force=True)
+    fleet.broker.stop()
+    settings = fetch(ApiSettings, 0.05)
+    with join(ApiSettings if joins_class else settings) as live:
+        if joins_class:
+            assert not live.wait_until_ready(0.01)
+        assert live.current.api_key == ""
+        fleet.broker.start()
+        assert live.wait_until_ready(30)
+        assert (live.current.api_key, live.status.restart) == ("pushed", ("api_key",))
+        wait_until(lambda: [worker.status.restart for worker in operator.workers()] == [("api_key",)])
+
+
+def test_a_value_that_is_cached_between_creation_and_join_needs_a_restart(tars_fleet: InMemoryFleet) -> None:
+    settings = fetch(ApiSettings)
+    tars_fleet.push("api", {"api_key": "pushed"})
+    fetch(ApiSettings)
+    assert tars_fleet.join(settings).status.restart == ("api_key",)
+
+
+def test_an_overridden_class_does_not_connect(fleet: BrokerFleet) -> None:
+    with override(ApiSettings, model="test"):
+        assert fetch(ApiSettings).model == "test"
+        assert " as api-" not in fleet.broker.log
+        with InMemoryFleet() as in_memory:
+            in_memory.push("api", {"api_key": "pushed"})
+            assert fetch(ApiSettings).api_key == "pushed"
+
+
+APP = """
+import logging
+from tars_settings import Settings, fetch, join
+
+class Api(Settings, service="api", restart=True):
+    level: str = "INFO"
+
+settings = fetch(Api, 30)
+logging.getLogger().setLevel(settings.level)
+"""
+
+
+def test_a_rollback_rescues_a_host_that_crashes_before_join(operator: Fleet) -> None:
+    command = [sys.executable, "-c", APP + "join(settings).start().close()"]
+    operator.push("api", {"level": "verbose"}, force=True)
+    assert "Unknown level" in subprocess.run(command, capture_output=True, text=True, check=False).stderr
+    operator.roll_back("api")
+    assert any(subprocess.run(command, check=False).returncode == 0 for _ in range(2))  # A busy host can give up once.
+
+
+def test_pytest_imports_an_application_without_connecting(fleet: BrokerFleet, tmp_path: Path) -> None:
+    (tmp_path / "conftest.py").write_text(APP)
+    (tmp_path / "test_app.py").write_text(APP + "def test(): pass")
+    variables = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
+    subprocess.run([sys.executable, "-m", "pytest", "-q"], cwd=tmp_path, env=variables, check=True)
+    assert " as api-" not in fleet.broker.log
+
+
+@pytest.mark.posix
+def test_a_child_that_is_forked_after_fetch_reports_what_its_parent_read(operator: Fleet) -> None:
+    script = """
+import os
+input("fetched\\n")
+if os.fork():
+    os.wait()
+else:
+    with join(settings) as live:
+        print(live.wait_until_ready(30), settings.level, *live.status.restart)
+"""
+    options: Any = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    with subprocess.Popen([sys.executable, "-W", "error", "-c", APP + script], **options) as server:
+        assert server.stdout.readline() == "fetched\n"
+        operator.push("api", {"level": "ERROR"}, force=True)
+        assert server.communicate("\n")[0] == "True ERROR level\n"

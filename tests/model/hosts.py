@@ -9,7 +9,7 @@ from unittest.mock import patch
 from pydantic import AfterValidator, BaseModel, SecretStr, ValidationError
 from pydantic_settings import BaseSettings
 
-from tars_settings import Live, Settings
+from tars_settings import Live, Settings, fetch
 from tests.model.reference import UNSET, Whole, flatten, look_up, overlay
 from tests.model.shapes import SHAPES, Shape
 
@@ -67,6 +67,10 @@ class Host:
     joins_instance: bool
     has_environment: bool = False
     is_renamed: bool = False
+    fetches: bool = False
+    """Whether the application creates its object with `fetch`."""
+    at_startup: State | None = None
+    """What the application read first: before it joined, if it has its own object."""
     live: Live | None = None
     settings: Any = None
     assigned: dict = field(default_factory=dict)
@@ -84,11 +88,16 @@ class Host:
         variables = {"MODEL_" + "__".join(key).upper(): str(it) for key, it in flatten(self.environment).items()}
         target = define(self.shape.name, Joinable, self.limit, self.is_renamed)
         with patch.dict(os.environ, variables | fleet.environment(self.name, self.groups)):
-            self.settings = target() if self.joins_instance or self.shape.copy else None
+            self.settings = None
+            if self.joins_instance or self.shape.copy:
+                self.settings = fetch(target, 60) if self.fetches else target()
             if self.shape.copy:
                 self.settings = self.settings.model_copy(update=self.shape.copy)
-            generated = self._observe(self.settings).generated if self.settings else {}
+            first = self._observe(self.settings) if self.settings else None
+            generated = first.generated if first else {}
             self.live = fleet.join(self.settings or target, instance=self.name, groups=self.groups)
+        self.at_startup = first or self.state()
+        assert not self.fetches or self.at_startup.comparable == self.state().comparable, "join has changed a value"
         # What is made from a pushed value changes if that value arrives only now.
         kept = [to_key(text) for text, sources in self.shape.generated.items() if not sources]
         assert all(self.state().generated[key] == generated[key] for key in kept if generated), "generated at join"

@@ -49,7 +49,7 @@ class FleetMachine(RuleBasedStateMachine):
         self.pushed, self.assigned = set(), []
         self.kept = set()
         """The values whose removal a worker has rejected."""
-        self.one = Host(shape, "one", ("east",), SMALL_HOST, joins_instance=True)
+        self.one = Host(shape, "one", ("east",), SMALL_HOST, joins_instance=True, fetches=True)
         self.witness = Host(shape, "witness", ("east", "one"), SMALL_HOST, joins_instance=False)
         self.other = Host(shape, "other", ("west", "east"), LARGE_HOST, joins_instance=True, has_environment=True)
         self.hosts = self.one, self.witness, self.other
@@ -294,8 +294,12 @@ class FleetMachine(RuleBasedStateMachine):
         name, state, own = f"app@{host.name}", self.states[host.name], self.scopes[scope]
         old_names = {new: old for old, new in self.shape.renames.items()}
         wanted = {e.key: look_up(own.tree(self.now), e.key) for e in push.entries if e.expires > self.now}
+        pushed = [entry.key for entry in push.entries]
         notes = [remark for remark in result.notes if remark.worker == name]
+        pending = {remark.key for remark in notes if remark.kind == "restart"}
+        notes = [remark for remark in notes if remark.kind != "restart"]
         assert (name in result.applied) != bool(notes)
+        assert notes or pending == {key for key in host.live.status.restart if overlaps(to_key(key), *pushed)}
         if name in result.applied:
             assert all(value is UNSET or holds(state, key, value) for key, value in wanted.items()), "not applied"
             removed = before.values & state.values & self.pushed - self._live_values()
@@ -340,10 +344,19 @@ class FleetMachine(RuleBasedStateMachine):
             assert not returned, f"a removed value has returned on {host.name}"
             assert not state.values & expired & gone, f"an expired value is in effect on {host.name}"
             self._check_unnamed(host, before, state, named, is_undo)
+            self._check_restart(host, state)
             self.states[host.name], self.was_valid[host.name] = state, twin is not None
         self.kept |= {value for host in self._online() for value in self.states[host.name].values & gone}
         if self.one.live:
             assert self.states["one"].comparable == self.states["witness"].comparable, "a restarted worker differs"
+
+    def _check_restart(self, host, state):
+        """A worker reports exactly the restart-only settings that have changed since startup."""
+        keys = {text: to_key(text) for text in self.shape.restart_only}
+        now = {text: look_up(state.tree, key) for text, key in keys.items()}
+        stale = {text for text, key in keys.items() if now[text] != look_up(host.at_startup.tree, key)}
+        assigned = {text for text in keys if now[text] in self.assigned}
+        assert set(host.live.status.restart) == stale - assigned, f"{host.name} misreports what needs a restart"
 
     def _check_unnamed(self, host, before, state, named, is_undo):
         """A push changes nothing that it does not name, except that it can make a rejected value valid.

@@ -57,6 +57,8 @@ class Shape:
     """If set, the application joins `model_copy(update=...)` of its object."""
     renames: dict = field(default_factory=dict)
     """The new names of fields in the next release, which `define` returns for `renamed=True`."""
+    restart_only: tuple = ()
+    """The keys that the application reads only at startup."""
 
 
 SHAPES: list[Shape] = []
@@ -461,5 +463,25 @@ def wrap_validator_and_dataclass(base, Number):
             app = handler(values)
             app._client = Client(app.port)
             return app
+
+    return App
+
+
+@shape(
+    {"port": [NUMBER], "rate": [NUMBER], "db.port": [NUMBER], "db.timeout": [NUMBER], "quotas.night": [NUMBER]},
+    defaults={"quotas": {"staff": 9}},
+    restart_only=("port", "db.port", "quotas"),
+)
+def restart_unless_live(base, Number):
+    class Db(BaseModel):
+        port: Number = 5
+        timeout: Number = Field(default=1, json_schema_extra={"restart": False})
+
+    class App(base):
+        model_config = ConfigDict(restart=True)
+        port: Number = 80
+        rate: Number = Field(default=1, json_schema_extra={"restart": False})
+        db: Db = Db()
+        quotas: dict[str, Number] = {"staff": 9}
 
     return App
