@@ -1,6 +1,7 @@
 """Classes whose settings need a restart unless they are marked as live."""
 
 import json
+import re
 from dataclasses import dataclass
 from decimal import Decimal
 
@@ -10,6 +11,7 @@ from pydantic import BaseModel, Field
 from tars_settings import Settings, SettingsConfigDict, fetch, join
 from tars_settings.schema.model import describe, parse_schema
 from tars_settings.settings.schema_builder import encode_schema
+from tests.support.command_line import Person
 
 LIVE, RESTART = {"restart": False}, {"restart": True}
 
@@ -131,3 +133,17 @@ def test_a_field_that_two_classes_share_is_reported_under_both_names(tars_fleet)
         assert not tars_fleet.push("bot", {"WEB_PORT": 2}).restart
         assert tars_fleet.push("bot", {"CACHE_PORT": 2}).restart
         assert tars_fleet.push("bot", {"port": 3}).restart
+
+
+def test_the_commands_show_what_needs_a_restart(tars_fleet, tmp_path):
+    live, ann = tars_fleet.join(fetch(Shop), instance="hall", groups=["canary"]), Person("ann", tmp_path)
+    rows = {line.split()[0]: line for line in ann.type("list", "shop").splitlines() if line}
+    assert {key for key, line in rows.items() if "Needs a restart" in line} == restart_only(Shop)
+
+    output = ann.type("push", "shop", "port=82", "--canary", "canary", exit_code=1)
+    assert "can apply port without a restart, so a canary would not test it" in output
+    tars_fleet.settle()
+    assert (live.current.port, live.status.restart) == (80, ())
+
+    assert "1 pending a restart" in ann.type("push", "shop", "port=81")
+    assert re.search("shop@hall .*needs a restart to apply port", ann.run("status", "shop").output)
