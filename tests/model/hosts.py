@@ -97,7 +97,8 @@ class Host:
             generated = first.generated if first else {}
             self.live = fleet.join(self.settings or target, instance=self.name, groups=self.groups)
         self.at_startup = first or self.state()
-        assert not self.fetches or self.at_startup.comparable == self.state().comparable, "join has changed a value"
+        if self.fetches and not self.shape.copy:  # The update of a copy can make a fetched value invalid.
+            assert self.at_startup.comparable == self.state().comparable, "join has changed a value"
         # What is made from a pushed value changes if that value arrives only now.
         kept = [to_key(text) for text, sources in self.shape.generated.items() if not sources]
         assert all(self.state().generated[key] == generated[key] for key in kept if generated), "generated at join"
