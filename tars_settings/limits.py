@@ -40,6 +40,8 @@ MAX_STATUS_KEYS = 1024
 """The maximum length of the lists of journals and keys in a status."""
 MAX_SHADOWS = 256
 """The maximum number of shadowed values in a status. Beyond it, operators compute them from the journals."""
+MAX_LOCAL_LENGTH = 4_000
+"""The maximum length of the locally set keys in a status, as JSON. Workers resend them with every status."""
 MAX_STATUS_TEXT_LENGTH = 300
 MAX_SCHEMA_BYTES = 60_000
 """The maximum compressed size of a settings class's schema, so that it fits in one message on every broker."""

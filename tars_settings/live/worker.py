@@ -25,12 +25,14 @@ from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import FROZEN_MESSAGE, Status, encode_status, parse_status, truncate_strings
 from tars_settings.settings.model import Settings
+from tars_settings.settings.state.assigned import assigned_paths
 from tars_settings.settings.stored_values import (
     fill_gaps,
     load_last_known_good,
     open_last_known_good,
     open_replica,
 )
+from tars_settings.settings.validation.local_keys import LocalKey, assigned_keys, group_by_source
 from tars_settings.storage.locks import claim_process_number
 from tars_settings.version import VERSION
 
@@ -116,6 +118,7 @@ class LocalWorker(ClientHandler):
             and all(binding.answers_queries for binding in self.bindings),
             run=self._run_id,
             entries=True,
+            local=group_by_source(key for binding in bindings for key in _local_keys(binding)),
             forged=1 << self.client.peer.forged_messages.bit_length() >> 1,
         )
 
@@ -178,7 +181,7 @@ class LocalWorker(ClientHandler):
         if not self.is_exit_clean or self._outdated or self._update_problem or not self._catch_ups:
             return [last]
         bindings = dict.fromkeys((*self._updated, *self.bindings))
-        status = self._offline_status(at=now, final=replace(self._status_of(bindings), at=now))
+        status = self._offline_status(at=now, final=replace(self._status_of(bindings), at=now, local=None))
         final = replace(self._encrypt(self._status_topic, encode_status(status)), retain=False)
         return [final, last] if len(final.payload) <= self.client.max_payload_bytes(final.topic) else [last]
 
@@ -287,6 +290,13 @@ class FrozenWorker(LocalWorker):
     def closing_messages(self) -> Iterable[Publish]:
         """Return an offline status that gives the reason."""
         return [self._offline_message(at=int(self.client.runtime.clock.time()), problems=(FROZEN_MESSAGE,))]
+
+
+def _local_keys(binding: Binding[Any]) -> Iterator[LocalKey]:
+    if binding.instance is not None:
+        yield from assigned_keys(type(binding.instance), sorted(assigned_paths(binding.instance)))
+    if binding.snapshot:
+        yield from binding.snapshot.local
 
 
 def log_no_live_updates(model: type[Settings], config: FleetConfig) -> None:

@@ -48,6 +48,17 @@ class Shadow(Struct, frozen=True):
     """The epoch of the overriding push."""
 
 
+class LocalKeys(Struct, frozen=True, omit_defaults=True):
+    """The settings that one of a worker's own sources sets (H8). It contains no values and no names of dict entries."""
+
+    source: Text
+    """The kind of source, as in `Origin.source`: `environment` or `dotenv file`, for example."""
+    keys: Annotated[tuple[Text, ...], Meta(max_length=MAX_STATUS_KEYS)]
+    """Dotted paths of field names. The key of a nested model stands for all of its fields."""
+    overridable: bool = False
+    """Whether a push takes precedence over these values."""
+
+
 class Status(Struct, frozen=True, omit_defaults=True):
     """The status of one worker process."""
 
@@ -91,6 +102,8 @@ class Status(Struct, frozen=True, omit_defaults=True):
     """Pushed values that a higher-precedence scope overrides. None if there are too many, and before version 0.5.0."""
     assigned: Annotated[tuple[Text, ...], Meta(max_length=MAX_STATUS_KEYS)] = ()
     """The keys in `hidden` that the application has overwritten by an assignment. A new push replaces such a value."""
+    local: Annotated[tuple[LocalKeys, ...], Meta(max_length=MAX_STATUS_ITEMS)] | None = None
+    """The settings that the worker sets itself, by source. None if there are too many, and before version 0.5.0."""
 
     def uses(self, journal_ids: Collection[str]) -> bool:
         """Return whether the worker uses one of these journals."""

@@ -18,7 +18,7 @@ from tars_settings.protocol.names import join_names, keys_above, overlap
 from tars_settings.settings.fields import Field, input_at, path_to, require_field, variables
 from tars_settings.settings.local_files import LocalFiles
 from tars_settings.settings.model import FleetSettingsSource, Settings
-from tars_settings.settings.provenance import Provenance
+from tars_settings.settings.provenance import ASSIGNMENT, DOTENV, ENVIRONMENT, SECRETS_DIR, SOURCE_NAMES, Provenance
 from tars_settings.settings.redact import mask_setting
 from tars_settings.settings.state.assigned import assigned_paths
 from tars_settings.text import author
@@ -26,16 +26,6 @@ from tars_settings.text import author
 # The values of `Origin.source` that code tests for. They are public, so they cannot be reworded.
 FLEET = "fleet"
 _DEFAULT = "default"
-_ENVIRONMENT = "environment"
-_DOTENV = "dotenv file"
-_SECRETS_DIR = "secrets directory"
-_SOURCES = {
-    "InitSettingsSource": "argument",
-    "CliSettingsSource": "command line",
-    "EnvSettingsSource": _ENVIRONMENT,
-    "DotEnvSettingsSource": _DOTENV,
-    "SecretsSettingsSource": _SECRETS_DIR,
-}
 
 
 @dataclass(frozen=True)
@@ -108,7 +98,7 @@ def explain(settings: Settings, key: str) -> Explanation:
         value = None  # The key is inside an optional model that is None, or is absent from a dict.
     found = list(_iter_origins(settings, key, path))
     if any(overlap(join_names(other), join_names(field.name for field in path)) for other in assigned_paths(settings)):
-        found.insert(0, Origin("assignment", value, "by the application"))
+        found.insert(0, Origin(ASSIGNMENT, value, "by the application"))
     if found and found[0].source == _DEFAULT:
         # If another source sets part of a nested model, the other parts use the nested class's defaults.
         found[0] = replace(found[0], value=value)
@@ -126,7 +116,7 @@ def _iter_origins(settings: Settings, key: str, path: list[Field]) -> Iterator[O
         elif class_name != "DefaultSettingsSource":
             value = input_at(values, [field.inputs for field in path])
             if value is not PydanticUndefined:
-                source = _SOURCES.get(class_name, class_name)
+                source = SOURCE_NAMES.get(class_name, class_name)
                 yield Origin(source, value, _find_place(type(settings), provenance.local.files, key, source))
     default: Any = PydanticUndefined
     for field in path:
@@ -148,11 +138,11 @@ def _iter_fleet_origins(assignments: Iterable[Assignment], key: str) -> Iterator
 def _find_place(model: type[Settings], files: LocalFiles, key: str, source: str) -> str:
     """Return the environment variable or file that sets a key, possibly as part of a nested model in JSON."""
     names = [name for upper_key in keys_above(key) for name in variables(model, upper_key)]
-    if source == _ENVIRONMENT:
+    if source == ENVIRONMENT:
         return _match(model, names, os.environ)
-    if source == _DOTENV:
+    if source == DOTENV:
         return _find_dotenv_place(model, files, names)
-    if source == _SECRETS_DIR:
+    if source == SECRETS_DIR:
         paths = {path.name: path for directory in files.secrets_dirs for path in directory.glob("*")}
         return str(paths.get(_match(model, names, paths), ""))
     return ""

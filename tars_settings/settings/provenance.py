@@ -10,6 +10,19 @@ from tars_settings.settings.local_files import LocalFiles
 if TYPE_CHECKING:
     from tars_settings.protocol.merge import Assignment
 
+# Values of `Origin.source` and `LocalKeys.source`. They are public, so they cannot be reworded.
+ASSIGNMENT = "assignment"
+ENVIRONMENT = "environment"
+DOTENV = "dotenv file"
+SECRETS_DIR = "secrets directory"
+SOURCE_NAMES = {
+    "InitSettingsSource": "argument",
+    "CliSettingsSource": "command line",
+    "EnvSettingsSource": ENVIRONMENT,
+    "DotEnvSettingsSource": DOTENV,
+    "SecretsSettingsSource": SECRETS_DIR,
+}
+
 
 class Assigned(NamedTuple):
     """A value that the application has assigned to its settings object."""

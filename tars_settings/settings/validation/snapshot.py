@@ -19,6 +19,7 @@ For example, a class requires `low` to be below `high`, which is 10. A push of `
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from typing import Generic
 
 from tars_settings.protocol.merge import Assignment
@@ -28,6 +29,7 @@ from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.validation.aliases import PushedNames, resolve_shared_names, use_field_names
 from tars_settings.settings.validation.attempt import Attempt, S, assignment_id
 from tars_settings.settings.validation.conflicts import NOTHING, Excluded, Selection
+from tars_settings.settings.validation.local_keys import LocalKey, local_keys
 from tars_settings.settings.validation.resolver import Resolver
 
 
@@ -50,6 +52,12 @@ class Snapshot(Generic[S]):
     """The received assignments that are not applied."""
     shadowed: tuple[Shadow, ...] = ()
     """Pushed values that a higher-precedence scope overrides."""
+
+    @cached_property
+    def local(self) -> list[LocalKey]:
+        """The settings that this process's own sources set. Computed on first use, so that it delays no push."""
+        provenance = getattr(self.settings, "__provenance__", None)
+        return local_keys(type(self.settings), provenance.local) if provenance else []
 
 
 def build_snapshot(
