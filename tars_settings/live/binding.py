@@ -89,7 +89,7 @@ class Binding(Generic[S]):
         self._source: Source = lambda _: load_assignments(self.config, self.service)
         self._thread_starters: list[Callable[[], object]] = []
         self._schema = b""
-        self._shared_fields = frozenset[str]()
+        self.shared_fields = frozenset[str]()
         """Fields that another class of the service also defines, but with a different environment variable."""
         self._saved: Sequence[Assignment] | None = None
         self._previous_secrets: deque[str] = deque(maxlen=MAX_PREVIOUS_SECRETS)
@@ -113,7 +113,7 @@ class Binding(Generic[S]):
         both = {name: [variables(binding._model, name)[:1] for binding in (self, other)] for name in names}
         common = {name for name, (own, others) in both.items() if own and others and own != others}
         for binding in (self, other) if common else ():
-            binding._shared_fields |= common
+            binding.shared_fields |= common
             binding._schema = b""
 
     def update(self, *, is_first: bool = False) -> None:
@@ -189,7 +189,7 @@ class Binding(Generic[S]):
         """Return the class's JSON Schema. It is built on first use, which takes milliseconds, and then cached."""
         if not self._schema:
             try:
-                self._schema = encode_schema(self._model, self._shared_fields)
+                self._schema = encode_schema(self._model, self.shared_fields)
             except Exception as error:
                 log_error(f"operators cannot see the types and descriptions of {self._model.__name__}", [self])
                 self.set_problem(

@@ -24,6 +24,7 @@ from tars_settings.protocol.events import Disconnected, Publish, Received
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import FROZEN_MESSAGE, Status, encode_status, parse_status, truncate_strings
+from tars_settings.settings.fields import variables
 from tars_settings.settings.model import Settings
 from tars_settings.settings.state.assigned import assigned_paths
 from tars_settings.settings.stored_values import (
@@ -293,10 +294,13 @@ class FrozenWorker(LocalWorker):
 
 
 def _local_keys(binding: Binding[Any]) -> Iterator[LocalKey]:
-    if binding.instance is not None:
-        yield from assigned_keys(type(binding.instance), sorted(assigned_paths(binding.instance)))
-    if binding.snapshot:
-        yield from binding.snapshot.local
+    instance, snapshot = binding.instance, binding.snapshot
+    assigned = () if instance is None else assigned_keys(type(instance), sorted(assigned_paths(instance)))
+    for local in (*assigned, *(snapshot.local if snapshot else ())):
+        yield local
+        name, dot, rest = local.key.partition(".")
+        if snapshot and name in binding.shared_fields:  # Operators see such a field under its variable.
+            yield local._replace(key=variables(type(snapshot.settings), name)[0] + dot + rest)
 
 
 def log_no_live_updates(model: type[Settings], config: FleetConfig) -> None:

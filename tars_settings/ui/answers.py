@@ -13,7 +13,7 @@ from tars_settings.fleet.history.log import Changes, PastPush
 from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.snapshot.masking import mask_pushes, masked_history, masked_settings
 from tars_settings.fleet.snapshot.notes import Note, describe_problems
-from tars_settings.fleet.snapshot.settings import Setting
+from tars_settings.fleet.snapshot.settings import USAGE_FIELDS, Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.merge import Assignment, look_up
@@ -61,7 +61,19 @@ class SettingAnswer(Struct, frozen=True):
     services: tuple[str, ...] = ()
     """The services that define the setting."""
     source: str = ""
-    """The source of a worker's value if it differs from the fleet's value, and otherwise empty."""
+    """The source of a worker's value if it is local or differs from the fleet's value, and otherwise empty."""
+    required: bool = False
+    """Whether the setting has no default. Unless a value is pushed, `value` is then null."""
+    workers: int = 0
+    """The number of online workers in the scope that define the setting."""
+    set_locally: int = 0
+    """How many of those workers use a value of their own instead of `value`. For a dict, they may merge the two."""
+    local_sources: tuple[str, ...] = ()
+    """The kinds of source that those workers report, such as `environment`."""
+    refused: int = 0
+    """The number of online workers that reject the latest change to the setting."""
+    unreported: int = 0
+    """The number of online workers that do not report their local settings, such as those before version 0.5.0."""
 
 
 class SettingsAnswer(Struct, frozen=True):
@@ -242,4 +254,5 @@ def _describe_setting(setting: Setting, inherited: Any, schema: Schema) -> Setti
         assignment=assignment and replace(assignment, value=None, order=0),
         services=setting.services,
         source=setting.source,
+        **{name: getattr(setting, name) for name in USAGE_FIELDS},
     )

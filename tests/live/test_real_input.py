@@ -151,3 +151,17 @@ def test_a_robot_that_moves_in_keeps_the_values_of_its_containers(
             done = subprocess.run(command, capture_output=True, text=True, check=False)
             assert "1 of 1 worker applied it" in done.stdout, done.stdout + done.stderr
             assert live.current.model_dump() == before
+
+
+def test_every_listed_value_is_held_or_marked_as_local(folder: Path, fleet: BrokerFleet) -> None:
+    for service, fields in json.loads((folder / "settings.json").read_text()).items():
+        env_file = folder / f"{service}.env"
+        with join(make_class(service, fields, env_file)) as live, fleet.operator() as operator:
+            wait_until(lambda operator=operator, service=service: any(s.workers for s in operator.settings(service)))
+            settings, held = operator.settings(service), live.current.model_dump()
+        local = {field["name"] for field in fields if field["env"] in dotenv_values(env_file)}
+        assert {s.info.key: s.local_sources for s in settings if s.set_locally} == dict.fromkeys(
+            local, ("dotenv file",)
+        )
+        listed = {s.info.key: s.value for s in settings if not (s.set_locally or s.info.secret)}
+        assert listed == {key: held[key] for key in listed}

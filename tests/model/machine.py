@@ -340,10 +340,34 @@ class FleetMachine(RuleBasedStateMachine):
             assert not returned, f"a removed value has returned on {host.name}"
             assert not state.values & expired & gone, f"an expired value is in effect on {host.name}"
             self._check_unnamed(host, before, state, named, is_undo)
+            self._check_listed(host, state)
             self.states[host.name], self.was_valid[host.name] = state, twin is not None
         self.kept |= {value for host in self._online() for value in self.states[host.name].values & gone}
         if self.one.live:
             assert self.states["one"].comparable == self.states["witness"].comparable, "a restarted worker differs"
+
+    def _check_listed(self, host, state):
+        """A listed value is the one that the application holds, unless it is marked as local or rejected."""
+        if host is self.one:
+            return  # Its scope is also a group of `witness`.
+        old_names = {new: old for old, new in self.shape.renames.items()}
+        computed = list(map(to_key, (*self.shape.derived, *self.shape.generated)))
+        own = [*flatten(host.environment), *map(to_key, self.shape.copy or ())]
+        for setting in self.fleet.settings(f"app@{host.name}"):
+            key = to_key(old_names.get(setting.info.key, setting.info.key))
+            held = look_up(state.tree, key)
+            if overlaps(key, *flatten(host.environment)):
+                assert (setting.set_locally, setting.local_sources) == (1, ("environment",)), f"{key} is local"
+            elif setting.set_locally:
+                assert overlaps(key, *own) or held in self.assigned, f"{key} is not local on {host.name}"
+            elif setting.refused:
+                assert self._twin(host) is None, f"{key} is listed as rejected"
+            elif setting.workers and held is not UNSET and not overlaps(key, *computed):
+                is_published = setting.assignment or setting.value is not None
+                is_listed = holds(state, key, setting.value)
+                assert is_listed or not is_published, (
+                    f"{key} is listed as {setting.value}, but {host.name} holds {held}"
+                )
 
     def _check_unnamed(self, host, before, state, named, is_undo):
         """A push changes nothing that it does not name, except that it can make a rejected value valid.

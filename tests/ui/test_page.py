@@ -71,7 +71,7 @@ def test_a_refusal_is_shown_beside_its_setting_and_can_be_undone(page: Page, fle
 @pytest.mark.parametrize(
     ("answer", "title", "note"),
     [
-        ({"hidden": [HALLWAY]}, "0 of 1 worker applied it", "hallway: overrides silence: its environment sets it"),
+        ({"hidden": [HALLWAY]}, "0 of 1 worker applied it", "hallway: overrides silence: its local configuration"),
         ({"unknown": [HALLWAY]}, "0 of 1 worker applied it", "hallway: has no setting silence"),
         ({"restart": [HALLWAY]}, "2 of 2 workers applied it, 1 pending a restart", ""),
         ({"restart": [HALLWAY, STUDIO]}, "2 of 2 workers applied it, 2 pending a restart", ""),
@@ -551,7 +551,11 @@ def test_an_edit_ends_if_somebody_else_pushes_the_same(page: Page, ben: Fleet) -
 
 def test_a_value_that_a_worker_overrides_is_marked(page: Page, ben: Fleet) -> None:
     ben.push("stt-worker", {"language": "fr"})
-    expect(row(page, "language")).to_contain_text("studio: overridden by STT_LANGUAGE")
+    expect(row(page, "language")).to_contain_text("studio: overridden (environment)")
+
+
+def test_a_default_that_a_worker_replaces_is_marked(page: Page) -> None:
+    expect(row(page, "language")).to_contain_text(re.compile(r"Set on 1 of \d workers \(environment\)"))
 
 
 def test_a_worker_with_a_value_of_its_own_is_marked(page: Page, ben: Fleet) -> None:

@@ -1,10 +1,11 @@
 """`list`, `get` and `explain`: the commands that read settings."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
 
+from msgspec import UNSET
 from msgspec.structs import asdict, replace
 
 import tars_settings
@@ -12,7 +13,6 @@ from tars_settings.cli.command import argument, command, option
 from tars_settings.cli.display import (
     describe_push,
     format_description,
-    format_origin,
     format_type,
     format_value,
     notes_table,
@@ -23,14 +23,29 @@ from tars_settings.cli.options import (
     service_argument,
 )
 from tars_settings.cli.output import Result, Table, format_time
+from tars_settings.cli.setting_text import (
+    MAX_NAMES,
+    default_warnings,
+    format_set_by,
+    format_setting,
+    rejection_warnings,
+    unreported_warnings,
+    value_warnings,
+)
 from tars_settings.cli.usage import UsageError
+from tars_settings.errors import ObjectionError
 from tars_settings.fleet.fleet import ask_worker, require_snapshot
 from tars_settings.fleet.queries import format_source
 from tars_settings.fleet.snapshot.masking import masked_settings
+from tars_settings.fleet.snapshot.notes import local_notes
+from tars_settings.fleet.snapshot.settings import USAGE_FIELDS, Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.protocol.names import ALL, overlap
+from tars_settings.mask import MASK
+from tars_settings.protocol.merge import look_up
+from tars_settings.protocol.names import ALL, is_at_or_above, overlap, quote_name, service_of
 from tars_settings.protocol.reasons import format_reason
-from tars_settings.text import author, plural, to_text
+from tars_settings.schema.lookup import suggest
+from tars_settings.text import author, list_names, plural, to_text
 
 
 @command(
@@ -51,9 +66,7 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
     with tars_settings.Fleet() as fleet:
         snapshot = require_snapshot(fleet, service) if service else fleet.snapshot()
         if save:
-            from tars_settings.cli.formats.dump import save_values  # Rarely needed, so imported lazily.
-
-            return save_values(snapshot, service, save, reveal=reveal)
+            return _save(snapshot, service, terms, save, reveal=reveal)
         if not service:
             services = {name: len(snapshot.workers(name)) for name in snapshot.services()}
             groups = Counter(scope for worker in snapshot.workers() for scope in worker.group_scopes)
@@ -63,8 +76,7 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
             table = Table(("SERVICE", "WORKERS"), sorted({**unused, **services, **groups}.items()))
             return Result(services, [table if services else "There are no services yet."])
         settings = masked_settings(snapshot, service, in_use=ask_worker(fleet, service), reveal=reveal)
-    for term in terms:
-        settings = [s for s in settings if term.lower() in f"{s.info.key} {format_description(s.info)}".lower()]
+    settings = _search(settings, terms)
     if terms and not settings:
         return Result([], [f"No setting of {service} matches {' '.join(terms)}."])
     simple = [s for s in settings if show_all or terms or s.assignment or not s.info.advanced]
@@ -72,11 +84,9 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
     rows: list[tuple[Any, ...]] = [
         (
             s.info.key,
-            "different"
-            if s.info.differs and not s.assignment
-            else format_value(snapshot, service, s.info.key, s.value),
+            format_setting(snapshot, service, s),
             format_type(s.info),
-            format_source(s.source) or format_origin(s.assignment),
+            format_set_by(s),
             format_description(s.info),
         )
         for s in simple
@@ -94,12 +104,54 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
                 "services": s.services,
                 "set_by": describe_push(s.assignment) if s.assignment else None,
                 "source": s.source,
+                **{name: getattr(s, name) for name in USAGE_FIELDS},
             }
             for s in simple
         ],
         [Table(columns, rows)],
-        [f"Use --all to show {plural(hidden_count, 'advanced setting')}."] if hidden_count else [],
+        [
+            *rejection_warnings(service, simple),
+            *unreported_warnings(simple),
+            *([f"Use --all to show {plural(hidden_count, 'advanced setting')}."] if hidden_count else []),
+        ],
     )
+
+
+def _search(settings: Sequence[Setting], terms: Sequence[str]) -> list[Setting]:
+    """Return the settings whose key or description contains all search terms."""
+    texts = (f"{setting.info.key} {format_description(setting.info)}".lower() for setting in settings)
+    return [s for s, text in zip(settings, texts, strict=True) if all(term.lower() in text for term in terms)]
+
+
+def _save(snapshot: FleetSnapshot, service: str, terms: Sequence[str], name: str, *, reveal: bool) -> Result:
+    """Save the pushed values that match the search terms, and warn where workers hold other values."""
+    from tars_settings.cli.formats.dump import save_values  # Rarely needed, so imported lazily.
+
+    settings = {
+        scope: _search(snapshot.settings(scope), terms) for scope in ([service] if service else snapshot.services())
+    }
+    keys = [setting.info.key for setting in settings.get(service, ())]
+    if terms and not keys:
+        raise UsageError(f"{name} was not written, because no setting of {service} matches {' '.join(terms)}")
+    result = save_values(snapshot, service, name, reveal=reveal, select=partial(_select, keys) if terms else dict)
+    notes = list(result.notes)
+    for scope, some in settings.items():
+        if local := [setting.info.key for setting in some if setting.set_locally]:
+            notes.append(f"Workers of {scope} set {list_names(local, MAX_NAMES)} locally. Local values are not saved.")
+        notes += rejection_warnings(scope, some)
+    return replace(result, notes=notes)
+
+
+def _select(keys: Sequence[str], values: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the parts of pushed values that belong to the settings with these keys."""
+    selected = {}
+    for pushed, value in values.items():
+        for key in keys:
+            if is_at_or_above(key, pushed):
+                selected[pushed] = value
+            elif is_at_or_above(pushed, key) and (part := look_up(value, key.removeprefix(f"{pushed}."))) is not UNSET:
+                selected[key] = part
+    return selected
 
 
 @command("get", example="tars-settings get stt-worker threshold")
@@ -107,15 +159,38 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
 @key_argument()
 @reveal_option
 def get(service: str, key: str, reveal: bool) -> Result:
-    """Return one value, or a table of the fields of a nested model."""
+    """Return one value or dict entry, or a table of the fields of a nested model."""
     with tars_settings.Fleet() as fleet:
         (key,) = fleet.find_keys(service, [key]).values()
         snapshot = require_snapshot(fleet, service, key)
-        settings = masked_settings(snapshot, service, key, in_use=ask_worker(fleet, service, [key]), reveal=reveal)
-    values = {setting.info.key: setting.value for setting in settings}
-    if key in values:
-        return Result(values[key], [to_text(values[key]).encode()])  # Bytes are not escaped when redirected.
-    return Result(values, [Table(("KEY", "VALUE"), list(values.items()))])
+        keys = [other for other in snapshot.report(service_of(service)).settings if overlap(other, key)]
+        in_use = ask_worker(fleet, service, keys or [key])
+        settings = masked_settings(snapshot, service, key, in_use=in_use, reveal=reveal)
+    # A worker's response settles what it holds, except for a secret, which it never reveals.
+    unconfirmed = [s for s in settings if s.info.key not in in_use or in_use[s.info.key].value != s.value]
+    notes = [*value_warnings(snapshot, service, unconfirmed), *default_warnings(snapshot, service, unconfirmed)]
+    notes += rejection_warnings(service, [s for s in settings if s not in unconfirmed])
+    for setting in settings:
+        if is_at_or_above(setting.info.key, key):
+            value = setting.value if setting.info.key == key else _get_entry(snapshot, service, setting, key, notes)
+            return Result(value, [to_text(value).encode()], notes)  # Bytes are not escaped when redirected.
+    rows = [(s.info.key, format_setting(snapshot, service, s) if s in unconfirmed else s.value) for s in settings]
+    return Result({s.info.key: s.value for s in settings}, [Table(("KEY", "VALUE"), rows)], notes)
+
+
+def _get_entry(snapshot: FleetSnapshot, scope: str, setting: Setting, key: str, notes: Sequence[str]) -> Any:
+    """Return the entry of a dict at *key*. Raises ObjectionError, which includes the *notes*, if there is none."""
+    parent = setting.info.key
+    path = key.removeprefix(f"{parent}.")
+    if setting.value == MASK:  # The whole dict is masked. A worker does not say which entries its own one has.
+        revealed = masked_settings(snapshot, scope, parent, reveal=True)
+        if setting.source or any(look_up(other.value, path) is not UNSET for other in revealed):
+            return MASK
+    elif (value := look_up(setting.value, path)) is not UNSET:
+        return value
+    names = [f"{parent}.{quote_name(name)}" for name in setting.value] if isinstance(setting.value, dict) else []
+    kind = "entry" if setting.source else "pushed or default entry"
+    raise ObjectionError(" ".join([f"{scope} has no {kind} {key}.{suggest(key, names)}", *notes]), is_mistake=True)
 
 
 @command(
@@ -148,7 +223,10 @@ def explain(service: str, key: str, reveal: bool) -> Result:
         if not reveal:
             pushes = [replace(push, value=snapshot.mask(service, {push.key: push.value})[push.key]) for push in pushes]
         notes = [
-            n for worker in snapshot.workers(service) for n in snapshot.notes(worker) if key and overlap(n.key, keys[0])
+            note
+            for worker in (snapshot.workers(service) if key else ())
+            for note in (*snapshot.notes(worker), *local_notes(worker, keys[0]))
+            if overlap(note.key, keys[0])
         ]
     values = {s.info.key: s.value for s in settings} or {s.key: s.value for s in in_use.values()}
     data = {
@@ -184,14 +262,15 @@ def explain(service: str, key: str, reveal: bool) -> Result:
         )
         for push in pushes
     ]
-    rows += [("default", s.info.key, text(s.info.key, s.info.default), "", "", "") for s in settings]
+    rows += [("default", s.info.key, text(s.info.key, s.info.default), "", "", "") for s in settings if not s.required]
     return Result(
         data,
         [
-            *(f"{name} = {text(name, value)}" for name, value in values.items()),
+            *(f"{s.info.key} = {format_setting(snapshot, service, s)}" for s in settings),
             Table(("SCOPE", "KEY", "VALUE", "BY", "TIME", "REASON"), rows),
             notes_table("NOTE", notes),
         ],
+        [*rejection_warnings(service, settings), *unreported_warnings(settings)],
     )
 
 

@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -28,11 +28,13 @@ _PLAIN_NAME = re.compile(r"(?!(true|false|null|yes|no|on|off|y|n)$)[a-z_][a-z0-9
 """Matches keys that need no quotes in either YAML or TOML."""
 
 
-def save_values(snapshot: FleetSnapshot, scope: str, name: str, *, reveal: bool) -> Result:
+def save_values(
+    snapshot: FleetSnapshot, scope: str, name: str, *, reveal: bool, select: Callable[[Values], Values] = dict
+) -> Result:
     """Write the permanent values of a scope, or of all scopes, in the format that the file's suffix names.
 
     Stdout gets YAML, which `apply -` reads. The content is parsed back and compared before it is written.
-    Raises StorageError.
+    *select* filters the values of each scope. Raises StorageError.
     """
     is_output = is_standard_output(name)
     suffix = ".yaml" if is_output else Path(name).suffix.lower()
@@ -41,7 +43,7 @@ def save_values(snapshot: FleetSnapshot, scope: str, name: str, *, reveal: bool)
     content, notes = {}, []
     # Sorted, because the snapshot's order depends on the current workers.
     for saved in [scope] if scope else sorted(snapshot.scopes()):
-        values = dict(sorted(keys_to_prune(snapshot.assignments(saved), ()).items()))
+        values = dict(sorted(select(keys_to_prune(snapshot.assignments(saved), ())).items()))
         secret = set() if reveal else masked_keys(snapshot, saved, values)
         notes += [f"{saved} {key} was omitted, because it is secret or no worker defines it." for key in sorted(secret)]
         if scope or len(values) > len(secret):  # Skip groups and workers that no longer have values.

@@ -42,7 +42,7 @@ def masked_settings(
         value, source, used = values[key], "", in_use.get(key)
         has_masked_default = _is_masked_by_worker(setting.info.default) and _is_masked_by_worker(value)
         is_masked = value != setting.value or has_masked_default
-        if used and used.value != value and not (reveal and _is_masked_by_worker(used.value)):
+        if used and (used.value != value or setting.set_locally) and not (reveal and _is_masked_by_worker(used.value)):
             value, source, is_masked = used.value, used.source, _is_masked_by_worker(used.value)
         info = replace(setting.info, default=defaults[key], secret=key in secret or is_masked)
         result.append(replace(setting, value=value, source=source, info=info))

@@ -7,9 +7,13 @@ The CLI, the metrics and the web UI count and group notes by kind. To add a kind
 from collections.abc import Iterable, Iterator
 
 from msgspec import Struct
+from msgspec.structs import replace
 
+from tars_settings.fleet.snapshot.schemas import ScopeSchema
+from tars_settings.fleet.snapshot.usage import ASSIGNMENT, overriding_source
 from tars_settings.fleet.snapshot.workers import Worker, has_received
 from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.names import KeySet, overlap
 from tars_settings.protocol.status import FROZEN_MESSAGE, Status
 from tars_settings.protocol.store import JournalStore
 
@@ -30,6 +34,7 @@ PROBLEMS = {
 """Message templates, by kind, for notes that need an operator's attention."""
 REMARKS = {
     "hidden": "overrides {key}: {variable} sets it{message}",
+    "local": "has a local value for {key}: {variable} sets it",
     "stronger": "keeps {key} = {message}",
     "own value": "has an override for {key}, which stays in effect",
     "own entries": "has its own entries in {key}, which override entries with the same name",
@@ -42,6 +47,7 @@ REMARKS = {
     "offline": "is offline, and will apply it when it reconnects",
 }
 """Message templates, by kind, for informational notes, such as why a healthy worker does not apply a value."""
+_SOURCES = {"": "its local configuration", "argument": "an argument", ASSIGNMENT: "the application"}
 
 
 class Note(Struct, frozen=True):
@@ -58,8 +64,8 @@ class Note(Struct, frozen=True):
     """The scope of the rejected push."""
     epoch: int = 0
     """The revision of the rejected push."""
-    variable: str = "its environment"
-    """What overrides the value on the worker. The variable's name is known only if the worker published a schema."""
+    variable: str = _SOURCES[""]
+    """What sets the value on the worker, such as `its environment`, as far as the worker has reported it."""
 
     @property
     def is_problem(self) -> bool:
@@ -70,6 +76,28 @@ class Note(Struct, frozen=True):
         sentence = PROBLEMS.get(self.kind) or REMARKS[self.kind]
         message = f" to {self.message}" if self.kind == "hidden" and self.message else self.message
         return sentence.format(key=self.key or "the whole push", message=message, variable=self.variable)
+
+
+def with_source(note: Note, worker: Worker, report: ScopeSchema) -> Note:
+    """Return a note on an overridden value with the source that the worker has reported for it, if any."""
+    key = report.current_names([note.key]).get(note.key, note.key)
+    source = overriding_source(worker.status, note.key) or overriding_source(worker.status, key)
+    return replace(note, variable=_describe_source(source))
+
+
+def local_notes(worker: Worker, key: str) -> list[Note]:
+    """Return a note for each setting that overlaps *key* and that a worker sets itself without overriding a push."""
+    hidden = KeySet(worker.status.hidden)
+    return [
+        Note(worker.name, "local", other, variable=_describe_source(group.source))
+        for group in worker.status.local or ()
+        for other in group.keys
+        if worker.is_online and overlap(other, key) and not hidden.overlaps(other)
+    ]
+
+
+def _describe_source(source: str) -> str:
+    return _SOURCES.get(source, f"its {source}")
 
 
 def override_note(value: Assignment) -> Note:

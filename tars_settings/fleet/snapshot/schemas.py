@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from tars_settings.errors import ObjectionError, PushError
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.mask import MASK, has_secret_name, mask_value
-from tars_settings.protocol.names import ALL, KeySet, service_of
+from tars_settings.protocol.names import ALL, KeySet, keys_above, service_of
 from tars_settings.protocol.status import hash_schema
 from tars_settings.schema.lookup import find_keys, suggest
 from tars_settings.schema.model import Schema, SettingInfo, mask_defaults, parse_schema, parse_setting_infos
@@ -133,13 +133,22 @@ class ScopeSchema:
     def find_workers(self, keys: Collection[str]) -> list[Worker]:
         """Return the workers that define at least one of these settings."""
         applications = {worker.status.schemas for worker in self.workers}
-        with_keys = {hashes for hashes in applications if any(any(self._find_parts(hashes, key)) for key in keys)}
+        with_keys = {hashes for hashes in applications if any(self.defines(hashes, key) for key in keys)}
         return [worker for worker in self.workers if worker.status.schemas in with_keys]
 
-    def variable_names(self, worker: Worker, key: str) -> str:
-        """Return the environment variables that set a key on a worker, joined by `or`. Empty if they are unknown."""
-        parts = list(self._find_parts(worker.status.schemas, key))
-        return " or ".join(dict.fromkeys(name for part in parts for name in part.variables or (part.variable,) if name))
+    def defines(self, hashes: Iterable[str], key: str) -> bool:
+        """Return whether the application whose classes have these schema hashes defines a setting."""
+        return any(self._find_parts(hashes, key))
+
+    def is_required(self, key: str) -> bool:
+        """Return whether a setting has no default in any class that defines it."""
+        schemas = [schema for schema in self.schemas if schema.find(key)]
+        return bool(schemas) and all(_is_required(schema, upper) for schema in schemas for upper in keys_above(key))
+
+    def omits_default(self, key: str) -> bool:
+        """Return whether a setting has a default that the schemas omit, because it is secret or comes from a factory."""
+        parts = [part for schema in self.schemas for upper in keys_above(key) for part in schema.find(upper)]
+        return bool(parts) and all(part.default is msgspec.UNSET for part in parts) and not self.is_required(key)
 
     def _find_parts(self, hashes: Iterable[str], key: str) -> Iterator[Schema]:
         """Yield a setting's schema from each of one application's classes that defines it."""
@@ -179,6 +188,13 @@ class ScopeSchema:
         errors = list(dict.fromkeys(f"{key} {error}" for key, error in found if error))
         more = [f"and {plural(len(errors) - MAX_ERRORS, 'more error')}"] if len(errors) > MAX_ERRORS else []
         return "; ".join([*errors[:MAX_ERRORS], *more])
+
+
+def _is_required(schema: Schema, key: str) -> bool:
+    parent, _, name = key.rpartition(".")
+    names = {name, *(part.common for part in schema.find(key))}
+    owners = schema.find(parent) if parent else [schema]
+    return any(not names.isdisjoint(option.required) for owner in owners for option in owner.options)
 
 
 def merge_infos(infos: Sequence[SettingInfo]) -> SettingInfo:

@@ -21,6 +21,9 @@ from tars_settings.protocol.merge import (
 from tars_settings.protocol.names import KeySet, overlap, service_of
 from tars_settings.schema.model import Schema, SettingInfo
 
+USAGE_FIELDS = ("required", "workers", "set_locally", "local_sources", "refused", "unreported")
+"""The fields of `Setting` that tell whether workers hold its value. `--json` and the HTTP API copy them."""
+
 
 class Setting(Struct, frozen=True):
     """A setting of a service and its effective value."""
@@ -33,7 +36,19 @@ class Setting(Struct, frozen=True):
     services: tuple[str, ...] = ()
     """The services that define the setting."""
     source: str = ""
-    """The source of a worker's value if it differs from the fleet's value. See `Fleet.ask`."""
+    """The source of a worker's value if it is local or differs from the fleet's value. See `Fleet.ask`."""
+    required: bool = False
+    """Whether the setting has no default. Unless a value is pushed, `value` is then None."""
+    workers: int = 0
+    """The number of online workers in the scope that define the setting."""
+    set_locally: int = 0
+    """How many of those workers use a value of their own instead of `value`. For a dict, they may merge the two."""
+    local_sources: tuple[str, ...] = ()
+    """The kinds of source that those workers report, such as `environment`."""
+    refused: int = 0
+    """The number of online workers that reject the latest change to the setting."""
+    unreported: int = 0
+    """The number of online workers that do not report their local settings, such as those before version 0.5.0."""
 
 
 def build_settings(

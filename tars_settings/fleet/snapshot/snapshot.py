@@ -10,16 +10,15 @@ from functools import partial
 from itertools import islice
 from typing import Any
 
-from msgspec.structs import replace
-
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.history.journals import Journals
 from tars_settings.fleet.history.log import Changes, PastPush, is_complete_at, list_assignments, rename
 from tars_settings.fleet.history.rollback import RollbackPlanner
 from tars_settings.fleet.snapshot.index import WorkerIndex
-from tars_settings.fleet.snapshot.notes import Note, describe_problems, find_notes
+from tars_settings.fleet.snapshot.notes import Note, describe_problems, find_notes, with_source
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.settings import Setting, build_settings
+from tars_settings.fleet.snapshot.usage import add_usage
 from tars_settings.fleet.snapshot.workers import Worker, has_received
 from tars_settings.protocol.entries import as_ordinary_keys
 from tars_settings.protocol.journal import Delta
@@ -118,7 +117,8 @@ class FleetSnapshot:
         service = service_of(scope)
         schemas = {name: self.report(name).schemas for name in (self.services() if service == ALL else [service])}
         current = effective(self._assignments(self.scopes_above(scope)))
-        return build_settings(service, self.report(service).settings, current, schemas)
+        settings = build_settings(service, self.report(service).settings, current, schemas)
+        return add_usage(settings, current, self.workers(scope), self.report(service))
 
     def assignments(self, scope: str, *, with_replaced: bool = False) -> list[Assignment]:
         """Return the effective assignments made in the scope itself, in ascending precedence.
@@ -197,13 +197,8 @@ class FleetSnapshot:
         A worker without problems is healthy: it has the latest values, rejects none of them and reports no problem
         itself. A graceful shutdown is not a problem. A push has a grace period of ten seconds to reach each worker.
         """
-        report, notes = self.report(worker.service), list(find_notes(worker, self.pushes.store, self.pushes.now()))
-        names = {
-            note: "the application" if note.key in worker.status.assigned else report.variable_names(worker, note.key)
-            for note in notes
-            if note.kind == "hidden"
-        }
-        return [replace(note, variable=names[note]) if names.get(note) else note for note in notes]
+        report, notes = self.report(worker.service), find_notes(worker, self.pushes.store, self.pushes.now())
+        return [with_source(note, worker, report) if note.kind == "hidden" else note for note in notes]
 
     def find_problems(self, worker: Worker) -> list[str]:
         """Return one message for each distinct problem in `notes`. Empty if the worker is healthy."""

@@ -30,7 +30,7 @@ function settingRow(setting, state) {
   const id = `setting-${info.key}`;
   const isInvalid = edited?.error ? "true" : null;
   const text = edited ? edited.text : currentText(setting);
-  const placeholder = text == null ? toLabel(info, text) : info.secret && !edited && (assignment ? "••••••••" : "default");
+  const placeholder = text == null ? toLabel(info, text) : info.secret && !edited && (assignment || isLocalEverywhere(setting) ? "••••••••" : "default");
   const props = {
     id, translate: "no", placeholder, disabled: info.local, "aria-label": info.key, "aria-describedby": `${id}-notes`, "aria-invalid": isInvalid,
   };
@@ -59,12 +59,14 @@ function settingRow(setting, state) {
             && ["In ", services.map((service, i) => [i > 0 && ", ", linkTo(service, info.key, service)])],
           info.restart && "Takes effect after a restart",
           info.local && "Can be set only in the worker's environment",
+          setting.required && !assignment && !setting.source && "Required: has no default",
           origin(setting, state.scope),
           different && [`${shortName(different.scope, state.scope)}: `, quote(toLabel(info, different.text)), ". ", origin(different, different.scope)],
         ]),
         paragraphs([edited?.error, ...notesOn(setting, state, true)], "error"),
         paragraphs([
           info.secret && /^\s|\s$/.test(edited?.text ?? "") && "This value has leading or trailing whitespace",
+          localValues(setting),
           ...notesOn(setting, state, false),
         ], "warning"),
         isConflict(setting) && h("p", { key: "conflict", class: "error", role: "alert" },
@@ -97,6 +99,18 @@ function resetButton({ info, inherited }, onclick) {
 /** Render the source of a setting's value. */
 const origin = ({ source, assignment }, scope) => (source ? `From its ${source}` : assignment && describePush(assignment, scope));
 
+const isLocalEverywhere = ({ set_locally: count, workers }) => count > 0 && count >= workers;
+
+/** Say how many workers use a value of their own instead of the default. `notesOn` covers pushed values. */
+function localValues(setting) {
+  const { assignment, source, required, workers, set_locally: count, local_sources: sources } = setting;
+  if (assignment || source || !count) return null;
+  const isAll = isLocalEverywhere(setting);
+  const share = isAll ? `${count} ${count === 1 ? "worker" : "workers"}` : `${count} of ${workers} workers`;
+  const kinds = sources.length > 0 ? ` (${sources.join(", ")})` : "";
+  return `Set on ${share}${kinds}${isAll && !required ? ". No worker uses the default" : ""}`;
+}
+
 function describePush({ scope, by, writer, at, for_s: forS, reason }, currentScope) {
   const place = { [currentScope]: "Set", _all: "Set for all services" }[scope] ?? `Set for ${scope}`;
   const end = forS > 0 && ["Expires ", time(at + forS), ". "];
@@ -112,10 +126,10 @@ function conflict({ info, text, assignment }) {
 const SHORT_NOTES = { "own value": "overridden", hidden: "overridden" };
 
 /** Render the workers' notes on a setting: either the problems or the remarks. */
-function notesOn({ info, source }, { scope, setting_notes: notes }, isProblem) {
+function notesOn({ info, source, local_sources: sources }, { scope, setting_notes: notes }, isProblem) {
   const isKnown = ({ kind }) => kind === "hidden" && source; // Already shown as the value's source.
   return notes.filter((note) => note.is_problem === isProblem && overlap(note.key, info.key) && !isKnown(note)).map((note) => [
     noteOnWorkers({ ...note, text: SHORT_NOTES[note.kind] ?? note.text }, scope),
-    note.kind === "hidden" && info.variable && ` by ${info.variable}`,
+    note.kind === "hidden" && sources.length === 1 && ` (${sources[0]})`,
   ]);
 }

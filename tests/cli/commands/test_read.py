@@ -155,7 +155,7 @@ def test_explain_names_every_scope_and_the_workers_that_differ(ann: Person, join
     ]
     assert explanation["workers"] == [
         {"worker": "stt-worker@attic", "note": "rejects vad_threshold: Input should be less than or equal to 0.8"},
-        {"worker": "stt-worker@hall", "note": "overrides vad_threshold: STT_VAD_THRESHOLD sets it"},
+        {"worker": "stt-worker@hall", "note": "overrides vad_threshold: its environment sets it"},
     ]
     assert ann.read("explain", "stt-worker", "silence_s")["workers"] == []
 
