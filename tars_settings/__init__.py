@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from tars_settings.protocol.merge import Assignment as Assignment
     from tars_settings.protocol.query import Answer as Answer
     from tars_settings.protocol.query import InUse as InUse
+    from tars_settings.protocol.status import LocalKeys as LocalKeys
     from tars_settings.protocol.status import Refusal as Refusal
     from tars_settings.protocol.status import Shadow as Shadow
     from tars_settings.protocol.status import Status as Status
@@ -65,7 +66,7 @@ _NAMES = {
     "protocol.crypto": "FleetKey Signer",
     "protocol.merge": "Assignment",
     "protocol.query": "Answer InUse",
-    "protocol.status": "Refusal Shadow Status",
+    "protocol.status": "LocalKeys Refusal Shadow Status",
     "protocol.trust": "Writer",
     "schema.model": "Schema SettingInfo",
     "settings.explain": "Explanation Origin explain",

@@ -365,9 +365,7 @@ class FleetMachine(RuleBasedStateMachine):
             elif setting.workers and held is not UNSET and not overlaps(key, *computed):
                 is_published = setting.assignment or setting.value is not None
                 is_listed = holds(state, key, setting.value)
-                assert is_listed or not is_published, (
-                    f"{key} is listed as {setting.value}, but {host.name} holds {held}"
-                )
+                assert is_listed or not is_published, f"{key} is listed as {setting.value}, not {held}"
 
     def _check_unnamed(self, host, before, state, named, is_undo):
         """A push changes nothing that it does not name, except that it can make a rejected value valid.

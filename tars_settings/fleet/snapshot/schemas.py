@@ -146,7 +146,7 @@ class ScopeSchema:
         return bool(schemas) and all(_is_required(schema, upper) for schema in schemas for upper in keys_above(key))
 
     def omits_default(self, key: str) -> bool:
-        """Return whether a setting has a default that the schemas omit, because it is secret or comes from a factory."""
+        """Return whether a setting has a default that the schemas omit: a secret, or the result of a factory."""
         parts = [part for schema in self.schemas for upper in keys_above(key) for part in schema.find(upper)]
         return bool(parts) and all(part.default is msgspec.UNSET for part in parts) and not self.is_required(key)
 

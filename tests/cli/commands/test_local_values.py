@@ -1,9 +1,11 @@
 """`list`, `get` and `explain` never present a value as the service's if workers hold another one."""
 
 import json
+import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from pydantic import AliasPath, BaseModel, Field, SecretStr, create_model
@@ -13,7 +15,7 @@ import tars_settings
 from tars_settings import FleetSettingsSource, Settings
 from tars_settings.protocol.status import LocalKeys, encode_status
 from tars_settings.testing import InMemoryFleet
-from tests.support.command_line import Person
+from tests.support.command_line import Person, Workers
 from tests.support.waiting import wait_for_worker, wait_until
 
 pytestmark = pytest.mark.in_memory
@@ -105,9 +107,9 @@ def test_a_rejected_value_is_marked(ann: Person, api: Join) -> None:
     assert "rejected" not in ann.type("list", "api")
 
 
-def test_status_and_push_name_the_reported_source(ann: Person, tars_fleet: InMemoryFleet) -> None:
-    with tars_settings.join(settings := Api(url="http://db")):
-        wait_for_worker(tars_fleet, "api")
+def test_status_and_push_name_the_reported_source(ann: Person, workers: Workers) -> None:
+    with patch.dict(os.environ, workers.environment("one")), tars_settings.join(settings := Api(url="http://db")):
+        workers.wait_for("one", "api")
         settings.port = 7
         assert "overrides url: an argument sets it" in ann.type("push", "api", "url=other")
         assert "overrides url: an argument sets it" in ann.type("status")
@@ -138,8 +140,8 @@ def test_alias_paths_and_nested_settings_classes_are_reported(ann: Person, join:
         db: Db = Field(default_factory=Db)
         first: int = Field(default=0, validation_alias=AliasPath("numbers", 0))
 
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("DB_HOST", "far")
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        monkeypatch.setenv("DB_HOST", "far")
         live = join("one", Nested, NUMBERS="[5]")
         assert (live.current.db.host, live.current.first) == ("far", 5)
         assert row(ann, "db.host") == "set on 1 worker string environment"
