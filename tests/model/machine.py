@@ -352,7 +352,7 @@ class FleetMachine(RuleBasedStateMachine):
             return  # Its scope is also a group of `witness`.
         old_names = {new: old for old, new in self.shape.renames.items()}
         computed = list(map(to_key, (*self.shape.derived, *self.shape.generated)))
-        own = [*flatten(host.environment), *map(to_key, self.shape.copy or ())]
+        own = list(map(to_key, (*self.shape.arguments, *(self.shape.copy or ()))))
         for setting in self.fleet.settings(f"app@{host.name}"):
             key = to_key(old_names.get(setting.info.key, setting.info.key))
             held = look_up(state.tree, key)

@@ -55,6 +55,8 @@ class Shape:
     """Whether histories can be long enough for a journal to be compacted. They take several times as long."""
     copy: dict | None = None
     """If set, the application joins `model_copy(update=...)` of its object."""
+    arguments: tuple = ()
+    """The keys that the class's own `__init__` passes on."""
     renames: dict = field(default_factory=dict)
     """The new names of fields in the next release, which `define` returns for `renamed=True`."""
 
@@ -388,7 +390,7 @@ def computed_fields(base, Number):
     return App
 
 
-@shape({"rate": [NUMBER], "api_rate": [NUMBER]}, derived=("api_rate",))
+@shape({"rate": [NUMBER], "api_rate": [NUMBER]}, derived=("api_rate",), arguments=("mode",))
 def own_init(base, Number):
     class App(base):
         rate: Number = 1
