@@ -554,7 +554,8 @@ def test_a_value_that_a_worker_overrides_is_marked(page: Page, ben: Fleet) -> No
     expect(row(page, "language")).to_contain_text("studio: overridden (environment)")
 
 
-def test_a_default_that_a_worker_replaces_is_marked(page: Page) -> None:
+def test_a_default_that_a_worker_replaces_is_marked(page: Page, ben: Fleet) -> None:
+    ben.push("stt-worker", {}, unset=["language"])
     expect(row(page, "language")).to_contain_text(re.compile(r"Set on 1 of \d workers \(environment\)"))
 
 
