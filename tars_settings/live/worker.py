@@ -25,7 +25,9 @@ from tars_settings.protocol.events import Disconnected, Publish, Received
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import FROZEN_MESSAGE, Status, encode_status, parse_status, truncate_strings
+from tars_settings.settings.fields import variables
 from tars_settings.settings.model import Settings
+from tars_settings.settings.state.assigned import assigned_paths
 from tars_settings.settings.stored_values import (
     apply_kill_switch,
     fill_gaps,
@@ -33,6 +35,7 @@ from tars_settings.settings.stored_values import (
     open_last_known_good,
     open_replica,
 )
+from tars_settings.settings.validation.local_keys import LocalKey, assigned_keys, group_by_source
 from tars_settings.storage.locks import claim_process_number
 from tars_settings.version import VERSION
 
@@ -119,6 +122,7 @@ class LocalWorker(ClientHandler):
             and all(binding.answers_queries for binding in self.bindings),
             run=self._run_id,
             entries=True,
+            local=group_by_source(key for binding in bindings for key in _local_keys(binding)),
             forged=1 << self.client.peer.forged_messages.bit_length() >> 1,
         )
 
@@ -181,7 +185,7 @@ class LocalWorker(ClientHandler):
         if not self.is_exit_clean or self._outdated or self._update_problem or not self._catch_ups:
             return [last]
         bindings = dict.fromkeys((*self._updated, *self.bindings))
-        status = self._offline_status(at=now, final=replace(self._status_of(bindings), at=now))
+        status = self._offline_status(at=now, final=replace(self._status_of(bindings), at=now, local=None))
         final = replace(self._encrypt(self._status_topic, encode_status(status)), retain=False)
         return [final, last] if len(final.payload) <= self.client.max_payload_bytes(final.topic) else [last]
 
@@ -290,6 +294,16 @@ class FrozenWorker(LocalWorker):
     def closing_messages(self) -> Iterable[Publish]:
         """Return an offline status that gives the reason."""
         return [self._offline_message(at=int(self.client.runtime.clock.time()), problems=(FROZEN_MESSAGE,))]
+
+
+def _local_keys(binding: Binding[Any]) -> Iterator[LocalKey]:
+    instance, snapshot = binding.instance, binding.snapshot
+    assigned = () if instance is None else assigned_keys(type(instance), sorted(assigned_paths(instance)))
+    for local in (*assigned, *(snapshot.local if snapshot else ())):
+        yield local
+        name, dot, rest = local.key.partition(".")
+        if snapshot and name in binding.shared_fields:  # Operators see such a field under its variable.
+            yield local._replace(key=variables(type(snapshot.settings), name)[0] + dot + rest)
 
 
 def log_no_live_updates(model: type[Settings], config: FleetConfig) -> None:
