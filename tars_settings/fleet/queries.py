@@ -5,12 +5,13 @@ import re
 import secrets
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import Enum, auto
 from functools import reduce
 from itertools import chain, islice, zip_longest
 from typing import Any
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from tars_settings.errors import ObjectionError
@@ -23,6 +24,8 @@ from tars_settings.protocol.query import Answer, Query, sign_query
 
 MAX_ASKED = 8
 """The maximum number of workers to query. In a larger fleet, the first ones serve as a sample."""
+CHECK_TIMEOUT_S = 10.0
+"""How long the pre-deployment check waits for a response. A busy worker should not fail a CI job."""
 
 
 class Source(Enum):
@@ -80,6 +83,20 @@ def ask(
     return {worker.name: mask_answer(answer, snapshot.report(worker.service)) for worker, answer in answers.items()}
 
 
+def ask_local_inputs(
+    observer: Observer, signer: Signer, workers: Sequence[Worker], variables: Iterable[str]
+) -> dict[str, Answer]:
+    """Query all *workers* for their local values, and for which of *variables* they have. Return the responses by name.
+
+    Workers before version 0.5.0 respond with their effective values instead.
+    """
+    online, names = [worker for worker in workers if worker.is_online], tuple(variables)
+    answers: dict[str, Answer] = {}
+    for start in range(0, len(online), MAX_ASKED):
+        answers |= ask(observer, signer, online[start : start + MAX_ASKED], timeout_s=CHECK_TIMEOUT_S, variables=names)
+    return answers
+
+
 def preflight(observer: Observer, signer: Signer, scope: str, values: Mapping[str, Any], unset: Iterable[str]) -> None:
     """Raise ObjectionError if a worker rejects a push, or disconnects while validating it. A timeout is no error.
 
@@ -111,6 +128,11 @@ def preflight(observer: Observer, signer: Signer, scope: str, values: Mapping[st
 
 def mask_answer(answer: Answer, report: ScopeSchema) -> Answer:
     """Return a response with the service's secrets masked."""
+    if answer.local:
+        secret = report.secret_keys(it.key for it in answer.local if it.value != "")
+        answer = replace(
+            answer, local=tuple(replace(it, value=UNSET) if it.key in secret else it for it in answer.local)
+        )
     return _map_values(answer, lambda key, value, _: report.mask({key: value})[key])
 
 

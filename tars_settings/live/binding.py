@@ -1,6 +1,7 @@
 """The link between one settings class and the fleet: its current snapshot, and rebuilding it on each update."""
 
 import logging
+import os
 import threading
 import traceback
 from collections import deque
@@ -76,6 +77,8 @@ class Binding(Generic[S]):
         """The application's own object, which is updated in place. None if a class was joined."""
         self.problems: Mapping[str, str] = {}
         """The health problems to report for this class, by subject."""
+        self.environ = dict(os.environ)
+        """The environment at startup, which a new release of the application would also get."""
         self._model = model
         self._local = read_local_values(model, instance)
         if problem := skipped_init(model, self._local):

@@ -10,6 +10,7 @@ from tars_settings.config import FleetConfig
 from tars_settings.connection.client import Client
 from tars_settings.limits import MAX_STATUS_ITEMS
 from tars_settings.live.binding import Binding, log_error
+from tars_settings.live.local_inputs import list_local_inputs
 from tars_settings.mask import mask_value
 from tars_settings.protocol.epochs import order_of
 from tars_settings.protocol.events import Received
@@ -90,6 +91,9 @@ def _build_answer(
     permitted to make the push.
     """
     changes = (*query.values, *query.removed)
+    if query.variables is not None and not changes:
+        local = list_local_inputs(bindings, query.variables, lambda key: any(writer.may_set(s, key) for s in scopes))
+        return Answer(query.id, local=local)
     if changes and not (query.scope in scopes and writer.may_set(query.scope, *changes)):
         return None
     settings: list[InUse] = []

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Annotated, Any
 
 import msgspec
-from msgspec import Meta, Struct, field
+from msgspec import UNSET, Meta, Struct, field
 from msgspec.structs import replace
 
 from tars_settings.limits import MAX_CONTENT_BYTES, MAX_JOURNAL_BYTES
@@ -37,6 +37,8 @@ class Query(Struct, frozen=True, omit_defaults=True):
     """The scope that `values` and `removed` would be pushed to."""
     values: dict[str, Any] = field(name="set", default_factory=dict)
     removed: tuple[str, ...] = field(name="unset", default=())
+    variables: tuple[str, ...] | None = None
+    """The environment variables that a new release reads. If set, the worker responds with `Answer.local`."""
 
 
 class InUse(Struct, frozen=True, omit_defaults=True):
@@ -50,6 +52,19 @@ class InUse(Struct, frozen=True, omit_defaults=True):
     """The overridden sources that also define a value, highest precedence first."""
 
 
+class LocalInput(Struct, frozen=True, omit_defaults=True):
+    """A value from one of a worker's local sources, before validation."""
+
+    source: str
+    """The kind of source, as in `Origin.source`: `environment` or `dotenv file`, for example."""
+    key: str = ""
+    """The setting. Empty for a variable that the worker's classes do not read."""
+    variable: str = ""
+    """The name of the environment variable, dotenv entry or secret file. Empty for other sources."""
+    value: Any = UNSET
+    """Absent if the value stays on the worker: it is secret, no class reads it, or the operator may not change it."""
+
+
 class Answer(Struct, frozen=True, omit_defaults=True):
     """A worker's response to a query."""
 
@@ -59,6 +74,8 @@ class Answer(Struct, frozen=True, omit_defaults=True):
     """The changes that the worker would reject, with the reasons."""
     hidden: tuple[str, ...] = ()
     """The changed keys that the worker's environment would override. Their values were not validated."""
+    local: tuple[LocalInput, ...] | None = None
+    """All local values, if the query has `variables`. None if they do not fit, and before version 0.5.0."""
 
 
 def sign_query(query: Query, fleet_id: str, signer: Signer) -> bytes:
@@ -87,6 +104,8 @@ def _with_keys(query: Query, convert: Callable[[str], str]) -> Query:
 
 def seal_answer(answer: Answer, address: str) -> bytes:
     """Compress and seal a response, truncating its settings until it fits in one message."""
+    if answer.local and len(zlib.compress(msgspec.json.encode(answer))) > MAX_JOURNAL_BYTES:
+        answer = replace(answer, local=None)  # A partial list would be mistaken for a complete one.
     while len(content := zlib.compress(msgspec.json.encode(answer))) > MAX_JOURNAL_BYTES and answer.settings:
         answer = replace(answer, settings=answer.settings[: len(answer.settings) // 2])
     return seal(address, content)

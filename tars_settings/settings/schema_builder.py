@@ -17,6 +17,7 @@ from pydantic_settings import ForceDecode, NoDecode
 from tars_settings.limits import MAX_SCHEMA_BYTES, MAX_SCHEMA_PARTS
 from tars_settings.schema.model import EnvOptions, Schema, mask_defaults
 from tars_settings.settings.fields import Field, is_secret, needs_restart, path_to, variables
+from tars_settings.settings.validation.fingerprints import digests
 
 _log = logging.getLogger("tars_settings")
 
@@ -128,7 +129,7 @@ class _Builder:
             config.get("env_parse_none_str"),
             config.get("env_file_encoding") or "utf-8",
         )
-        self.schema = structs.replace(self._build(schema, "", UNSET, (), restart=False), env=env)
+        self.schema = structs.replace(self._build(schema, "", UNSET, (), restart=False), env=env, code=digests(model))
 
     def _build(
         self, raw: Mapping[str, Any], key: str | None, default: Any, seen: tuple[str, ...], *, restart: bool

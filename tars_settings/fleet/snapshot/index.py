@@ -7,6 +7,7 @@ from itertools import accumulate
 
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.names import ALL, Topics, service_of
+from tars_settings.schema.model import Schema, parse_schema
 
 MAX_SCHEMAS_BYTES = 1_000_000
 """The total size of the schemas read for one scope. A malicious schema can take seconds to process."""
@@ -51,6 +52,11 @@ class WorkerIndex:
         schemas.sort(key=len)  # Smallest first, so that large forged schemas cannot crowd out the real ones.
         sizes = accumulate(map(len, schemas))
         return [schema for schema, size in zip(schemas, sizes, strict=True) if size <= MAX_SCHEMAS_BYTES]
+
+    def schemas_of(self, service: str, hashes: Iterable[str]) -> list[Schema]:
+        """Return the schemas with these hashes. Empty if the broker lacks any of them."""
+        topics = [self._topics.schema(service, hash_) for hash_ in hashes]
+        return [parse_schema(self._schemas[t]) for t in topics] if self._schemas.keys() >= set(topics) else []
 
     def unused_schemas(self) -> list[str]:
         """Return the topics of schemas that no online worker uses. Services that are entirely offline are skipped."""

@@ -1,6 +1,6 @@
 """One validation attempt with a subset of the fleet's values, and attributing its errors to those values."""
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping, Sequence
 from functools import cached_property
 from itertools import chain
 from typing import Any, Generic, NamedTuple, TypeVar
@@ -108,6 +108,11 @@ class Attempt(Generic[S]):
     def missing(self) -> list[str]:
         """The required settings that have no value, except where a push is the cause."""
         return [problem.key for problem in self._problems if problem.is_missing and not self._causes_of(problem)]
+
+    @property
+    def problems(self) -> Sequence[_Problem]:
+        """The entries of the error, with secrets masked."""
+        return self._problems
 
     @property
     def is_valid_so_far(self) -> bool:

@@ -105,18 +105,17 @@ def reject_changes(previous: Snapshot[S], assignments: Sequence[Assignment], mes
     return replace(previous, refused=_unique([*earlier, *rejected]))
 
 
-def select(model: type[S], local: LocalValues, assignments: Sequence[Assignment]) -> tuple[Snapshot[S], list[str]]:
-    """Return the snapshot that a new worker would build, and the required settings that have no value.
+def select(model: type[S], resolver: Resolver[S], assignments: Sequence[Assignment]) -> tuple[Snapshot[S], Attempt[S]]:
+    """Return the snapshot that a new worker would build, and the attempt that it comes from.
 
-    If any required setting is missing, the snapshot's settings object is not valid.
+    If the attempt has an error, the snapshot's settings object is not valid.
     """
-    resolver = Resolver(model, local, None, None, None)
     assignments = resolve_shared_names(model, assignments)
     named = use_field_names(model, assignments)
     selection = Selection(resolver, named, (), resolver.attempt(named))
     chosen, excluded = selection.choose()
     snapshot = _to_snapshot(chosen, selection.rejections(excluded))
-    return _for_status(snapshot, PushedNames(assignments, named)), chosen.missing
+    return _for_status(snapshot, PushedNames(assignments, named)), chosen
 
 
 def _for_status(snapshot: Snapshot[S], names: PushedNames) -> Snapshot[S]:

@@ -1,0 +1,129 @@
+"""Comparing a release's class with the classes that a worker runs."""
+
+from collections.abc import Sequence
+from typing import Any
+
+from msgspec import UNSET
+
+from tars_settings.schema.model import Schema, parse_schema
+from tars_settings.settings.model import Settings
+from tars_settings.settings.schema_builder import encode_schema
+from tars_settings.settings.validation.attempt import top_level_field
+from tars_settings.settings.validation.fingerprints import FILES, fingerprints
+
+_LOWER_BOUNDS = ("minimum", "exclusive_minimum", "min_length", "min_items")
+_UPPER_BOUNDS = ("maximum", "exclusive_maximum", "max_length", "max_items")
+_PATH_FORMATS = ("file-path", "directory-path")
+
+
+class Changes:
+    """What a release changes for one worker. Without *has_digests*, the worker's validators are unknown."""
+
+    def __init__(self, model: type[Settings], running: Sequence[Schema], has_digests: bool) -> None:
+        self.schema = parse_schema(encode_schema(model))
+        self.code = fingerprints(model)
+        self.model_validators = [name for name in self.code if name.startswith("model:")]
+        self._running = running
+        self._has_digests = has_digests
+
+    def before(self, key: str) -> list[Schema]:
+        """Return the running definitions of a setting. Empty if it is new."""
+        return [part for schema in self._running for part in schema.find(key)]
+
+    def accepts_old_values(self, key: str) -> bool:
+        """Return whether nothing suggests that the release rejects a value that the running class accepts."""
+        name = f"field:{top_level_field(key)}"
+        new, old = self.schema.find(key), self.before(key)
+        is_wider = any(_includes(part, other) for part in new for other in old)
+        return is_wider and not self.is_code_changed(name) and not self._are_inputs_changed(name, key)
+
+    def accepts_any_string(self, key: str) -> bool:
+        """Return whether every value of an environment variable is valid for a setting."""
+        options = [option for part in self.schema.find(key) for option in part.options]
+        is_plain = any(_includes(option, Schema("string", format=it)) for option in options for it in ("", "password"))
+        is_json = any(option.type in ("array", "object") for option in options)
+        return is_plain and not is_json and f"field:{top_level_field(key)}" not in self.code
+
+    def is_unchanged(self, key: str) -> bool:
+        """Return whether a setting certainly has the same type, constraints, validators and default."""
+        name = top_level_field(key)
+        is_code_known = self._has_digests or f"field:{name}" not in self.code
+        return is_code_known and self._has_same_definition(key) and self.accepts_old_values(key)
+
+    def needs_files(self, key: str) -> bool:
+        """Return whether the type of a setting requires a file or directory to exist."""
+        return any(option.format in _PATH_FORMATS for part in self.schema.find(key) for option in part.options)
+
+    def is_validator_changed(self, name: str) -> bool:
+        """Return whether a model validator, or a setting that it reads, is known to differ."""
+        return self.is_code_changed(name) or self._are_inputs_changed(name)
+
+    def is_code_changed(self, name: str) -> bool:
+        """Return whether an entry of `fingerprints` is known to differ."""
+        digest = self.code[name].digest if name in self.code else None
+        return self._has_digests and all(schema.code.get(name) != digest for schema in self._running)
+
+    @property
+    def are_files_changed(self) -> bool:
+        """Whether the release reads other dotenv files or secrets directories."""
+        return self.is_code_changed(FILES)
+
+    def reads_same_variables(self, key: str) -> bool:
+        """Return whether the release still reads every environment variable that sets a setting now."""
+        new = {name.upper() for part in self.schema.find(key) for name in (part.variable, *part.variables)}
+        return all(
+            name.upper() in new for part in self.before(key) for name in (part.variable, *part.variables) if name
+        )
+
+    def was_required(self, key: str) -> bool:
+        """Return whether the running class has no default for a setting."""
+        parent, _, name = key.rpartition(".")
+        owners = self.before(parent) if parent else self._running
+        return any(name in option.required for owner in owners for option in owner.options)
+
+    def _are_inputs_changed(self, name: str, own_key: str = "") -> bool:
+        reads = self.code[name].reads - {top_level_field(own_key)} if name in self.code else ()
+        return not all(self._has_same_definition(key) and not self.is_code_changed(f"field:{key}") for key in reads)
+
+    def _has_same_definition(self, key: str) -> bool:
+        name = f"default:{top_level_field(key)}"
+        # Such a default differs between hosts, so its source code is compared instead.
+        is_computed = name in self.code and not self.is_code_changed(name)
+        return any(
+            _includes(new, old) and (is_computed or _has_same_defaults(new, old))
+            for new in self.schema.find(key)
+            for old in self.before(key)
+        )
+
+
+def _has_same_defaults(new: Schema, old: Schema) -> bool:
+    def defaults(schema: Schema) -> list[Any]:
+        return [schema.default, *(part.default for _, part in schema.settings())]
+
+    # A secret's default is not published.
+    return bool(new.secret and new.default is UNSET) or defaults(new) == defaults(old)
+
+
+def _includes(new: Schema, old: Schema) -> bool:
+    """Return whether *new* allows every value that *old* allows."""
+    return all(any(_includes_option(option, other) for option in new.options) for other in old.options)
+
+
+def _includes_option(new: Schema, old: Schema) -> bool:
+    for name in (*_LOWER_BOUNDS, *_UPPER_BOUNDS):
+        bound, before = getattr(new, name), getattr(old, name)
+        if bound is not None and (before is None or (bound > before if name in _LOWER_BOUNDS else bound < before)):
+            return False
+    parts = [(new.items, old.items), *zip(new.prefix_items, old.prefix_items, strict=False)]
+    parts += [(part, old.properties.get(name)) for name, part in new.properties.items() if name in old.properties]
+    extra, old_extra = new.additional_properties, old.additional_properties
+    if isinstance(extra, Schema):
+        parts.append((extra, old_extra if isinstance(old_extra, Schema) else None))
+    return (
+        (new.type, new.format, len(new.prefix_items)) == (old.type, old.format, len(old.prefix_items))
+        and new.pattern in ("", old.pattern)
+        and (not new.choices or (bool(old.choices) and all(choice in new.choices for choice in old.choices)))
+        and set(new.required) <= set(old.required)
+        and (extra is not False or (old_extra is False and old.properties.keys() <= new.properties.keys()))
+        and all(part is None or _includes(part, other or Schema()) for part, other in parts)
+    )

@@ -1,0 +1,184 @@
+"""The child process of `check`: imports the release, and judges it for each worker.
+
+It has no access to the fleet. It sends pickled requests to its parent, which responds with the evidence.
+"""
+
+import os
+import pickle
+import sys
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import reduce
+from importlib import import_module
+from typing import Any
+
+from pydantic import BaseModel
+
+from tars_settings.cli.compat_check.dry_run import Release
+from tars_settings.cli.compat_check.evidence import Evidence
+from tars_settings.cli.compat_check.process import Failure, Findings, Request
+from tars_settings.cli.compat_check.verdict import Finding, Startup, judge
+from tars_settings.errors import ConfigurationError
+from tars_settings.live.binding import Binding
+from tars_settings.mask import mask_passwords
+from tars_settings.settings.constructor import STEP, Call, capture_arguments
+from tars_settings.settings.fields import fields_of, variable_keys
+from tars_settings.settings.model import Settings, has_own_init, read_local_values, service_name
+from tars_settings.settings.provenance import Provenance
+from tars_settings.settings.redact import Redactor
+from tars_settings.settings.testing_state import overrides
+
+
+class _LoadError(Exception):
+    """A class cannot be loaded."""
+
+
+class Child:
+    """Checks a release. Takes over the process's standard input and output."""
+
+    def __init__(self) -> None:
+        self._input, self._output = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb")
+        null = os.open(os.devnull, os.O_RDWR)
+        os.dup2(null, 0)
+        os.dup2(null, 1)
+        self._releases: dict[type[Settings], Release] = {}
+        self._redactors: list[Redactor] = []
+        self._is_importing = False
+
+    def send(self, message: object) -> None:
+        """Send a message to the parent."""
+        pickle.dump(message, self._output)
+        self._output.flush()
+
+    def run(self, paths: Sequence[str]) -> Findings | Failure:
+        """Return the findings by service and worker, or why a class cannot be loaded."""
+        self._intercept_construction()
+        services, failure = defaultdict[str, list[Release]](list), None
+        for path in paths:
+            try:
+                model = self._load(path)
+            except _LoadError as error:
+                # If the class exists, the settings may be the cause, and the findings would explain it better.
+                failure, found = failure or Failure(str(error)), _find_class(path)
+                if not found:
+                    return failure
+                model = found
+            try:
+                services[service_name(model)].append(self._release(model))
+                with suppress(ValueError, SystemExit):  # This host's values are irrelevant.
+                    read_local_values(model)
+            except ConfigurationError as error:
+                return Failure(str(error), is_configuration=True)
+        findings = {service: self._judge(service, releases) for service, releases in services.items()}
+        kinds = {it.kind for workers in findings.values() for found in workers.values() for it in found}
+        return failure if failure and "problem" not in kinds else findings
+
+    def _judge(self, service: str, releases: Sequence[Release]) -> dict[str, list[Finding]]:
+        judged: list[tuple[Evidence, list[Finding]]] = []  # Most workers share the same scopes and local values.
+        findings = {}
+        for worker, evidence in self._ask(service, releases).items():
+            same = next((found for other, found in judged if other == evidence), None)
+            if same is None:
+                judged.append((evidence, same := judge(releases, evidence)))
+            findings[worker] = same
+        return findings
+
+    def _ask(self, service: str, releases: Sequence[Release]) -> dict[str, Evidence]:
+        self.send(Request(service, sorted({name for it in releases for name in variable_keys(it.model)})))
+        evidence: dict[str, Evidence] = pickle.load(self._input)
+        return evidence
+
+    def _release(self, model: type[Settings]) -> Release:
+        if model in self._releases:
+            return self._releases[model]
+        arguments = capture_arguments(model) if has_own_init(model) else None
+        return Release(model) if arguments is None else Release(model, arguments, Call((), {}))
+
+    def _load(self, path: str) -> type[Settings]:
+        module, _, name = path.partition(":")
+        sys.argv[:] = [module]
+        self._is_importing = True
+        try:
+            found = getattr(import_module(module), name)
+        except SystemExit as error:
+            raise _LoadError(self._mask(f"{path} cannot be loaded: it called sys.exit({error.code!r})")) from None
+        except BaseException as error:  # Importing the user's code can raise anything.
+            text = self._mask(f"{path} cannot be loaded: {type(error).__name__}: {error}")
+            hint = ". If the module needs a real secret at import, set its variable here" if self._redactors else ""
+            raise _LoadError(text + hint) from None
+        finally:
+            self._is_importing = False
+            overrides.clear()
+        model = found if isinstance(found, type) else type(found)
+        if not issubclass(model, Settings):
+            raise _LoadError(f"{path} is not a tars_settings.Settings class")
+        return model
+
+    def _mask(self, text: str) -> str:
+        masked = reduce(lambda text, redactor: str(redactor.mask(text)), self._redactors, mask_passwords(text))
+        return " ".join(masked.split())
+
+    def _intercept_construction(self) -> None:
+        """Let the module create or join its settings even though this host lacks the workers' values."""
+        initialise, bind = Settings.__init__, Binding.__init__
+
+        def initialise_settings(settings: Settings, /, **values: Any) -> None:
+            model = type(settings)
+            if not self._is_importing or getattr(settings, STEP, None) or not model.model_config.get("service"):
+                initialise(settings, **values)
+                return
+            call = getattr(settings, "__called_with__", None) if has_own_init(model) else None
+            release = self._releases.setdefault(model, Release(model, values, call))
+            try:
+                initialise(settings, **values)
+            except (Exception, SystemExit):  # Validators can raise anything.
+                if not self._fill(settings, release):
+                    raise
+
+        def initialise_binding(binding: Binding[Any], model: type[Settings], *args: Any, **kwargs: Any) -> None:
+            if self._is_importing and model not in self._releases:
+                with suppress(Exception):  # `_fill` makes the values available to the binding too.
+                    model()
+            bind(binding, model, *args, **kwargs)
+
+        setattr(Settings, "__init__", initialise_settings)  # noqa: B010 - type checkers forbid assigning a method
+        setattr(Binding, "__init__", initialise_binding)  # noqa: B010
+
+    def _fill(self, settings: Settings, release: Release) -> bool:
+        """Give an object the values that it would have on a worker. Return False if there are none."""
+        model, self._is_importing = release.model, False
+        try:
+            workers = self._ask(service_name(model), [release]).values()
+            run = Startup(release, min(workers, key=lambda evidence: bool(evidence.obstacle))).run
+        finally:
+            self._is_importing = True
+        if not run:
+            return False
+        inputs = run.attempt.input.values
+        values = {f.name: inputs[name] for f in fields_of(model).values() for name in f.inputs if name in inputs}
+        self._redactors.append(Redactor(model, inputs, run.attempt.assignments))
+        overrides.append((model, values))
+        source = model.model_construct(**values) if run.attempt.error else run.attempt.settings
+        BaseModel.__setstate__(settings, BaseModel.__getstate__(source))
+        object.__setattr__(settings, "__provenance__", Provenance(run.local))
+        object.__setattr__(settings, "__arguments__", release.arguments)
+        return True
+
+
+def _find_class(path: str) -> type[Settings] | None:
+    """Return the class at a path, if a module that failed to import got as far as defining it."""
+    return next((model for model in _subclasses(Settings) if f"{model.__module__}:{model.__name__}" == path), None)
+
+
+def _subclasses(model: type[Settings]) -> Iterator[type[Settings]]:
+    for subclass in model.__subclasses__():
+        yield subclass
+        yield from _subclasses(subclass)
+
+
+def main() -> None:
+    """Check the classes in the arguments."""
+    child = Child()
+    child.send(child.run(sys.argv[1:]))
+    os._exit(0)  # The module's threads and exit handlers must not keep the process alive.

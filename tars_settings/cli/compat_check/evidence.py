@@ -1,0 +1,100 @@
+"""What is known about each worker, from its status, its schemas and its response to a query."""
+
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from msgspec import UNSET
+
+from tars_settings.cli.compat_check.dry_run import UNKNOWN_SOURCE
+from tars_settings.fleet.fleet import Fleet, ask_for_release, require_snapshot
+from tars_settings.fleet.queries import Source, parse_source
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.mask import MASK
+from tars_settings.protocol.merge import Assignment, effective
+from tars_settings.protocol.names import KeySet
+from tars_settings.protocol.query import Answer, LocalInput
+from tars_settings.protocol.status import Refusal, Status
+from tars_settings.schema.model import Schema
+from tars_settings.settings.provenance import ASSIGNMENT
+
+
+class Evidence(NamedTuple):
+    """What is known about one worker."""
+
+    schemas: Sequence[Schema]
+    """The classes that the worker runs."""
+    assignments: Sequence[Assignment]
+    refused: Sequence[Refusal]
+    inputs: Sequence[LocalInput]
+    """The worker's local values. Unless it has responded, they have only keys."""
+    has_all_keys: bool
+    """Whether *inputs* covers every setting that the worker sets locally."""
+    has_digests: bool
+    """Whether the worker's version publishes `Schema.code`."""
+    obstacle: str
+    """Why the worker's variables are unknown. Empty if it has reported them."""
+
+
+def collect_evidence(fleet: Fleet, service: str, variables: Iterable[str]) -> dict[str, Evidence]:
+    """Return the evidence by worker name. *variables* are the environment variables that the release reads."""
+    scopes = {scope for worker in require_snapshot(fleet, service).workers(service) for scope in worker.scopes}
+    snapshot = fleet.snapshot(*scopes)
+    workers = snapshot.workers(service) or [Worker(service, "new", Status("offline"))]
+    answers = ask_for_release(fleet, workers, variables)
+    has_key = bool(fleet.config.writer_key)
+    assignments: dict[str, list[Assignment]] = {
+        scope: snapshot.assignments(scope, with_replaced=True) for worker in workers for scope in worker.scopes
+    }
+    return {w.name: _evidence(snapshot, assignments, w, answers.get(w.name), has_key) for w in workers}
+
+
+def _evidence(
+    snapshot: FleetSnapshot,
+    assignments: Mapping[str, Sequence[Assignment]],
+    worker: Worker,
+    answer: Answer | None,
+    has_key: bool,
+) -> Evidence:
+    status = worker.status
+    last = status.final or status
+    has_digests = status.local is not None
+    schemas = snapshot.reports.schemas_of(worker.service, last.schemas) or snapshot.report(worker.service).schemas
+    pushed = [assignment for scope in worker.scopes for assignment in assignments[scope]]
+    if answer and answer.local is not None:
+        return Evidence(schemas, pushed, last.refused, answer.local, True, has_digests, "")
+    in_fleet = KeySet(a.key for a in effective(pushed) if not a.is_unset)
+    keys = set(last.hidden) - set(last.assigned) if status.local is None else set()
+    for group in status.local or ():
+        if group.source != ASSIGNMENT:  # It happens after the startup.
+            keys |= {key for key in group.keys if not (group.overridable and in_fleet.overlaps(key))}
+    inputs = {key: LocalInput(UNKNOWN_SOURCE, key) for key in sorted(keys)}
+    inputs |= {it.key: it for it in _from_effective_values(answer, schemas)} if answer else {}
+    described = {setting.key.partition(".")[0] for setting in answer.settings} if answer else set()
+    has_all_keys = status.local is not None or (
+        bool(described) and all(described >= set(s.properties) for s in schemas)
+    )
+    obstacle = _find_obstacle(worker, answer, has_key)
+    return Evidence(schemas, pushed, last.refused, list(inputs.values()), has_all_keys, has_digests, obstacle)
+
+
+def _from_effective_values(answer: Answer, schemas: Sequence[Schema]) -> Iterator[LocalInput]:
+    """Yield the local values in an older worker's response. Validators that parse a value hide its original form."""
+    for setting in answer.settings:
+        if parse_source(setting.source) is Source.LOCAL:
+            is_parsed = any(part.parser for schema in schemas for part in schema.find(setting.key))
+            is_known = not is_parsed and MASK not in json.dumps(setting.value)
+            yield LocalInput(UNKNOWN_SOURCE, setting.key, value=setting.value if is_known else UNSET)
+
+
+def _find_obstacle(worker: Worker, answer: Answer | None, has_key: bool) -> str:
+    if not worker.is_online:
+        return "the worker is offline"
+    if worker.status.local is None:
+        return "the worker runs an older version of tars-settings"
+    if not worker.status.answers:
+        return "the worker does not accept queries"
+    if not has_key:
+        return "querying the worker requires a writer key"
+    return "the worker did not disclose its values to this key" if answer else "the worker did not respond to this key"

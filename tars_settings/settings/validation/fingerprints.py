@@ -1,0 +1,181 @@
+"""Digests of the code in a settings class, which tell `check` whether a release changes a validator.
+
+They are computed from source text, so they do not depend on the Python version or on values from the environment. A
+digest also covers the application's functions and constants that the validator refers to by name.
+"""
+
+import ast
+import hashlib
+import inspect
+import re
+import sys
+from collections.abc import Iterable, Iterator, Mapping
+from functools import lru_cache, partial
+from types import CodeType, FunctionType, ModuleType
+from typing import Any, NamedTuple
+
+from pydantic import BaseModel
+
+from tars_settings.settings.fields import fields_of
+
+FILES = "files"
+"""The name of the entry for the options that select dotenv files and secrets directories."""
+_LIBRARIES = {"pydantic", "pydantic_core", "pydantic_settings", "tars_settings", *sys.stdlib_module_names}
+_READS_ALL = {"model_dump", "model_dump_json", "model_fields", "vars", "__dict__", "items", "values"}
+_READS_ENVIRONMENT = re.compile(r"getenv|environ\b|\b(config|env)[(.]")
+
+
+class Fingerprint(NamedTuple):
+    """The digest of some code, and the top-level fields that the code mentions."""
+
+    digest: str
+    reads: frozenset[str] = frozenset()
+
+
+def digests(model: type[BaseModel]) -> dict[str, str]:
+    """Return the digests of `fingerprints`, for the schema."""
+    return {name: it.digest for name, it in fingerprints(model).items()}
+
+
+def fingerprints(model: type[BaseModel]) -> dict[str, Fingerprint]:
+    """Return a fingerprint for each part of a class that JSON Schema cannot describe.
+
+    The names are `field:NAME` for the validators of a top-level field, `model:NAME` for a model validator or
+    constructor, `default:NAME` for a default that is read from the environment, and `FILES`.
+    """
+    found = {}
+    for name, schema in _field_schemas(model.__pydantic_core_schema__).items():
+        if functions := list(_iter_validators(schema, _definitions(model), set())):
+            found[f"field:{name}"] = _fingerprint(model, functions)
+    hooks = {name: it.func for name, it in model.__pydantic_decorators__.model_validators.items()}
+    hooks |= {name: getattr(model, name) for name in ("__init__", "model_post_init")}
+    for name, hook in hooks.items():
+        if _is_own(function := _unwrap(hook)):
+            found[f"model:{name}"] = _fingerprint(model, [function])
+    files = []
+    for base in reversed(model.__mro__):
+        lines, statements = _parse(base.__module__)
+        for node in (node for node in statements.get(base.__name__, ()) if isinstance(node, ast.ClassDef)):
+            for item in node.body:
+                if isinstance(item, ast.AnnAssign) and item.value and isinstance(item.target, ast.Name):
+                    if _READS_ENVIRONMENT.search(text := _text(lines, item.value)):
+                        found[f"default:{item.target.id}"] = Fingerprint(_digest([text]))
+            files += [ast.unparse(it) for it in ast.walk(node) if _names_in(it) & {"env_file", "secrets_dir"}]
+    return found | ({FILES: Fingerprint(_digest(files))} if files else {})
+
+
+def _definitions(model: type[BaseModel]) -> dict[str, Any]:
+    schema: Any = model.__pydantic_core_schema__
+    return {it["ref"]: it for it in schema.get("definitions", ())}
+
+
+def _field_schemas(schema: Any) -> Mapping[str, Any]:
+    definitions = {it["ref"]: it for it in schema.get("definitions", ())}
+    while schema and schema["type"] != "model-fields":
+        schema = definitions.get(schema["schema_ref"]) if "schema_ref" in schema else schema.get("schema")
+    return schema["fields"] if schema else {}
+
+
+def _iter_validators(schema: Any, definitions: Mapping[str, Any], seen: set[str]) -> Iterator[FunctionType]:
+    """Yield the application's functions in a core schema."""
+    if isinstance(schema, dict):
+        if isinstance(reference := schema.get("schema_ref"), str) and reference not in seen:
+            seen.add(reference)
+            yield from _iter_validators(definitions.get(reference), definitions, seen)
+        if schema.get("post_init") and _is_own(hook := _unwrap(getattr(schema.get("cls"), "model_post_init", None))):
+            yield hook
+        is_node = isinstance(schema.get("type"), str)
+        for name, inner in schema.items():
+            if not (is_node and name in ("metadata", "serialization", "default", "config", "computed_fields")):
+                yield from _iter_validators(inner, definitions, seen)
+    elif isinstance(schema, list | tuple):
+        for inner in schema:
+            yield from _iter_validators(inner, definitions, seen)
+    elif callable(schema) and _is_own(function := _unwrap(schema)):
+        yield function
+
+
+def _unwrap(value: Any) -> Any:
+    """Return the function behind a method, property, partial or decorator."""
+    if isinstance(value, partial | property):
+        return _unwrap(value.func if isinstance(value, partial) else value.fget)
+    if inspect.ismethod(value) or isinstance(value, classmethod | staticmethod):
+        return _unwrap(value.__func__)
+    return inspect.unwrap(value) if isinstance(value, FunctionType) else value
+
+
+def _is_own(value: Any) -> bool:
+    return isinstance(value, FunctionType) and (value.__module__ or "").partition(".")[0] not in _LIBRARIES
+
+
+def _fingerprint(model: type[BaseModel], functions: Iterable[FunctionType]) -> Fingerprint:
+    queue, texts, mentioned = list(dict.fromkeys(functions)), [], set[str]()
+    for function in queue:  # The list grows during the loop.
+        names = sorted(_iter_names(function.__code__))
+        mentioned.update(names)
+        try:
+            texts.append(inspect.getsource(function))
+        except (OSError, SyntaxError):
+            texts.append(repr(names))
+        lines, statements = _parse(function.__module__)
+        modules = [it for name in names if isinstance(it := function.__globals__.get(name), ModuleType)]
+        spaces = [function.__globals__, *map(vars, model.__mro__), inspect.getclosurevars(function).nonlocals]
+        spaces += [vars(module) for module in modules if module.__name__.partition(".")[0] not in _LIBRARIES]
+        for name in dict.fromkeys(names):
+            assigned = [
+                _text(lines, it) for it in statements.get(name, ()) if isinstance(it, ast.Assign | ast.AnnAssign)
+            ]
+            texts += assigned
+            for value in (_unwrap(space[name]) for space in spaces if name in space):
+                if _is_own(value) and value not in queue:
+                    queue.append(value)
+                elif not assigned and type(value) in (int, float):  # A string could be a secret.
+                    texts.append(repr(value))
+    fields = fields_of(model).values()
+    reads = (f.name for f in fields if mentioned & _READS_ALL or not mentioned.isdisjoint((f.name, *f.inputs)))
+    return Fingerprint(_digest(texts), frozenset(reads))
+
+
+def _iter_names(code: CodeType) -> Iterator[str]:
+    """Yield the names and string constants in a function."""
+    yield from (*code.co_names, *code.co_freevars)
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _iter_names(constant)
+        else:
+            items = constant if isinstance(constant, tuple | frozenset) else [constant]
+            yield from (item for item in items if isinstance(item, str))
+
+
+@lru_cache(maxsize=16)
+def _parse(module: str) -> tuple[list[str], dict[str, list[ast.AST]]]:
+    """Return the lines of one of the application's modules, and its top-level statements by the name they define."""
+    statements: dict[str, list[ast.AST]] = {}
+    if module.partition(".")[0] in _LIBRARIES:
+        return [], statements
+    try:
+        source = inspect.getsource(sys.modules[module])
+        body = ast.parse(source).body
+    except (KeyError, OSError, TypeError, SyntaxError):  # Some applications are deployed without their source.
+        return [], statements
+    for node in body:
+        for name in _names_in(node):
+            statements.setdefault(name, []).append(node)
+    return source.split("\n"), statements
+
+
+def _names_in(node: ast.AST) -> set[str]:
+    """Return the names that a class, an assignment or a keyword argument defines."""
+    if isinstance(node, ast.ClassDef | ast.keyword):
+        return {node.name if isinstance(node, ast.ClassDef) else node.arg or ""}
+    targets = node.targets if isinstance(node, ast.Assign) else [node.target] if isinstance(node, ast.AnnAssign) else []
+    return {target.id for target in targets if isinstance(target, ast.Name)}
+
+
+def _text(lines: list[str], node: ast.stmt | ast.expr) -> str:
+    return "\n".join(lines[node.lineno - 1 : node.end_lineno])
+
+
+def _digest(texts: Iterable[str]) -> str:
+    # Short on purpose: source code can contain a password, and a collision only hides one change in four billion.
+    return hashlib.sha256(" ".join("\n".join(texts).split()).encode(errors="replace")).hexdigest()[:8]
