@@ -84,8 +84,8 @@ class Schema(Struct, frozen=True, rename="camel", omit_defaults=True):
     """
     env: EnvOptions | None = None
     """Set only on the root schema of a class."""
-    code: dict[str, str] = {}
-    """Digests of the validators and other code that JSON Schema cannot describe. Set only on the root schema."""
+    code: dict[str, str] | None = None
+    """Digests of the class's validators and other code. Set only on the root schema, and since version 0.5.0."""
     advanced: bool = False
     """Marks an advanced setting: `Field(json_schema_extra={"advanced": True})`."""
     unit: str = ""

@@ -17,14 +17,15 @@ _PATH_FORMATS = ("file-path", "directory-path")
 
 
 class Changes:
-    """What a release changes for one worker. Without *has_digests*, the worker's validators are unknown."""
+    """What a release changes for one worker."""
 
-    def __init__(self, model: type[Settings], running: Sequence[Schema], has_digests: bool) -> None:
+    def __init__(self, model: type[Settings], running: Sequence[Schema]) -> None:
         self.schema = parse_schema(encode_schema(model))
         self.code = fingerprints(model)
         self.model_validators = [name for name in self.code if name.startswith("model:")]
         self._running = running
-        self._has_digests = has_digests
+        self.has_digests = bool(running) and all(schema.code is not None for schema in running)
+        """Whether the running validators are known. Older versions do not publish digests."""
 
     def before(self, key: str) -> list[Schema]:
         """Return the running definitions of a setting. Empty if it is new."""
@@ -47,7 +48,7 @@ class Changes:
     def is_unchanged(self, key: str) -> bool:
         """Return whether a setting certainly has the same type, constraints, validators and default."""
         name = top_level_field(key)
-        is_code_known = self._has_digests or f"field:{name}" not in self.code
+        is_code_known = self.has_digests or f"field:{name}" not in self.code
         return is_code_known and self._has_same_definition(key) and self.accepts_old_values(key)
 
     def needs_files(self, key: str) -> bool:
@@ -61,7 +62,7 @@ class Changes:
     def is_code_changed(self, name: str) -> bool:
         """Return whether an entry of `fingerprints` is known to differ."""
         digest = self.code[name].digest if name in self.code else None
-        return self._has_digests and all(schema.code.get(name) != digest for schema in self._running)
+        return self.has_digests and all((schema.code or {}).get(name) != digest for schema in self._running)
 
     @property
     def are_files_changed(self) -> bool:
@@ -69,11 +70,17 @@ class Changes:
         return self.is_code_changed(FILES)
 
     def reads_same_variables(self, key: str) -> bool:
-        """Return whether the release still reads every environment variable that sets a setting now."""
+        """Return whether the release still reads every variable that sets a setting now, in the same way."""
+        if self.has_digests and all(schema.env != self.schema.env for schema in self._running):
+            return False
         new = {name.upper() for part in self.schema.find(key) for name in (part.variable, *part.variables)}
         return all(
             name.upper() in new for part in self.before(key) for name in (part.variable, *part.variables) if name
         )
+
+    def removed(self) -> list[str]:
+        """Return the top-level settings that the release no longer defines."""
+        return sorted({key for schema in self._running for key in schema.properties if not self.schema.find(key)})
 
     def was_required(self, key: str) -> bool:
         """Return whether the running class has no default for a setting."""

@@ -13,21 +13,23 @@ from functools import reduce
 from importlib import import_module
 from typing import Any
 
+from msgspec import UNSET
 from pydantic import BaseModel
+from pydantic_core import PydanticUndefined
 
-from tars_settings.cli.compat_check.dry_run import Release
+from tars_settings.cli.compat_check.dry_run import UNKNOWN_SOURCE, Release, keys_set_by
 from tars_settings.cli.compat_check.evidence import Evidence
 from tars_settings.cli.compat_check.process import Failure, Findings, Request
 from tars_settings.cli.compat_check.verdict import Finding, Startup, judge
 from tars_settings.errors import ConfigurationError
-from tars_settings.live.binding import Binding
+from tars_settings.live.live import Live
 from tars_settings.mask import mask_passwords
+from tars_settings.protocol.query import LocalInput
 from tars_settings.settings.constructor import STEP, Call, capture_arguments
-from tars_settings.settings.fields import fields_of, variable_keys
-from tars_settings.settings.model import Settings, has_own_init, read_local_values, service_name
+from tars_settings.settings.fields import fields_of, input_at, path_to, variable_keys
+from tars_settings.settings.model import Settings, has_own_init, read_local_values, read_sources, service_name
 from tars_settings.settings.provenance import Provenance
 from tars_settings.settings.redact import Redactor
-from tars_settings.settings.testing_state import overrides
 
 
 class _LoadError(Exception):
@@ -105,11 +107,11 @@ class Child:
             raise _LoadError(self._mask(f"{path} cannot be loaded: it called sys.exit({error.code!r})")) from None
         except BaseException as error:  # Importing the user's code can raise anything.
             text = self._mask(f"{path} cannot be loaded: {type(error).__name__}: {error}")
-            hint = ". If the module needs a real secret at import, set its variable here" if self._redactors else ""
-            raise _LoadError(text + hint) from None
+            if self._redactors:
+                text = f"{text.rstrip(':.')}. If the import needs a value from the workers, set any valid one here"
+            raise _LoadError(text) from None
         finally:
             self._is_importing = False
-            overrides.clear()
         model = found if isinstance(found, type) else type(found)
         if not issubclass(model, Settings):
             raise _LoadError(f"{path} is not a tars_settings.Settings class")
@@ -121,7 +123,7 @@ class Child:
 
     def _intercept_construction(self) -> None:
         """Let the module create or join its settings even though this host lacks the workers' values."""
-        initialise, bind = Settings.__init__, Binding.__init__
+        initialise, start = Settings.__init__, Live.start
 
         def initialise_settings(settings: Settings, /, **values: Any) -> None:
             model = type(settings)
@@ -136,21 +138,23 @@ class Child:
                 if not self._fill(settings, release):
                     raise
 
-        def initialise_binding(binding: Binding[Any], model: type[Settings], *args: Any, **kwargs: Any) -> None:
-            if self._is_importing and model not in self._releases:
-                with suppress(Exception):  # `_fill` makes the values available to the binding too.
-                    model()
-            bind(binding, model, *args, **kwargs)
+        def start_live(live: Live[Any]) -> Live[Any]:
+            try:
+                return start(live)
+            except Exception:  # Validators can raise anything.
+                live.current = live._instance or live._model()
+                return live
 
         setattr(Settings, "__init__", initialise_settings)  # noqa: B010 - type checkers forbid assigning a method
-        setattr(Binding, "__init__", initialise_binding)  # noqa: B010
+        setattr(Live, "start", start_live)  # noqa: B010
 
     def _fill(self, settings: Settings, release: Release) -> bool:
         """Give an object the values that it would have on a worker. Return False if there are none."""
         model, self._is_importing = release.model, False
         try:
             workers = self._ask(service_name(model), [release]).values()
-            run = Startup(release, min(workers, key=lambda evidence: bool(evidence.obstacle))).run
+            evidence = min(workers, key=lambda evidence: bool(evidence.obstacle))
+            run = Startup(release, _with_own_values(model, evidence)).run
         finally:
             self._is_importing = True
         if not run:
@@ -158,12 +162,26 @@ class Child:
         inputs = run.attempt.input.values
         values = {f.name: inputs[name] for f in fields_of(model).values() for name in f.inputs if name in inputs}
         self._redactors.append(Redactor(model, inputs, run.attempt.assignments))
-        overrides.append((model, values))
         source = model.model_construct(**values) if run.attempt.error else run.attempt.settings
         BaseModel.__setstate__(settings, BaseModel.__getstate__(source))
         object.__setattr__(settings, "__provenance__", Provenance(run.local))
         object.__setattr__(settings, "__arguments__", release.arguments)
         return True
+
+
+def _with_own_values(model: type[Settings], evidence: Evidence) -> Evidence:
+    """Replace what a worker did not disclose with this host's values. Only the import uses the result."""
+    try:
+        own = read_sources(model).values
+    except (Exception, SystemExit):  # Sources can raise anything.
+        return evidence
+    keyed = keys_set_by(model, evidence.inputs)
+    known = {key for key, it in keyed if it.value is not UNSET}
+    values = {key: input_at(own, [f.inputs for f in path_to(model, key)]) for key in variable_keys(model).values()}
+    unknown = {key for key, _ in keyed} if evidence.has_all_keys else values.keys()
+    added = {key: it for key, it in values.items() if key in unknown - known and it is not PydanticUndefined}
+    inputs = [it for key, it in keyed if key not in added]
+    return evidence._replace(inputs=inputs + [LocalInput(UNKNOWN_SOURCE, key, value=it) for key, it in added.items()])
 
 
 def _find_class(path: str) -> type[Settings] | None:

@@ -13,7 +13,6 @@ from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment, effective
-from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.query import Answer, LocalInput
 from tars_settings.protocol.status import Refusal, Status
 from tars_settings.schema.model import Schema
@@ -31,8 +30,8 @@ class Evidence(NamedTuple):
     """The worker's local values. Unless it has responded, they have only keys."""
     has_all_keys: bool
     """Whether *inputs* covers every setting that the worker sets locally."""
-    has_digests: bool
-    """Whether the worker's version publishes `Schema.code`."""
+    from_fleet: frozenset[str]
+    """The keys that get their whole value from a push."""
     obstacle: str
     """Why the worker's variables are unknown. Empty if it has reported them."""
 
@@ -58,25 +57,27 @@ def _evidence(
     has_key: bool,
 ) -> Evidence:
     status = worker.status
-    last = status.final or status
-    has_digests = status.local is not None
-    schemas = snapshot.reports.schemas_of(worker.service, last.schemas) or snapshot.report(worker.service).schemas
+    # An offline status has no schemas, so the worker is assumed to run the same classes as the rest of its service.
+    schemas = snapshot.reports.schemas_of(worker.service, status.schemas) or snapshot.report(worker.service).schemas
     pushed = [assignment for scope in worker.scopes for assignment in assignments[scope]]
     if answer and answer.local is not None:
-        return Evidence(schemas, pushed, last.refused, answer.local, True, has_digests, "")
-    in_fleet = KeySet(a.key for a in effective(pushed) if not a.is_unset)
-    keys = set(last.hidden) - set(last.assigned) if status.local is None else set()
+        return Evidence(schemas, pushed, status.refused, answer.local, True, frozenset(), "")
+    values = {a.key: a.value for a in effective(pushed) if not a.is_unset}
+    keys = set(status.hidden) - set(status.assigned) if status.local is None else set()
     for group in status.local or ():
-        if group.source != ASSIGNMENT:  # It happens after the startup.
-            keys |= {key for key in group.keys if not (group.overridable and in_fleet.overlaps(key))}
+        if group.source != ASSIGNMENT:  # Assignments happen after startup.
+            keys |= {key for key in group.keys if not (group.overridable and key in values)}
     inputs = {key: LocalInput(UNKNOWN_SOURCE, key) for key in sorted(keys)}
     inputs |= {it.key: it for it in _from_effective_values(answer, schemas)} if answer else {}
     described = {setting.key.partition(".")[0] for setting in answer.settings} if answer else set()
-    has_all_keys = status.local is not None or (
-        bool(described) and all(described >= set(s.properties) for s in schemas)
-    )
+    is_described = bool(described) and all(described >= schema.properties.keys() for schema in schemas)
+    has_all_keys = status.local is not None or is_described
+    whole = {key for key, value in values.items() if not isinstance(value, dict)}
+    # An offline status lists no overrides. Until a fleet is upgraded, keep trusting its pushes, as older versions did.
+    knows_overrides = worker.is_online or all(schema.code is None for schema in schemas)
+    from_fleet = frozenset(whole - set(status.hidden) if knows_overrides else ())
     obstacle = _find_obstacle(worker, answer, has_key)
-    return Evidence(schemas, pushed, last.refused, list(inputs.values()), has_all_keys, has_digests, obstacle)
+    return Evidence(schemas, pushed, status.refused, list(inputs.values()), has_all_keys, from_fleet, obstacle)
 
 
 def _from_effective_values(answer: Answer, schemas: Sequence[Schema]) -> Iterator[LocalInput]:

@@ -54,7 +54,7 @@ class Startup:
 
     def __init__(self, release: Release, evidence: Evidence) -> None:
         self._model, self._evidence = release.model, evidence
-        self.changes = Changes(release.model, evidence.schemas, evidence.has_digests)
+        self.changes = Changes(release.model, evidence.schemas)
         self._pushed = KeySet(a.key for a in effective(evidence.assignments) if not a.is_unset)
         inputs = list(evidence.inputs)
         if not evidence.has_all_keys:  # The worker has started, so it has a value for each of its required settings.
@@ -63,6 +63,8 @@ class Startup:
             inputs += [LocalInput(UNKNOWN_SOURCE, key) for key in own if all(it.key != key for it in inputs)]
         self.keyed = keys_set_by(release.model, inputs)
         self._withheld = {key: it for key, it in self.keyed if key and it.value is UNSET}
+        self._moved = KeySet(other for key, it in self.keyed if key != it.key for other in (key, it.key) if other)
+        """The settings that gain or lose a local value."""
         self.run: DryRun | None = None
         self._error: Exception | None = None
         try:
@@ -78,7 +80,8 @@ class Startup:
             yield Finding("unverified", "", f"all settings: a source raised {type(self._error).__name__} on this host")
         else:
             yield from self._failures(self.run)
-            yield from self._unchecked_values(self.run)
+            yield from self._unchecked_values()
+            yield from self._unchecked_on_this_host(self.run)
             yield from self._unchecked_validators(self.run)
             yield from self._unchecked_sources()
 
@@ -95,14 +98,13 @@ class Startup:
     def _may_skip(self, key: str) -> bool:
         """Return whether an error must be caused by this host, because the worker accepts the same value."""
         is_refused = any(not refusal.key or overlap(refusal.key, key) for refusal in self._evidence.refused)
-        is_same_input = all(
-            it.key == own for own, it in self.keyed if any(k and overlap(k, key) for k in (own, it.key))
-        )
+        is_same_input = not self._moved.overlaps(key)
         return self.changes.needs_files(key) or (not is_refused and is_same_input and self.changes.is_unchanged(key))
 
     def _may_be_local(self, key: str) -> bool:
         """Return whether the worker could have a local value that it has not reported."""
-        return not self._evidence.has_all_keys and not self._pushed.overlaps(key) and bool(self.changes.before(key))
+        evidence = self._evidence
+        return not evidence.has_all_keys and key not in evidence.from_fleet and bool(self.changes.before(key))
 
     def _unknown_inputs(self, run: DryRun, validator: str) -> list[str]:
         """Return the settings that a model validator reads and whose real values are unknown."""
@@ -139,19 +141,20 @@ class Startup:
     def _model_failure(self, run: DryRun, text: str, message: str) -> Finding:
         """Judge the failure of a model validator. Placeholders or this host can be the cause."""
         validators = self.changes.model_validators
-        has_same_inputs = all(it.key == key for key, it in self.keyed)
-        if validators and self._evidence.has_digests and has_same_inputs:
-            if not any(map(self.changes.is_validator_changed, validators)):
-                return Finding("assumed", "", f"an unchanged model validator, which fails on this host: {message}")
+        reads = {key for name in validators for key in self.changes.code[name].reads}
+        has_same_inputs = not any(map(self._moved.overlaps, reads))
+        is_unchanged = self.changes.has_digests and not any(map(self.changes.is_validator_changed, validators))
+        if validators and is_unchanged and has_same_inputs:
+            return Finding("assumed", "", f"an unchanged model validator, which fails on this host: {message}")
         if unknown := sorted({key for name in validators for key in self._unknown_inputs(run, name)}):
             return Finding("unverified", "", f"a model validator, which fails without {', '.join(unknown)}: {message}")
         return Finding("problem", "", text)
 
-    def _unchecked_values(self, run: DryRun) -> Iterator[Finding]:
+    def _unchecked_values(self) -> Iterator[Finding]:
         changes, obstacle = self.changes, self._evidence.obstacle
         for key, it in self._withheld.items():
             reason = obstacle or ("it stays on the worker" if it.key else f"the worker does not read {it.variable} yet")
-            if (it.variable and changes.accepts_any_string(key)) or (it.key and changes.accepts_old_values(key)):
+            if (it.variable and changes.accepts_any_string(key)) or (it.key == key and changes.accepts_old_values(key)):
                 yield Finding("assumed", key, f"the value of {key}: {reason}")
             else:
                 yield Finding("unverified", key, f"the value of {key}, whose definition is new or changed: {reason}")
@@ -162,6 +165,9 @@ class Startup:
                 changes.accepts_old_values(key) and changes.reads_same_variables(key)
             ):
                 yield Finding("unverified", key, f"any local value of {key}, whose definition changed: {obstacle}")
+
+    def _unchecked_on_this_host(self, run: DryRun) -> Iterator[Finding]:
+        changes = self.changes
         for key, _ in changes.schema.settings():
             if changes.needs_files(key) and key not in self._withheld and self._has_path(run, key):
                 kind: Kind = "assumed" if changes.is_unchanged(key) else "unverified"
@@ -183,17 +189,22 @@ class Startup:
             if unknown := self._unknown_inputs(run, name):
                 kind: Kind = "unverified" if self.changes.is_validator_changed(name) else "assumed"
                 yield Finding(kind, "", f"the validator {name.partition(':')[2]}, which reads {', '.join(unknown)}")
+            elif any(self._may_be_local(key) for key in run.attempt.missing):
+                kind = "unverified" if self.changes.is_validator_changed(name) else "assumed"
+                yield Finding(kind, "", f"the validator {name.partition(':')[2]}, which needs all required values")
 
     def _unchecked_sources(self) -> Iterator[Finding]:
         if self.changes.are_files_changed:
             yield Finding("unverified", "", "the files in env_file or secrets_dir, because the release changes them")
         if not (obstacle := self._evidence.obstacle):
             return
-        config = self._model.model_config
-        for key, it in self.keyed:
+        for key, _ in self.keyed:
             if key and not self.changes.reads_same_variables(key):
                 name = "".join(variables(self._model, key)[:1])
-                yield Finding("unverified", key, f"whether {name}, the new variable for {key}, is set: {obstacle}")
-            elif not key and config.get("env_file") and config.get("extra") == "forbid":
-                text = f"whether a dotenv file still sets {it.key}, which the release forbids: {obstacle}"
-                yield Finding("unverified", it.key, text)
+                yield Finding("unverified", key, f"whether {name} still sets {key}: {obstacle}")
+        config = self._model.model_config
+        if config.get("env_file") and config.get("extra") == "forbid":
+            removed = [it.key for key, it in self.keyed if not key]
+            for key in (*removed, *filter(self._may_be_local, self.changes.removed())):
+                text = f"whether a dotenv file still sets {key}, which the release forbids: {obstacle}"
+                yield Finding("unverified", key, text)

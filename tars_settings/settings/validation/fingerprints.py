@@ -10,7 +10,9 @@ import inspect
 import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from functools import lru_cache, partial
+from tokenize import TokenError
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
@@ -20,6 +22,8 @@ from tars_settings.settings.fields import fields_of
 
 FILES = "files"
 """The name of the entry for the options that select dotenv files and secrets directories."""
+MAX_HELPERS = 30
+"""How many called functions a digest covers. Workers compute digests at startup."""
 _LIBRARIES = {"pydantic", "pydantic_core", "pydantic_settings", "tars_settings", *sys.stdlib_module_names}
 _READS_ALL = {"model_dump", "model_dump_json", "model_fields", "vars", "__dict__", "items", "values"}
 _READS_ENVIRONMENT = re.compile(r"getenv|environ\b|\b(config|env)[(.]")
@@ -57,9 +61,9 @@ def fingerprints(model: type[BaseModel]) -> dict[str, Fingerprint]:
         lines, statements = _parse(base.__module__)
         for node in (node for node in statements.get(base.__name__, ()) if isinstance(node, ast.ClassDef)):
             for item in node.body:
-                if isinstance(item, ast.AnnAssign) and item.value and isinstance(item.target, ast.Name):
-                    if _READS_ENVIRONMENT.search(text := _text(lines, item.value)):
-                        found[f"default:{item.target.id}"] = Fingerprint(_digest([text]))
+                text = _text(lines, item.value) if isinstance(item, ast.AnnAssign) and item.value else ""
+                if _READS_ENVIRONMENT.search(text):
+                    found |= {f"default:{name}": Fingerprint(_digest([text])) for name in _names_in(item)}
             files += [ast.unparse(it) for it in ast.walk(node) if _names_in(it) & {"env_file", "secrets_dir"}]
     return found | ({FILES: Fingerprint(_digest(files))} if files else {})
 
@@ -110,16 +114,19 @@ def _is_own(value: Any) -> bool:
 
 def _fingerprint(model: type[BaseModel], functions: Iterable[FunctionType]) -> Fingerprint:
     queue, texts, mentioned = list(dict.fromkeys(functions)), [], set[str]()
+    limit = len(queue) + MAX_HELPERS
     for function in queue:  # The list grows during the loop.
         names = sorted(_iter_names(function.__code__))
         mentioned.update(names)
         try:
             texts.append(inspect.getsource(function))
-        except (OSError, SyntaxError):
+        except (OSError, SyntaxError, TokenError):
             texts.append(repr(names))
         lines, statements = _parse(function.__module__)
         modules = [it for name in names if isinstance(it := function.__globals__.get(name), ModuleType)]
-        spaces = [function.__globals__, *map(vars, model.__mro__), inspect.getclosurevars(function).nonlocals]
+        spaces = [function.__globals__, *map(vars, model.__mro__)]
+        with suppress(ValueError):  # A closure variable may not have a value yet.
+            spaces.append(inspect.getclosurevars(function).nonlocals)
         spaces += [vars(module) for module in modules if module.__name__.partition(".")[0] not in _LIBRARIES]
         for name in dict.fromkeys(names):
             assigned = [
@@ -127,7 +134,7 @@ def _fingerprint(model: type[BaseModel], functions: Iterable[FunctionType]) -> F
             ]
             texts += assigned
             for value in (_unwrap(space[name]) for space in spaces if name in space):
-                if _is_own(value) and value not in queue:
+                if _is_own(value) and value not in queue and len(queue) < limit:
                     queue.append(value)
                 elif not assigned and type(value) in (int, float):  # A string could be a secret.
                     texts.append(repr(value))

@@ -1,5 +1,6 @@
 """`check`: settings classes that are not released yet, and the values that the fleet has now."""
 
+import json
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -11,8 +12,9 @@ from hypothesis import strategies as st
 from pydantic import AliasChoices, Field, create_model
 
 from tars_settings import Settings, join
-from tars_settings.cli.commands.check import simulate_release
-from tars_settings.settings.model import read_local_values
+from tars_settings.cli.compat_check.dry_run import Release
+from tars_settings.cli.compat_check.evidence import collect_evidence
+from tars_settings.cli.compat_check.verdict import Startup
 from tars_settings.testing import InMemoryFleet
 from tests.support.command_line import Person, TtsSettings, Workers
 from tests.support.waiting import wait_for_worker, wait_until
@@ -50,13 +52,18 @@ def check(ann: Person, workers: Workers, tmp_path: Path, monkeypatch: pytest.Mon
 
 
 def test_a_release_that_accepts_everything_is_fine(check: Check) -> None:
-    assert check(SAME) == "This release accepts the values of stt-worker.\n"
+    assert check(SAME).splitlines() == [
+        "WORKER              NOT CHECKED",
+        "stt-worker@kitchen  its environment: querying the worker requires a writer key",
+        "stt-worker@porch    its environment: querying the worker requires a writer key",
+        "This release accepts the values of stt-worker.",
+    ]
 
 
 def test_a_value_that_a_worker_would_refuse_is_named(check: Check) -> None:
     output = check(LOWER, 1)
     assert "stt-worker@kitchen  rejects silence_s: Input should be less than or equal to 5" in output
-    assert "porch" not in output
+    assert output.count("rejects") == 1
 
 
 @pytest.mark.in_memory
@@ -71,7 +78,8 @@ def test_a_value_that_workers_refuse_already_is_no_fault_of_the_release(check: C
 def test_a_worker_does_not_refuse_what_its_environment_overrides(check: Check, workers: Workers, ann: Person) -> None:
     workers.join("hall", STT_SILENCE_S="1")
     ann.type("push", "stt-worker@hall", "silence_s=8")
-    assert "hall" not in check(LOWER, 1)
+    problems = json.loads(check(LOWER, 1, "--json"))["problems"]
+    assert [problem["worker"] for problem in problems] == ["stt-worker@kitchen"]
 
 
 @pytest.mark.in_memory
@@ -117,13 +125,11 @@ def test_a_new_required_setting_stops_the_release(check: Check, ann: Person) -> 
 
 
 @pytest.mark.in_memory
-def test_the_environment_of_ci_has_only_required_settings(check: Check, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_environment_of_ci_is_no_evidence(check: Check, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("STT_SILENCE_S", "1")
     check(LOWER, 1)
-    level = "    log_level: int\n"  # Workers have it in their environments.
-    assert "Set log_level here too" in check(SAME + level)
     monkeypatch.setenv("STT_LOG_LEVEL", "1")
-    assert "Set log_level" not in check(SAME + level)
+    assert "needs a value for log_level" in check(SAME + "    log_level: int\n", 1)
 
 
 def test_a_program_that_joins_at_its_import_does_not_become_a_worker(check: Check, ann: Person) -> None:
@@ -182,9 +188,11 @@ def test_the_answer_is_what_status_says_after_the_release(
             wait_for_worker(fleet, "app")
             for values in pushes:
                 fleet.push("app", values)
-            notes, missing = simulate_release(fleet, "app", {future: read_local_values(future)})
-        refused = sorted((note.scope, note.epoch, note.key, note.message) for note in notes if note.kind == "refused")
-        unknown = sorted(note.key for note in notes if note.kind == "unknown")
+            (evidence,) = collect_evidence(fleet, "app", ()).values()
+        startup = Startup(Release(future), evidence)
+        assert startup.run
+        refused = sorted((r.scope, r.epoch, r.key, r.message) for r in startup.run.snapshot.refused)
+        unknown = sorted(startup.unused_pushes())
 
         def is_confirmed() -> bool:
             fleet.refresh()
@@ -194,4 +202,4 @@ def test_the_answer_is_what_status_says_after_the_release(
 
         with join(future):
             wait_until(is_confirmed)
-    assert not missing
+    assert not startup.run.attempt.missing

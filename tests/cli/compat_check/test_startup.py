@@ -1,0 +1,212 @@
+"""The verdict of `check`, compared with really starting the release in a worker's environment."""
+
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tars_settings import Fleet, Settings
+from tars_settings.cli.compat_check.evidence import collect_evidence
+from tars_settings.cli.compat_check.process import check_in_child
+from tars_settings.cli.usage import UsageError
+from tests.support.command_line import Person, Workers
+from tests.support.waiting import wait_until
+
+RUNNING = """
+import os
+from pydantic import BaseModel, Field, FilePath, SecretStr, field_validator, model_validator
+from tars_settings import Settings, fetch, join
+
+class Database(BaseModel):
+    password: SecretStr
+    pool: int = 1
+
+class App(Settings, service="app", env_prefix="APP_", env_file=".env", env_nested_delimiter="__"):
+    stage: str = "production"
+    origin: str
+    threads: int = 1
+    region: str = "eu"
+    rate: int = 1
+    retries: int = 3
+    token: SecretStr
+    database: Database
+    certificate: FilePath = "host.pem"
+    plugin: str = "host.pem"
+
+    @field_validator("plugin")
+    @classmethod
+    def exists(cls, path):
+        assert os.path.exists(path)
+        return path
+
+    @model_validator(mode="after")
+    def needs_tls(self):
+        assert self.stage != "production" or self.origin.startswith("https:")
+        return self
+
+    @model_validator(mode="after")
+    def is_issued(self):
+        assert self.token.get_secret_value().startswith("tok-")
+        return self
+    # more
+
+settings = App()
+assert settings.origin.startswith("http")
+"""
+ENVIRONMENT = {
+    "APP_STAGE": "staging",
+    "APP_ORIGIN": "http://localhost",
+    "APP_THREADS": "8",
+    "APP_TOKEN": "tok-hunter2",
+    "APP_DATABASE__PASSWORD": "sesame",
+    "APP_DATABASE__POOL": "20",
+    "APP_PREPARED": "swordfish",
+}
+RULE = """@model_validator(mode="after")
+    def a_rule(self):
+        assert {}
+        return self"""
+Edit = tuple[str, str]
+SAME: Edit = ("", "")
+FEWER_THREADS = ("threads: int = 1", "threads: int = Field(1, le=4)")
+NO_DEFAULT = ("retries: int = 3", "retries: int")
+NEW_SETTING = ("# more", "url: str")
+NEW_PREFIX = ('"APP_"', '"NEW_"')
+NO_REGION = ('region: str = "eu"', "")
+
+
+class Site:
+    """A worker in its own process and directory, and a CI runner whose environment is misleading."""
+
+    def __init__(self, ann: Person, workers: Workers, directory: Path) -> None:
+        self.ci, self._workers, self._host = ann, workers, directory / "host"
+        self._environment = os.environ | workers.environment("one") | ENVIRONMENT
+        self._host.mkdir()
+        (self._host / "host.pem").touch()
+        (self._host / ".env").write_text("APP_REGION=us\n")
+        Path(".env").write_text(
+            "APP_ORIGIN=https://ci\nAPP_URL=ci\nAPP_RETRIES=1\nAPP_THREADS=1\nNEW_ORIGIN=https://ci\n"
+        )
+
+    @contextmanager
+    def worker(self) -> Iterator[None]:
+        command = [sys.executable, "app.py"]
+        (self._host / "app.py").write_text(RUNNING + "with join(settings):\n    open(0).read()\n")
+        with subprocess.Popen(command, cwd=self._host, env=self._environment, stdin=subprocess.PIPE):
+            self._workers.wait_for("one", "app")
+            wait_until(lambda: self._state() == "ready")
+            self.ci.type("push", "app", "rate=50")
+            yield
+        wait_until(lambda: self._state() == "offline")
+
+    def _state(self) -> str:
+        return str(json.loads(self.ci.run("status", "app", "--json").stdout)["workers"][0]["state"])
+
+    def check(self, edit: Edit, ci: Person | None = None) -> tuple[int, dict[str, Any]]:
+        assert edit[0] in RUNNING
+        Path("release.py").write_text(RUNNING.replace(*edit))
+        result = (ci or self.ci).run("check", "release:App", "--json")
+        assert result.stdout, result.output
+        assert not any(secret in result.output for secret in ("hunter2", "sesame", "swordfish"))
+        return result.exit_code, json.loads(result.stdout)
+
+    def starts(self, edit: Edit) -> bool:
+        (self._host / "release.py").write_text(RUNNING.replace(*edit))
+        command = [sys.executable, "release.py"]
+        return subprocess.run(command, cwd=self._host, env=self._environment, capture_output=True).returncode == 0
+
+
+@pytest.fixture
+def site(ann: Person, workers: Workers, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
+    monkeypatch.chdir(tmp_path)
+    return Site(ann, workers, tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("exit_code", "starts", "edits"),
+    [
+        (0, True, [SAME, ("= App()", "= fetch(App)"), ("= App()", "= join(App).start().current")]),
+        (0, True, [("# more", "prepared: str"), ('region: str = "eu"', "region: str")]),
+        (1, False, [FEWER_THREADS, NO_DEFAULT, NEW_SETTING, ("pool: int = 1", "pool: int = Field(1, le=5)")]),
+        (1, False, [NEW_PREFIX, NO_REGION]),
+        (5, False, [("# more", RULE.format("self.threads < 5"))]),  # `is_issued` fails first, on a placeholder.
+        (4, True, [("threads: int = 1", 'threads: int = Field(1, alias="THREADS")')]),
+        (5, False, [("token: SecretStr", "token: SecretStr = Field(min_length=20)"), ('"tok-"', '"key-"')]),
+        (5, False, [("# more", "prepared: int"), ('FilePath = "host.pem"', 'FilePath = "other.pem"')]),
+    ],
+)
+def test_the_verdict_matches_a_real_startup(site: Site, exit_code: int, starts: bool, edits: list[Edit]) -> None:
+    with site.worker():
+        results = {edit: site.check(edit) for edit in edits}
+    for edit, (code, report) in results.items():
+        assert (code, site.starts(edit)) == (exit_code, starts), json.dumps([edit, report])
+
+
+def test_what_was_not_checked_is_named(site: Site) -> None:
+    with site.worker():
+        _, report = site.check(SAME)
+    keys = {it["key"] for it in report["not_checked"]}
+    assert keys == {"token", "database.password", "certificate", "plugin", ""}
+    assert report["not_set"] == ["database.password", "token"]
+
+
+def test_without_a_writer_key_only_changes_to_local_settings_fail(site: Site, tmp_path: Path) -> None:
+    reader = Person("reader", tmp_path, site.ci.fleet)
+    looser = ("retries: int = 3", "retries: int = Field(3, le=5)")
+    with site.worker():
+        codes = [site.check(edit, reader)[0] for edit in (SAME, looser, FEWER_THREADS, NO_REGION, NO_DEFAULT)]
+    assert codes == [0, 0, 5, 5, 1]
+
+
+def test_an_offline_worker_fails_only_a_changed_release(site: Site) -> None:
+    with site.worker():
+        pass
+    code, report = site.check(SAME)
+    assert code == 0
+    assert "its environment: the worker is offline" in [it["note"] for it in report["not_checked"]]
+    edits = (FEWER_THREADS, NO_DEFAULT, NO_REGION, ("# more", RULE.format("self.threads < 5")), NEW_SETTING)
+    assert [site.check(edit)[0] for edit in edits] == [5, 5, 5, 5, 1]
+
+
+class Mixed(Settings, service="app"):
+    url: str = ""
+    api_key: str = ""
+    headers: dict[str, str] = {}
+    note: str = ""
+    rate: int = 1
+    port: int = 1
+
+
+@pytest.mark.in_memory
+def test_a_worker_discloses_neither_secrets_nor_foreign_variables(
+    ann: Person, workers: Workers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    secret = {"URL": "db://ann:sesame@host", "API_KEY": "hunter2", "HEADERS": '{"Authorization": "x"}'}
+    secret |= {"NOTE": "the key is hunter2", "AWS_SECRET": "swordfish"}
+    workers.join("one", Mixed, RATE="5", OTHER="1", **secret)
+    for name, value in ann.environment.items():
+        monkeypatch.setenv(name, value)
+    with Fleet() as fleet:
+        wait_until(lambda: not collect_evidence(fleet, "app", ())["app@one"].obstacle)
+        inputs = collect_evidence(fleet, "app", ["AWS_SECRET", "ABSENT"])["app@one"].inputs
+    assert {it.variable for it in inputs} == {"RATE", *secret}
+    assert [it.value for it in inputs if isinstance(it.value, str)] == ["5"]
+
+
+@pytest.mark.parametrize(
+    ("program", "timeout_s", "message"),
+    [("import threading; threading.Event().wait()", 0.5, "timed out"), ("import os; os._exit(0)", 60, "exited")],
+)
+def test_an_import_that_never_returns_is_an_error(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, program: str, timeout_s: float, message: str
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("stuck.py").write_text(program)
+    with pytest.raises(UsageError, match=message):
+        check_in_child(["stuck:App"], lambda _: {}, timeout_s)
