@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from tars_settings.protocol.merge import Assignment as Assignment
     from tars_settings.protocol.query import Answer as Answer
     from tars_settings.protocol.query import InUse as InUse
+    from tars_settings.protocol.query import LocalInput as LocalInput
     from tars_settings.protocol.status import LocalKeys as LocalKeys
     from tars_settings.protocol.status import Refusal as Refusal
     from tars_settings.protocol.status import Shadow as Shadow
@@ -65,8 +66,8 @@ _NAMES = {
     "live.watch": "Change Watch",
     "protocol.crypto": "FleetKey Signer",
     "protocol.merge": "Assignment",
-    "protocol.query": "Answer InUse",
     "protocol.status": "LocalKeys Refusal Shadow Status",
+    "protocol.query": "Answer InUse LocalInput",
     "protocol.trust": "Writer",
     "schema.model": "Schema SettingInfo",
     "settings.explain": "Explanation Origin explain",
