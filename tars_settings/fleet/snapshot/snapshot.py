@@ -116,9 +116,12 @@ class FleetSnapshot:
         """Return the settings that the scope's classes define, plus any unknown keys that have a value."""
         service = service_of(scope)
         schemas = {name: self.report(name).schemas for name in (self.services() if service == ALL else [service])}
-        current = effective(self._assignments(self.scopes_above(scope)))
+        assignments = self._assignments(self.scopes_above(scope))
+        current = effective(assignments)
         settings = build_settings(service, self.report(service).settings, current, schemas)
-        return add_usage(settings, current, self.workers(scope), self.report(service))
+        # A worker can also reject an expiry or a cancellation, and then keeps the temporary value.
+        relevant = [*current, *(assignment for assignment in assignments if assignment.is_ended)]
+        return add_usage(settings, relevant, self.workers(scope), self.report(service))
 
     def assignments(self, scope: str, *, with_replaced: bool = False) -> list[Assignment]:
         """Return the effective assignments made in the scope itself, in ascending precedence.

@@ -21,7 +21,7 @@ def add_usage(
 ) -> list[Setting]:
     """Return the settings with the numbers of online workers that set them locally or reject their values.
 
-    *current* are the effective assignments that the settings were built from.
+    *current* are the effective assignments that the settings were built from, followed by the expired ones.
     """
     # Most workers of a large fleet report the same, so each distinct report is examined once.
     statuses = Counter(_relevant_part(worker.status) for worker in workers if worker.is_online)
@@ -112,8 +112,9 @@ def _rejected_keys(
         return
     names = report.current_names(refusal.key for refusal in status.refused if refusal.key)
     refusals = [replace(refusal, key=names.get(refusal.key, refusal.key)) for refusal in status.refused]
-    for assignment in current:
+    for position, assignment in enumerate(current):
         if any(refusal.covers(assignment.scope, assignment.epoch, assignment.key) for refusal in refusals):
+            stronger = current[position + 1 :]
             for setting in index.find(assignment.key):
-                if setting.assignment in (None, assignment) or isinstance(setting.value, dict):
+                if setting.assignment not in stronger or isinstance(setting.value, dict):
                     yield setting.info.key
