@@ -107,7 +107,10 @@ class Observer(ClientHandler):
 
     def problems(self) -> list[str]:
         """Return the reasons why the reports may be incomplete or misleading, one sentence each."""
-        full = f"the fleet has more than {MAX_MESSAGES} workers: the rest are omitted here and from push results"
+        full = (
+            f"the fleet has more than {MAX_MESSAGES} workers: the rest are omitted here and from push results. "
+            "To remove offline workers, run `tars-settings status --forget`"
+        )
         with self.client.signal.lock:
             clock_problem = describe_clock_skew(self._clock_skews_s)
         problems = (self._is_full and full, clock_problem, *self.snapshot().pushes.order_problems)

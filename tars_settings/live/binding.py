@@ -45,6 +45,8 @@ Source = Callable[[Sequence[Assignment]], Sequence[Assignment]]
 """See `Binding.get_assignments`."""
 
 MAX_PREVIOUS_SECRETS = 100
+SEE_LOG = "see the worker's log, fix the cause and restart the worker"
+"""The advice for a problem that an exception has caused."""
 _INIT_SUBJECT = "__init__"
 """The problem subject for a skipped `__init__`. That problem concerns the class, so it survives a fork."""
 
@@ -149,6 +151,7 @@ class Binding(Generic[S]):
                 reasons = [": ".join(map(str, (*line["loc"], line["msg"]))) for line in lines]
                 reason = "; ".join(reasons or str(error).splitlines())
                 problem = f"keeping the previous values, because the new ones are invalid: {reason}"
+                problem += ". Correct them, and reload or restart the worker"
                 _log.warning("local settings of %s: %s", self._model.__name__, problem)
         self.set_problem("local settings", problem)
 
@@ -196,9 +199,7 @@ class Binding(Generic[S]):
                 self._schema = encode_schema(self._model, self.shared_fields)
             except Exception as error:
                 log_error(f"operators cannot see the types and descriptions of {self._model.__name__}", [self])
-                self.set_problem(
-                    "schema", f"{type(error).__name__}, so operators cannot see the settings: see the worker's log"
-                )
+                self.set_problem("schema", f"{type(error).__name__}, so operators cannot see the settings: {SEE_LOG}")
                 self._schema = b"{}"
             self.schema_hash = hash_schema(self._schema)
         return self._schema

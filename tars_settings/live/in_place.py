@@ -32,7 +32,8 @@ from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot
 
 S = TypeVar("S", bound=Settings)
 
-_CONFLICT = "pushes are validated without them, because they conflict with the fleet's values"
+_ADVICE = "Correct the application's assignments, and restart it"
+_CONFLICT = f"pushes are validated without them, because they conflict with the fleet's values. {_ADVICE}"
 
 
 def require_mutable_settings(settings: object) -> None:
@@ -89,7 +90,7 @@ def with_assigned(
         return extended, None
     if Attempt(model, None, local, built.assignments, {}).error is not None:
         return local, None  # The assigned values are not the cause.
-    return local, f"pushes are validated without them, because they are invalid: {attempt.message}"
+    return local, f"pushes are validated without them, because they are invalid: {attempt.message}. {_ADVICE}"
 
 
 def _build_with_assigned(

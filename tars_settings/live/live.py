@@ -12,7 +12,7 @@ from tars_settings.config import FleetConfig
 from tars_settings.connection.fork import recover_from_fork
 from tars_settings.connection.notifier import Notifier
 from tars_settings.errors import NotReady
-from tars_settings.live.binding import Binding, log_error
+from tars_settings.live.binding import SEE_LOG, Binding, log_error
 from tars_settings.live.in_place import require_mutable_settings
 from tars_settings.live.startup import set_stale_start
 from tars_settings.live.watch import Change, Watch
@@ -210,9 +210,7 @@ class Live(Generic[S]):
                     callback(change)
                 except Exception as error:  # One failed call must not prevent later ones.
                     log_error("a callback for changed settings failed", [self._binding] if self._binding else [])
-                    problem = (
-                        f"failed with {type(error).__name__}, so new settings may have no effect: see the worker's log"
-                    )
+                    problem = f"failed with {type(error).__name__}, so new settings may have no effect: {SEE_LOG}"
                 if problem != reported:
                     self.set_problem(subject, problem)
                     reported = problem

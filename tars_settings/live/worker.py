@@ -18,7 +18,7 @@ from tars_settings.connection.fork import process_lock
 from tars_settings.connection.handler import ClientHandler
 from tars_settings.connection.runtime import Runtime
 from tars_settings.limits import MAX_SHADOWS, MAX_STATUS_ITEMS, MAX_STATUS_KEYS
-from tars_settings.live.binding import Binding, log_error
+from tars_settings.live.binding import SEE_LOG, Binding, log_error
 from tars_settings.live.responder import Responder
 from tars_settings.live.startup import unsaved_messages
 from tars_settings.protocol.events import Disconnected, Publish, Received
@@ -201,7 +201,7 @@ class LocalWorker(ClientHandler):
                     self._outdated.add(binding)
             except Exception as error:  # The other bindings must still be updated.
                 log_error(f"a class of {self.service} keeps its old settings: please report this error", [binding])
-                self._update_problem = f"keeps old settings after an unexpected {type(error).__name__}: see its log"
+                self._update_problem = f"keeps old settings after an unexpected {type(error).__name__}: {SEE_LOG}"
 
     def save(self) -> None:
         """Save the applied assignments as the last-known-good values."""

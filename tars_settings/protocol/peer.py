@@ -236,7 +236,7 @@ class Peer:
                 "start a worker or an operator's command that has it"
             )
         for topic in self._repairs.frequent(now.s):
-            result.append(f"{topic} is repeatedly corrupted: find out who writes to it")
+            result.append(f"{topic} is repeatedly corrupted: find out who writes to it, stop them and wait 10 minutes")
         return result
 
     def handle(self, event: Event, now: Now) -> list[Effect]:

@@ -161,7 +161,8 @@ class JournalStore:
             for epoch in journal.skipped_epochs[-MAX_STATUS_ITEMS:]
         }
         return [
-            f"skips revision {epoch} of {scope} by {name}: it is invalid, or needs a newer version of tars-settings"
+            f"skips revision {epoch} of {scope} by {name}: it is invalid, or needs a newer version of tars-settings. "
+            f"Upgrade the worker. If that does not help, replace {name}'s writer key"
             for epoch, scope, name in sorted(pushes, reverse=True)
         ]
 

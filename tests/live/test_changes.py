@@ -252,7 +252,8 @@ def test_a_callback_that_fails_is_logged_and_called_again(operator: Fleet, caplo
         wait_until(lambda: caplog.text.count("a callback for changed settings failed") == 2)
         (problem,) = live.status.problems
     assert problem.endswith(
-        "callback: failed with ValueError, so new settings may have no effect: see the worker's log"
+        "callback: failed with ValueError, so new settings may have no effect: "
+        "see the worker's log, fix the cause and restart the worker"
     )
 
 

@@ -1,10 +1,14 @@
 """Workers whose clock is wrong for a while, as operators see them."""
 
+import time
+
 import pytest
 
 from tars_settings import Fleet, Settings, join
 from tars_settings.connection import client
+from tars_settings.protocol.journal import Delta
 from tars_settings.testing import InMemoryFleet
+from tests.support.operators import publish_deltas
 from tests.support.runtimes import SetRuntime, SkewedClock, change_runtime
 from tests.support.waiting import wait_until
 
@@ -51,11 +55,11 @@ def test_a_worker_reports_again_when_its_clock_has_been_corrected(
 
 def test_an_open_fleet_names_an_older_push_that_wins_until_the_next_push(tars_fleet: InMemoryFleet) -> None:
     with Fleet() as operator:
-        for error_s in (600, 0):
-            change_runtime(operator, clock=SkewedClock(error_s))
-            assert "has replaced the later revision" not in str(operator.problems)
-            operator.push("stt-worker", {"volume": error_s}, force=True)
+        operator.push("stt-worker", {"volume": 1}, force=True)
+        assert "has replaced the later revision" not in str(operator.problems)
+        now = int(time.time())
+        concurrent = Delta(10, now - 600, values={"volume": 4}, after=1), Delta(9, now, values={"volume": 5}, after=1)
+        publish_deltas(operator, "stt-worker", *concurrent)
         assert "has replaced the later revision" in str(operator.problems)
-        change_runtime(operator, clock=SkewedClock(1200))
         operator.push("stt-worker", {"volume": 3}, force=True)
         assert "has replaced the later revision" not in str(operator.problems)

@@ -19,13 +19,14 @@ from tars_settings.connection.retained import write_retained
 from tars_settings.errors import BrokerError, TarsSettingsError
 from tars_settings.fleet.credentials import ROOT_KEY_FILE, load_operator_config
 from tars_settings.fleet.fleet import Fleet
+from tars_settings.fleet.history.inversions import MAX_CLOCK_SKEW_S
+from tars_settings.fleet.snapshot.notes import advise
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import ALL, Topics
 from tars_settings.storage.private_files import HAS_MODES, private_directory, read_private_file
 from tars_settings.text import plural
 
 CONNECT_TIMEOUT_S = 5.0
-MAX_CLOCK_SKEW_S = 60
 MAX_WORKER_PROBLEMS = 20
 """Beyond this, the user is referred to `status`, which groups identical problems."""
 MOSQUITTO_DIRECTORY = Path("/etc/mosquitto")
@@ -79,8 +80,8 @@ def _diagnose() -> Iterator[Finding]:
 
 def _worker_findings(snapshot: FleetSnapshot) -> Iterator[Finding]:
     for worker in snapshot.workers():
-        advice = "" if worker.is_online else ". If it will not come back, run `tars-settings status --forget`"
-        yield from (Finding(worker.name, False, problem + advice) for problem in snapshot.find_problems(worker))
+        advice = {str(note): advise(note, worker) for note in snapshot.notes(worker) if note.is_problem}
+        yield from (Finding(worker.name, False, ". ".join(filter(None, parts))) for parts in advice.items())
 
 
 def _check_variables() -> Iterator[Finding]:
@@ -155,17 +156,16 @@ def _check_writer_key(fleet: Fleet) -> Finding:
 
 
 def _check_clock(snapshot: FleetSnapshot) -> Finding:
-    """Detect clock skew by looking for messages with a timestamp in the future."""
-    times = {worker.name: worker.status.at for worker in snapshot.workers()}
-    times |= {
-        f"revision {push.epoch} of {push.scope}": push.at
-        for scope in snapshot.scopes()
-        for push in snapshot.history(scope)
-        if not push.is_revoked
-    }
-    name = max(times, key=times.__getitem__, default="")
-    difference_s = times.get(name, 0) - time.time()
+    """Detect clock skew by looking for a timestamp in the future, in a status or in the latest push to a scope."""
+    forget = ". Then start the worker, or run `tars-settings status --forget`"
+    times = {(worker.name, "" if worker.is_online else forget): worker.status.at for worker in snapshot.workers()}
+    for scope in snapshot.scopes():
+        # Earlier pushes stay in the history long after the clock was corrected.
+        if push := next((push for push in snapshot.history(scope) if not push.is_revoked), None):
+            times[f"revision {push.epoch} of {scope}", f". Then push to {scope} again"] = push.at
+    name, advice = latest = max(times, key=times.__getitem__, default=("", ""))
+    difference_s = times.get(latest, 0) - time.time()
     if difference_s < MAX_CLOCK_SKEW_S:
         return Finding("clock", True, "no clock skew detected")
     text = f"{name} has a timestamp {difference_s:.0f}s in the future. Compare the clocks of both hosts"
-    return Finding("clock", False, f"{text}, and run `timedatectl set-ntp true` where it is wrong")
+    return Finding("clock", False, f"{text}, and run `timedatectl set-ntp true` where it is wrong{advice}")

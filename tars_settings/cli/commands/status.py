@@ -1,6 +1,6 @@
 """`status`: worker health and temporary overrides."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -13,13 +13,16 @@ from tars_settings.cli.options import (
 )
 from tars_settings.cli.output import Result, Table, format_time
 from tars_settings.fleet.fleet import require_snapshot
+from tars_settings.fleet.snapshot.notes import advise
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import service_of
 from tars_settings.protocol.status import is_frozen
-from tars_settings.text import plural
+from tars_settings.text import list_names, plural
 
 MAX_LISTED_WORKERS = 20
 """With more workers than this, only those with problems are listed."""
+MAX_ADVICE = 10
+MAX_NAMES = 3
 
 
 @command("status", example="tars-settings status")
@@ -55,9 +58,20 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
             ),
             *format_temporary_values(snapshot, temporary),
         ],
-        problems,
+        [*problems, *_list_advice(snapshot, service)],
         exit_code=0 if is_ok else 1,
     )
+
+
+def _list_advice(snapshot: FleetSnapshot, service: str) -> list[str]:
+    """Return how to clear the listed notes: one line for each remedy, with the workers that it applies to."""
+    workers = snapshot.workers(service)
+    notes = [(note, worker) for worker in workers for note in snapshot.notes(worker)]
+    names = defaultdict[str, set[str]](set)
+    for note, worker in sorted(notes, key=lambda pair: not pair[0].is_problem):
+        if (note.is_problem or len(workers) <= MAX_LISTED_WORKERS) and (advice := advise(note, worker)):
+            names[advice].add(worker.name)
+    return [f"{list_names(sorted(some), MAX_NAMES)}: {advice}." for advice, some in names.items()][:MAX_ADVICE]
 
 
 def _problem_tables(workers: Sequence[Mapping[str, Any]]) -> list[Table]:

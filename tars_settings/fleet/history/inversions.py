@@ -1,17 +1,19 @@
 """Detection of order inversions, in which an older push overrides a newer one.
 
 PROTOCOL rule W1 normally prevents them, but clocks can be skewed, and earlier versions number pushes with a plain
-counter.
+counter. Timestamps alone do not prove an inversion: a push that was made with knowledge of another is the later one,
+whatever the clocks said.
 """
 
 import math
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from itertools import islice
 
 from tars_settings.limits import LATEST_UNIX_S
-from tars_settings.protocol.merge import Assignment, effective
-from tars_settings.protocol.names import is_at_or_above
+from tars_settings.protocol.journal import Journal
+from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.names import keys_above
 from tars_settings.protocol.store import JournalStore
 
 MAX_CLOCK_SKEW_S = 60
@@ -19,9 +21,9 @@ MAX_CLOCK_SKEW_S = 60
 MAX_PROBLEMS = 5
 
 
-def find_order_problems(store: JournalStore) -> list[str]:
+def find_order_problems(store: JournalStore, now_unix_s: float = math.inf) -> list[str]:
     """Return a message for each order inversion, up to `MAX_PROBLEMS`."""
-    pairs = (pair for scope in sorted(store.scopes) for pair in _find_inversions(store.assignments([scope], ended=())))
+    pairs = (pair for scope in sorted(store.scopes) for pair in find_inversions(store, scope, now_unix_s))
     return [
         f"revision {winner.epoch} of {winner.scope} ({_format_time(winner)}) has replaced the later revision "
         f"{loser.epoch} ({_format_time(loser)}): push {loser.key} again to choose its value"
@@ -29,18 +31,54 @@ def find_order_problems(store: JournalStore) -> list[str]:
     ]
 
 
-def _find_inversions(assignments: list[Assignment]) -> Iterator[tuple[Assignment, Assignment]]:
-    """Yield pairs of an effective permanent assignment and a more recent one that it overrides."""
-    permanent = [assignment for assignment in assignments if not assignment.for_s]
-    current, earliest_at = effective(permanent), math.inf
-    for later in reversed(permanent):  # In reverse, `earliest_at` covers only higher revisions.
-        if later.at > earliest_at + MAX_CLOCK_SKEW_S:
-            for older in current:
-                takes_precedence = (older.epoch, older.writer_id) > (later.epoch, later.writer_id)
-                is_older = older.at + MAX_CLOCK_SKEW_S < later.at
-                if takes_precedence and is_older and is_at_or_above(older.key, later.key):
-                    yield older, later
-        earliest_at = min(earliest_at, later.at)
+def find_inversions(store: JournalStore, scope: str, now_unix_s: float) -> Iterator[tuple[Assignment, Assignment]]:
+    """Yield pairs of an effective permanent assignment and a more recent one that it overrides unknowingly.
+
+    A new push of the overridden key, from a host with a correct clock, always resolves the pair.
+    """
+    seen = None
+    for winner, loser in _find_backdated([a for a in store.assignments([scope], ended=()) if not a.for_s]):
+        seen = seen or _last_seen_epochs(store.journals(scope))
+        if winner.epoch > loser.epoch and _follows(winner.epoch, loser.epoch, seen):
+            continue
+        # A push records only the highest epoch that its writer had seen, so the writer may have seen a lower one too.
+        # The timestamps then decide, except for one in the future, which no new push could beat.
+        is_unseen = winner.epoch == loser.epoch or max(seen[winner.epoch]) < loser.epoch
+        if is_unseen or not is_in_future(loser.at, now_unix_s):
+            yield winner, loser
+
+
+def is_in_future(unix_s: float, now_unix_s: float) -> bool:
+    """Return whether a timestamp is further ahead than the tolerated clock skew."""
+    return unix_s > now_unix_s + MAX_CLOCK_SKEW_S
+
+
+def _find_backdated(assignments: list[Assignment]) -> Iterator[tuple[Assignment, Assignment]]:
+    """Yield each superseded assignment after the last one that supersedes it, if that one has an earlier timestamp."""
+    last: dict[str, tuple[int, Assignment]] = {}
+    for position, loser in reversed(list(enumerate(assignments))):  # In reverse, `last` holds only later assignments.
+        if winners := [last[key] for key in keys_above(loser.key) if key in last]:
+            _, winner = max(winners, key=lambda pair: pair[0])
+            is_other_push = (winner.epoch, winner.writer_id) != (loser.epoch, loser.writer_id)
+            if is_other_push and is_in_future(loser.at, winner.at):
+                yield winner, loser
+        last.setdefault(loser.key, (position, loser))
+
+
+def _last_seen_epochs(journals: Iterable[Journal]) -> dict[int, list[int]]:
+    """Map each epoch to the highest epoch that its writer had seen. Concurrent pushes can share an epoch."""
+    pushes = {(delta.epoch, delta.at, delta.by, delta.after) for journal in journals for delta in journal.deltas}
+    seen: dict[int, list[int]] = {}
+    for epoch, _, _, after in pushes:
+        seen.setdefault(epoch, []).append(min(after or epoch, epoch - 1))
+    return seen
+
+
+def _follows(epoch: int, earlier: int, seen: Mapping[int, list[int]]) -> bool:
+    """Return whether an unbroken chain of pushes, each made after seeing the previous one, links two epochs."""
+    while epoch > earlier and epoch in seen:
+        epoch = min(seen[epoch])
+    return epoch == earlier and len(seen[earlier]) == 1
 
 
 def _format_time(assignment: Assignment) -> str:

@@ -79,4 +79,4 @@ class Journals:
     @cached_property
     def order_problems(self) -> list[str]:
         """A message for each older push that overrides a newer one."""
-        return find_order_problems(self.store)
+        return find_order_problems(self.store, self.now())

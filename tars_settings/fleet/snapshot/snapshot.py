@@ -11,6 +11,7 @@ from itertools import islice
 from typing import Any
 
 from tars_settings.errors import ObjectionError
+from tars_settings.fleet.history.inversions import find_inversions, is_in_future
 from tars_settings.fleet.history.journals import Journals
 from tars_settings.fleet.history.log import Changes, PastPush, is_complete_at, list_assignments, rename
 from tars_settings.fleet.history.rollback import RollbackPlanner
@@ -213,11 +214,15 @@ class FleetSnapshot:
         return set(islice(((other.epoch, other.key) for other in refusals if other.scope == scope), MAX_REFUSALS))
 
     def is_worth_repeating(self, scope: str, push: Delta) -> bool:
-        """Return whether republishing a push could have an effect on any worker.
+        """Return whether republishing a push could have an effect on any worker, or clear a warning.
 
         Workers retry a rejected value on each new push, and a new push replaces a value that the application assigned.
+        It also resolves an order inversion, and supersedes a timestamp from a fast clock.
         """
-        keys = KeySet(push.keys)
+        keys, now = KeySet(push.keys), self.pushes.now()
+        inverted = (loser.key for _, loser in find_inversions(self.pushes.store, scope, now))
+        if is_in_future(push.pushed_at, now) or any(map(keys.overlaps, inverted)):
+            return True
         assigned = (key for worker in self.workers(scope) for key in worker.status.assigned)
         return any(epoch == push.epoch for epoch, _ in self.refusals(scope)) or any(map(keys.overlaps, assigned))
 

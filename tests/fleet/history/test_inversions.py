@@ -1,12 +1,14 @@
 """The later push wins, and if it does not, people are told."""
 
+import os
 import re
 import time
 from collections.abc import Callable
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 
+from tars_settings import Fleet
 from tars_settings.errors import StorageError
 from tars_settings.fleet.history.inversions import find_order_problems
 from tars_settings.fleet.history.log import find_gaps
@@ -16,6 +18,7 @@ from tests.protocol.test_journal_writer import journals_of
 from tests.simulator.fleet import COLLEAGUE, OPS
 from tests.support.command_line import Person
 from tests.support.journals import new_store
+from tests.support.operators import publish_deltas
 
 SetClock = Callable[[float], None]
 
@@ -44,11 +47,10 @@ def test_the_number_of_a_push_tells_how_many_seconds_have_passed(set_clock: SetC
 
 
 def test_status_names_an_older_push_that_wins(ann: Person, set_clock: SetClock) -> None:
-    """A clock is set back, as after a power cut."""
-    set_clock(10)
-    later = ann.read("push", "app", "label=one", "--yes")["epoch"]
-    set_clock(0)
-    older = ann.read("push", "app", "label=two", "--yes")["epoch"]
+    older, later, now = 9, 5, int(time.time())
+    with patch.dict(os.environ, ann.environment), Fleet() as fleet:
+        one, two = Delta(later, now + 600, values={"label": "one"}), Delta(older, now, values={"label": "two"}, after=1)
+        publish_deltas(fleet, "app", one, two)
     output = ann.type("status", exit_code=1)
     assert f"revision {older} of app (2" in output
     assert f"has replaced the later revision {later} (2" in output
@@ -61,23 +63,54 @@ def test_status_names_an_older_push_that_wins(ann: Person, set_clock: SetClock) 
 @pytest.mark.parametrize(
     ("older", "later", "is_named"),
     [
-        (Delta(5, 0, values={"a": 1}), Delta(4, 100, values={"a": 2}), True),
-        (Delta(5, 0, values={"a": 1}), Delta(4, 50, values={"a": 2}), False),
-        (Delta(5, 60, values={"a": 1}), Delta(4, 100, values={"a": 2}), False),
-        (Delta(5, 0, values={"a": 1}), Delta(4, 2**52, values={"a": 2}), True),
-        (Delta(5, 0, values={"a": 1}), Delta(6, 100, values={"a": 2}), False),
-        (Delta(5, 0, values={"a": 1}), Delta(4, 100, values={"b": 2}), False),
-        (Delta(5, 0, values={"b": 1}), Delta(4, 100, values={"b.c": 2}), True),
-        (Delta(5, 0, values={"b.c": 1}), Delta(4, 100, values={"b": {"c": 2}}), False),
+        (Delta(5, 0, values={"a": 1}, after=3), Delta(4, 100, values={"a": 2}), True),
+        (Delta(5, 0, values={"a": 1}, after=3), Delta(4, 50, values={"a": 2}), False),
+        (Delta(5, 60, values={"a": 1}, after=3), Delta(4, 100, values={"a": 2}), False),
+        (Delta(5, 0, values={"a": 1}, after=3), Delta(4, 2**52, values={"a": 2}), True),
+        (Delta(5, 0, values={"a": 1}, after=3), Delta(6, 100, values={"a": 2}), False),
+        (Delta(5, 0, values={"a": 1}, after=3), Delta(4, 100, values={"b": 2}), False),
+        (Delta(5, 0, values={"b": 1}, after=3), Delta(4, 100, values={"b.c": 2}), True),
+        (Delta(5, 0, values={"b.c": 1}, after=3), Delta(4, 100, values={"b": {"c": 2}}), False),
         (Delta(3, 0, values={"b": {"d": 1}}), Delta(4, 100, values={"b.c": 2}), False),
-        (Delta(5, 0, values={"a": 1}), Delta(4, 100, values={"a": 2}, for_s=9), False),
-        (Delta(5, 0, removed=("a",)), Delta(4, 100, values={"a": 2}), True),
+        (Delta(5, 0, values={"a": 1}, after=3), Delta(4, 100, values={"a": 2}, for_s=9), False),
+        (Delta(5, 0, removed=("a",), after=3), Delta(4, 100, values={"a": 2}), True),
     ],
 )
 def test_an_older_push_with_a_higher_number_is_named(older: Delta, later: Delta, is_named: bool) -> None:
     last = Delta(7, 1, values={"z": 1})
     store = new_store(journals_of(OPS, older, last), journals_of(COLLEAGUE, later))
     assert len(find_order_problems(store)) == is_named
+
+
+YEAR_S = 365 * 86400
+NOW = 2 * YEAR_S
+
+
+def push(epoch: int, at: int, after: int = 0, key: str = "a") -> Delta:
+    return Delta(epoch, at, values={key: epoch}, after=after)
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "is_named"),
+    [
+        pytest.param([push(6, NOW)], [push(5, NOW + YEAR_S)], False, id="saw a push from a fast clock"),
+        pytest.param([push(6, 0)], [push(5, NOW)], False, id="saw it with a clock at 1970"),
+        pytest.param([push(7, 0, 5, "b"), push(9, 0, 7)], [push(5, NOW)], False, id="saw a push that saw it"),
+        pytest.param([push(9, NOW, 2)], [push(5, NOW + YEAR_S)], True, id="missed a push from a fast clock"),
+        pytest.param([push(9, NOW, 2), push(10, NOW)], [push(5, NOW + YEAR_S)], False, id="then pushed again"),
+        pytest.param([push(9, 0, 2), push(10, 1)], [push(5, NOW)], True, id="two pushes in a partition"),
+        pytest.param([push(1, 0), push(2, 1), push(3, 2)], [push(1, NOW)], True, id="counters after a broker loss"),
+        pytest.param([push(40, 0)], [push(1, NOW)], True, id="counters after compaction"),
+        pytest.param(
+            [push(9, 0, 2), push(10, NOW, key="a.b")], [push(5, NOW, key="a.b")], False, id="nested key again"
+        ),
+    ],
+)
+def test_only_a_push_without_knowledge_of_the_other_is_named(
+    own: list[Delta], other: list[Delta], is_named: bool
+) -> None:
+    store = new_store(journals_of(OPS, *own), journals_of(COLLEAGUE, *other))
+    assert len(find_order_problems(store, NOW)) == is_named
 
 
 def test_of_many_order_problems_some_are_named() -> None:
