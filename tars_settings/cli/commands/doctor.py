@@ -20,7 +20,7 @@ from tars_settings.errors import BrokerError, TarsSettingsError
 from tars_settings.fleet.credentials import ROOT_KEY_FILE, load_operator_config
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.inversions import MAX_CLOCK_SKEW_S
-from tars_settings.fleet.snapshot.notes import advise
+from tars_settings.fleet.snapshot.advice import advise
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import ALL, Topics
 from tars_settings.storage.private_files import HAS_MODES, private_directory, read_private_file
@@ -79,9 +79,10 @@ def _diagnose() -> Iterator[Finding]:
 
 
 def _worker_findings(snapshot: FleetSnapshot) -> Iterator[Finding]:
-    for worker in snapshot.workers():
-        advice = {str(note): advise(note, worker) for note in snapshot.notes(worker) if note.is_problem}
-        yield from (Finding(worker.name, False, ". ".join(filter(None, parts))) for parts in advice.items())
+    problems = (advice for advice in advise(snapshot, snapshot.workers()) if advice.note.is_problem)
+    yield from dict.fromkeys(
+        Finding(note.worker, False, f"{note}. {advice}" if advice else str(note)) for note, advice in problems
+    )
 
 
 def _check_variables() -> Iterator[Finding]:

@@ -13,7 +13,7 @@ from tars_settings.cli.options import (
 )
 from tars_settings.cli.output import Result, Table, format_time
 from tars_settings.fleet.fleet import require_snapshot
-from tars_settings.fleet.snapshot.notes import advise
+from tars_settings.fleet.snapshot.advice import advise
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import service_of
 from tars_settings.protocol.status import is_frozen
@@ -56,9 +56,10 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
                 if len(workers) <= MAX_LISTED_WORKERS
                 else _problem_tables(shown)
             ),
+            *_list_advice(snapshot, service),
             *format_temporary_values(snapshot, temporary),
         ],
-        [*problems, *_list_advice(snapshot, service)],
+        problems,
         exit_code=0 if is_ok else 1,
     )
 
@@ -66,11 +67,10 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
 def _list_advice(snapshot: FleetSnapshot, service: str) -> list[str]:
     """Return how to clear the listed notes: one line for each remedy, with the workers that it applies to."""
     workers = snapshot.workers(service)
-    notes = [(note, worker) for worker in workers for note in snapshot.notes(worker)]
     names = defaultdict[str, set[str]](set)
-    for note, worker in sorted(notes, key=lambda pair: not pair[0].is_problem):
-        if (note.is_problem or len(workers) <= MAX_LISTED_WORKERS) and (advice := advise(note, worker)):
-            names[advice].add(worker.name)
+    for note, advice in sorted(advise(snapshot, workers), key=lambda advice: not advice.note.is_problem):
+        if advice and (note.is_problem or len(workers) <= MAX_LISTED_WORKERS):
+            names[advice].add(note.worker)
     return [f"{list_names(sorted(some), MAX_NAMES)}: {advice}." for advice, some in names.items()][:MAX_ADVICE]
 
 

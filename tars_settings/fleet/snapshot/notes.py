@@ -2,10 +2,9 @@
 
 The CLI, the metrics and the web UI count and group notes by kind. To add a kind, add its message to `PROBLEMS` or
 `REMARKS`, and yield it from `status_notes` if it comes from a field of `Status`. If the message does not say how to
-clear the note, add that to `ADVICE`. tests/cli/advice needs a row that follows the advice.
+clear the note, add that to `advice.ADVICE`. Then add a row that follows the advice to tests/cli/advice.
 """
 
-import shlex
 from collections.abc import Iterable, Iterator
 
 from msgspec import Struct
@@ -16,7 +15,7 @@ from tars_settings.fleet.snapshot.usage import ASSIGNMENT, overriding_source
 from tars_settings.fleet.snapshot.workers import Worker, has_received
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import KeySet, overlap
-from tars_settings.protocol.status import FROZEN_MESSAGE, Status, is_frozen
+from tars_settings.protocol.status import FROZEN_MESSAGE, Status
 from tars_settings.protocol.store import JournalStore
 
 GRACE_PERIOD_S = 10
@@ -49,14 +48,6 @@ REMARKS = {
     "offline": "is offline, and will apply it when it reconnects",
 }
 """Message templates, by kind, for informational notes, such as why a healthy worker does not apply a value."""
-ADVICE = {
-    "refused": "Push a valid value, or run `tars-settings rollback {scope} {epoch}`",
-    "catching up": "If this persists, check its connection to the broker, and restart it",
-    "late": "If this persists, check its log for a blocked validator or a connection error, and restart it",
-    "hidden": "To apply a pushed value, remove the local one and restart the worker",
-    "forged": "Once the broker is secured, restart the worker to reset the count",
-}
-"""How to clear a note, by kind, where the message does not say so. `push` gives its own advice."""
 _SOURCES = {"": "its local configuration", "argument": "an argument", ASSIGNMENT: "the application"}
 
 
@@ -149,16 +140,6 @@ def find_notes(worker: Worker, store: JournalStore, now_unix_s: float) -> Iterat
 def describe_problems(notes: Iterable[Note]) -> list[str]:
     """Return one message for each distinct problem."""
     return list(dict.fromkeys(str(note) for note in notes if note.is_problem))
-
-
-def advise(note: Note, worker: Worker) -> str:
-    """Return how to clear one of a worker's notes, or an empty string if the note's message already says so."""
-    if is_frozen(worker.status):
-        return "To resume live updates, remove TARS_SETTINGS_FOLLOW from its environment and restart it"
-    if not worker.is_online:  # Nothing that an operator pushes can change its last status.
-        return "If it will not come back, run `tars-settings status --forget`"
-    # Any member of the fleet can write a status, and the operator may paste the command into a shell.
-    return ADVICE.get(note.kind, "").format(scope=shlex.quote(note.scope), epoch=note.epoch)
 
 
 def _reports_key_problem(status: Status) -> bool:

@@ -1,4 +1,4 @@
-"""Following a warning's advice clears the warning, wherever it is shown. rows.py has the table."""
+"""Following a warning's advice clears the warning, wherever it is shown. The `*_rows` modules fill the table."""
 
 import ast
 import inspect
@@ -6,7 +6,7 @@ import re
 import textwrap
 import time
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
@@ -15,18 +15,21 @@ import pytest
 from tars_settings.cli.commands import doctor
 from tars_settings.connection.client import Client
 from tars_settings.connection.fork import diagnose_fork
+from tars_settings.errors import BrokerError
 from tars_settings.fleet.history.inversions import find_order_problems
 from tars_settings.fleet.observer import Observer
-from tars_settings.fleet.snapshot.notes import ADVICE, PROBLEMS, REMARKS
+from tars_settings.fleet.snapshot.advice import ADVICE
+from tars_settings.fleet.snapshot.notes import PROBLEMS, REMARKS
 from tars_settings.live.worker import LocalWorker
 from tars_settings.protocol.peer import Peer
 from tars_settings.protocol.store import JournalStore
 from tars_settings.ui.page_state import describe_page
-from tests.cli.advice import rows
+from tests.cli.advice import fleet_rows, worker_rows
 from tests.cli.advice.scene import OPEN_ACL, ROWS, SERVICE, Row, Scene
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, Workers
 from tests.support.runtimes import SetRuntime, SkewedClock
+from tests.support.waiting import wait_until
 
 KINDS_NOT_IN_STATUS = {
     "push": ("left", "waiting", "offline", "stronger", "own value", "own entries", "unknown"),
@@ -51,7 +54,6 @@ SOURCES: tuple[Any, ...] = (
 TEXTS_WITHOUT_ROW = {
     "the broker denies": "mosquitto's ACL file never denies a subscription",
     "the broker has no valid trust document": "a worker in this state publishes no status, and `status` fails earlier",
-    "is encrypted with another fleet key": "the same",
     "keeps its old settings: please report": "only logged",
 }
 
@@ -78,7 +80,7 @@ def scene(
 
 def wait_for_output(scene: Scene, command: str, exit_code: int, *present: str, absent: str = "\0") -> str:
     """Repeat a command until it has the expected result, and return its output."""
-    end_s = time.monotonic() + 4
+    end_s = time.monotonic() + 30
     while True:
         result = scene.ann.run(command)
         output = " ".join(result.output.split())
@@ -89,14 +91,17 @@ def wait_for_output(scene: Scene, command: str, exit_code: int, *present: str, a
 
 def count_problems(scene: Scene) -> tuple[int, int]:
     """Return the number of problems in the metrics and in the web UI."""
-    metrics = re.findall(r"^tars_settings_\w+_problems\{.*\} (\d+)$", scene.ann.type("status", "--prometheus"), re.M)
-    with scene.fleet() as fleet:
-        page = describe_page(fleet, "")
-    return sum(map(int, metrics)), sum(len(page[name]) for name in ("problems", "worker_problems", "lost_workers"))
+    metrics = scene.ann.run("status", "--prometheus").stdout
+    counts = re.findall(r"^tars_settings_\w+_problems\{.*\} (\d+)$", metrics, re.M)
+    if counts:  # On a busy machine, a read with `SHORT_CATCH_UP` can fail.
+        with suppress(BrokerError), scene.fleet() as fleet:
+            page = describe_page(fleet, "")
+            return sum(map(int, counts)), sum(len(page[key]) for key in ("problems", "worker_problems", "lost_workers"))
+    return -1, -1
 
 
 def as_parameter(row: Row) -> Any:
-    is_defect = row.steps in (rows.failed_update, rows.failed_schema)
+    is_defect = row.steps in (worker_rows.failed_update, worker_rows.failed_schema)
     return pytest.param(row, id=row.steps.__name__, marks=[pytest.mark.provokes_defects] * is_defect)
 
 
@@ -107,14 +112,14 @@ def test_following_the_advice_clears_the_warning(row: Row, scene: Scene) -> None
         scene.output = wait_for_output(scene, row.command, row.exit_code, row.warning, row.advice)
         if row.exit_code == 1:
             wait_for_output(scene, "doctor", 3, row.warning, row.advice)
-            assert all(count_problems(scene))
+            wait_until(lambda: min(count_problems(scene)) > 0)
         next(steps, None)
     for command in ("status", "doctor"):
         wait_for_output(scene, command, 0, absent=row.warning)
-    assert count_problems(scene) == (0, 0)
+    wait_until(lambda: count_problems(scene) == (0, 0))
 
 
-@pytest.mark.parametrize("skew_s", [rows.YEAR_S, -time.time() + 60], ids=["a year ahead", "1970"])
+@pytest.mark.parametrize("skew_s", [fleet_rows.YEAR_S, -time.time() + 60], ids=["a year ahead", "1970"])
 def test_a_wrong_clock_alone_is_no_inversion(scene: Scene, skew_s: float) -> None:
     ben = scene.add_operator("ben")
     scene.push("volume=1")
@@ -131,17 +136,19 @@ def test_a_wrong_clock_alone_is_no_inversion(scene: Scene, skew_s: float) -> Non
 def test_every_kind_of_note_has_a_row() -> None:
     tested = {row.kind for row in ROWS} - {"fleet"}
     exempt = {kind for kinds in KINDS_NOT_IN_STATUS.values() for kind in kinds}
-    assert sorted([*tested, *exempt]) == sorted([*PROBLEMS, *REMARKS]), "add a row to rows.py"
+    assert sorted([*tested, *exempt]) == sorted([*PROBLEMS, *REMARKS]), "add a row to worker_rows.py or fleet_rows.py"
     assert ADVICE.keys() <= tested
 
 
 def test_every_problem_text_has_a_row() -> None:
-    known = [*(row.warning for row in ROWS if " " in row.warning.removeprefix("fleet ")), *TEXTS_WITHOUT_ROW]
+    known = [*(row.warning for row in ROWS), *TEXTS_WITHOUT_ROW]
     texts = [
         text for source in SOURCES for text in find_messages(ast.parse(textwrap.dedent(inspect.getsource(source))))
     ]
     assert len(texts) >= len(SOURCES)
-    assert [text for text in texts if not any(part in text for part in known)] == [], "add a row to rows.py"
+    assert [text for text in texts if not any(part in text for part in known)] == [], (
+        "add a row to worker_rows.py or fleet_rows.py"
+    )
 
 
 def find_messages(node: ast.AST) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Every warning of `status`: how to provoke it, and what an operator does who takes its advice literally."""
+"""Warnings about a worker: how to provoke each, and what an operator does who takes its advice literally."""
 
 import json
 import os
@@ -15,26 +15,51 @@ from pydantic_settings import BaseSettings
 
 from tars_settings import Settings
 from tars_settings.connection import client
-from tars_settings.fleet import observer
-from tars_settings.protocol import repair
-from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.lines import join_lines, sign_line
 from tars_settings.protocol.status import Status
-from tars_settings.testing.clock import FakeClock
-from tests.cli.advice.scene import OPEN_ACL, SERVICE, AppSettings, Scene, row
-from tests.support.command_line import TOPICS, Person, invent_worker
-from tests.support.operators import publish_deltas
+from tests.cli.advice.scene import SERVICE, AppSettings, Scene, row
+from tests.support.command_line import TOPICS, invent_worker
 from tests.support.runtimes import SkewedClock, change_runtime
 from tests.support.waiting import wait_until
 
 Steps = Iterator[None]
-YEAR_S = 365 * 86400
 FORGET = "If it will not come back, run `tars-settings status --forget`"
 SEE_LOG = "see the worker's log, fix the cause and restart the worker"
-PUSH_AGAIN = "push volume again to choose its value"
+
+
+class Checked(AppSettings, service=SERVICE):
+    @model_validator(mode="after")
+    def _check(self) -> "Checked":
+        if self.volume > 5:
+            raise ValueError("too loud")
+        return self
 
 
 # Rejected and unused values
+
+
+@row("refused", "rejects volume", "Push a valid value to stt-worker.")
+def two_rejected_values(scene: Scene) -> Steps:
+    live = scene.join()
+    scene.push("volume=2")
+    scene.push("volume=11", exit_code=1)
+    scene.push("volume=12", exit_code=1)
+    yield
+    assert "rollback" not in scene.output, "it would restore the first rejected value"
+    scene.push("volume=3")
+    assert live.current.volume == 3
+
+
+@row("refused", "rejects volume", "Push a valid value to stt-worker.")
+def old_value_that_a_new_release_rejects(scene: Scene) -> Steps:
+    with scene.fleet() as fleet:
+        for values in ({"volume": 2}, {"volume": 11}, *({"port": port} for port in range(70, 81))):
+            fleet.push(SERVICE, values, force=True)
+    scene.join()
+    scene.ann = scene.add_operator("ben")  # His history lacks what compaction has dropped.
+    yield
+    assert "rollback" not in scene.output
+    scene.push("volume=3")
 
 
 @row("refused", "rejects volume", "run `tars-settings rollback stt-worker ")
@@ -48,7 +73,7 @@ def rejected_value_rolled_back(scene: Scene) -> Steps:
     assert live.current.volume == 2
 
 
-@row("refused", "rejects volume", "Push a valid value")
+@row("refused", "rejects volume", "Push a valid value to stt-worker")
 def rejected_value_replaced(scene: Scene) -> Steps:
     live = scene.join()
     scene.push("volume=11", exit_code=1)
@@ -67,13 +92,6 @@ def rejected_temporary_value(scene: Scene) -> Steps:
 
 @row("refused", "too loud", "run `tars-settings rollback stt-worker ")
 def rejected_combination(scene: Scene) -> Steps:
-    class Checked(AppSettings, service=SERVICE):
-        @model_validator(mode="after")
-        def _check(self) -> "Checked":
-            if self.volume > 5:
-                raise ValueError("too loud")
-            return self
-
     scene.join(Checked)
     scene.push("volume=6", "port=80", exit_code=1)
     yield
@@ -223,10 +241,9 @@ def invalid_local_value(scene: Scene) -> Steps:
 @row("reported", "pushes are validated without them", "Correct the application's assignments, and restart it")
 def invalid_assignment(scene: Scene) -> Steps:
     with patch.dict(os.environ, scene.workers.environment("kitchen")):
-        settings = AppSettings()
+        settings = Checked()
+    settings.volume = 6
     live = scene.join(settings)
-    settings.volume = 11
-    scene.ann.run("push", SERVICE, "port=81", "--force")
     yield
     scene.restart(live)
 
@@ -321,160 +338,3 @@ def invalid_push(scene: Scene) -> Steps:
     scene.add_operator("ben2")
     scene.ann.type("keys", "remove", "ben")
     assert live.current.volume == 2
-
-
-# Keys and the broker
-
-
-def _rotate_fleet_key(scene: Scene) -> dict[str, str]:
-    scene.ann.type("keys", "rotate", "read")
-    return dict(scene.ann.read("keys", "rotate", "read", "--finish")["environment"])
-
-
-@row("reported", "fleet key", "set TARS_SETTINGS_FLEET_KEY to the new one")
-def worker_with_a_rotated_key(scene: Scene) -> Steps:
-    live = scene.join()
-    new_key = _rotate_fleet_key(scene)
-    yield
-    scene.restart(live, **new_key)
-
-
-@row("old key", "has an old fleet key", "set TARS_SETTINGS_FLEET_KEY to the new one, and restart it")
-def old_version_with_a_rotated_key(scene: Scene) -> Steps:
-    """Version 0.1.0 does not notice the rotation."""
-    invent_worker(scene.ann.fleet, scene.broker, "kitchen", Status("ready"))
-    new_key = _rotate_fleet_key(scene)
-    yield
-    scene.join(**new_key)
-
-
-@row("fleet", "your fleet key was rotated", "set TARS_SETTINGS_FLEET_KEY to the new one", exit_code=3)
-def operator_with_a_rotated_key(scene: Scene) -> Steps:
-    ben = scene.add_operator("ben")
-    new_key = _rotate_fleet_key(scene)
-    scene.ann = ben
-    yield
-    ben.environment |= new_key
-
-
-@row("forged", "or more forged or corrupt messages", "restart the worker to reset the count", exit_code=0)
-def forged_message(scene: Scene) -> Steps:
-    live = scene.join()
-    scene.push("volume=2")
-    (topic,) = filter(TOPICS.parse_journal, scene.broker.retained())
-    scene.broker.publish(topic, b"volume=9", retain=False)
-    yield
-    scene.restart(live)
-
-
-@row("reported", "is repeatedly corrupted", "find out who writes to it, stop them and wait 10 minutes")
-def repeatedly_corrupted_topic(scene: Scene) -> Steps:
-    scene.monkeypatch.setattr(repair, "REPAIRS_BEFORE_BACKOFF", 0)
-    scene.monkeypatch.setattr(repair.Schedule, "plan", _plan_immediately)
-    scene.monkeypatch.setattr(client, "MAX_WAIT_S", 0.05)
-    scene.set_clock(clock := FakeClock())
-    live = scene.join()
-    scene.push("volume=2")
-    (topic,) = filter(TOPICS.parse_journal, scene.broker.retained())
-    scene.broker.forget(topic)
-    wait_until(lambda: live.status.problems and scene.broker.retained(topic))
-    yield
-    clock.advance(601)
-    scene.monkeypatch.setattr(time, "time", lambda real=time.time: real() + 601)  # for `doctor`
-
-
-def _plan_immediately(schedule: repair.Schedule, topic: str, now_s: float, delay_s: float = 0.0) -> None:
-    schedule._planned.setdefault(topic, (now_s, now_s + delay_s))
-
-
-@row("fleet", "no fleet on this broker matches your fleet key", "worker", exit_code=3)
-def broker_without_data(scene: Scene) -> Steps:
-    scene.stop(scene.join())
-    ben = scene.add_operator("ben")
-    scene.stop(scene.join())
-    scene.broker.restart(empty=True)
-    scene.ann = Person("carl", scene.directory, ben.fleet)
-    yield
-    scene.join()
-
-
-@row("fleet", "of the trust document is missing, which", "start a worker or an operator's command that has it")
-def outdated_trust_document(scene: Scene) -> Steps:
-    old, owner = scene.broker.retained(TOPICS.trust)[TOPICS.trust], scene.ann
-    scene.add_operator("ben")
-    scene.push("volume=2")
-    scene.broker.publish(TOPICS.trust, old)
-    scene.ann = Person("carl", scene.directory, owner.fleet)
-    yield
-    owner.type("status")
-
-
-@row("reported", "the broker does not accept messages on", "ACL")
-def denied_schema_topic(scene: Scene) -> Steps:
-    scene.broker.change_acl(f"{OPEN_ACL}\ntopic deny {TOPICS.schema('+', '+')}")
-    wait_until(lambda: "Reloading config" in scene.broker.log)
-    scene.set_clock(clock := FakeClock())
-    scene.monkeypatch.setattr(client, "MAX_WAIT_S", 0.05)
-    scene.join()
-    yield
-    scene.broker.change_acl(OPEN_ACL)
-    wait_until(lambda: scene.broker.log.count("Reloading config") == 2)
-    clock.advance(70)  # The worker retries once a minute.
-    scene.monkeypatch.setattr(time, "time", lambda real=time.time: real() + 70)  # for `doctor`
-
-
-@row("fleet", "the rest are omitted here and from push results", "run `tars-settings status --forget`")
-def too_many_workers(scene: Scene) -> Steps:
-    scene.monkeypatch.setattr(observer, "MAX_MESSAGES", 3)
-    for number in range(5):
-        invent_worker(scene.ann.fleet, scene.broker, f"pod-{number}", Status("offline"))
-    yield
-    scene.run_suggested_command()
-
-
-# Clocks
-
-
-def _invert(scene: Scene, winner_skew_s: int, loser_skew_s: int) -> None:
-    """Publish two pushes that did not see each other. Ann's is the last one, and identical to a new `volume=2`."""
-    now = int(time.time())
-    with scene.fleet(scene.add_operator("ben")) as fleet:
-        publish_deltas(fleet, SERVICE, Delta(5, now + loser_skew_s, "ben", values={"volume": 3}, after=1))
-    with scene.fleet() as fleet:
-        publish_deltas(fleet, SERVICE, Delta(9, max(1, now + winner_skew_s), "ann", values={"volume": 2}, after=1))
-
-
-def _add_inversion(name: str, winner_skew_s: int, loser_skew_s: int, *, is_same_writer: bool) -> None:
-    def steps(scene: Scene) -> Steps:
-        live = scene.join()
-        _invert(scene, winner_skew_s, loser_skew_s)
-        yield
-        scene.ann = scene.ann if is_same_writer else scene.add_operator("carl")
-        scene.push("volume=2")
-        assert live.current.volume == 2
-
-    steps.__name__ = f"inversion_{name}_{'same' if is_same_writer else 'other'}_writer"
-    row("fleet", "has replaced the later revision", PUSH_AGAIN)(steps)
-
-
-for _is_same in (True, False):
-    _add_inversion("a_year_ahead", 0, YEAR_S, is_same_writer=_is_same)
-    _add_inversion("at_1970", -100 * YEAR_S, 0, is_same_writer=_is_same)
-
-
-@row("fleet", "s in the future", "Then push to stt-worker again", command="doctor", exit_code=3)
-def push_from_a_fast_clock(scene: Scene) -> Steps:
-    scene.set_clock(SkewedClock(YEAR_S))
-    scene.push("volume=2")
-    scene.set_clock(time)
-    yield
-    scene.push("volume=2")
-
-
-@row("fleet", "s in the future", "run `tars-settings status --forget`", command="doctor", exit_code=3)
-def stopped_worker_with_a_fast_clock(scene: Scene) -> Steps:
-    scene.set_clock(SkewedClock(YEAR_S))
-    scene.stop(scene.join())
-    scene.set_clock(time)
-    yield
-    scene.run_suggested_command()

@@ -1,0 +1,63 @@
+"""How to clear a note on a worker, where the note's message does not say so. `status` and `doctor` print this."""
+
+import shlex
+from collections.abc import Iterable, Iterator
+from functools import cache
+from typing import NamedTuple
+
+from tars_settings.errors import PushError
+from tars_settings.fleet.snapshot.notes import Note
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.names import overlap
+from tars_settings.protocol.status import is_frozen
+
+ADVICE = {
+    "refused": "Push a valid value to {scope}",
+    "catching up": "If this persists, check its connection to the broker, and restart it",
+    "late": "If this persists, check its log for a blocked validator or a connection error, and restart it",
+    "hidden": "To apply a pushed value, remove the local one and restart the worker",
+    "forged": "Once the broker is secured, restart the worker to reset the count",
+}
+"""Templates by kind of note, for workers that are online."""
+
+
+class Advice(NamedTuple):
+    """A note with its remedy."""
+
+    note: Note
+    text: str
+    """Empty if the note's message contains the remedy."""
+
+
+def advise(snapshot: FleetSnapshot, workers: Iterable[Worker]) -> Iterator[Advice]:
+    """Yield each note on the workers with its remedy. A rollback is suggested only if this host can make it."""
+
+    @cache
+    def can_roll_back(scope: str, epoch: int) -> bool:
+        try:
+            return scope in snapshot.pushes.store.scopes and bool(snapshot.plan_rollback(scope, epoch).keys)
+        except PushError:
+            return False
+
+    for worker in workers:
+        for note in snapshot.notes(worker):
+            text = _describe_remedy(note, worker)
+            if _is_only_rejection(note, worker) and can_roll_back(note.scope, note.epoch):
+                text += f", or run `{shlex.join(['tars-settings', 'rollback', note.scope, str(note.epoch)])}`"
+            yield Advice(note, text)
+
+
+def _describe_remedy(note: Note, worker: Worker) -> str:
+    if is_frozen(worker.status):
+        return "To resume live updates, remove TARS_SETTINGS_FOLLOW from its environment and restart it"
+    if not worker.is_online:  # No push can change its last status.
+        return "If it will not come back, run `tars-settings status --forget`"
+    return ADVICE.get(note.kind, "").format(scope=note.scope)
+
+
+def _is_only_rejection(note: Note, worker: Worker) -> bool:
+    """Return whether a note is a rejection, and a rollback would not restore another rejected value."""
+    others = (other for other in worker.status.refused if other.scope == note.scope and other.epoch != note.epoch)
+    is_stacked = (not (other.key and note.key) or overlap(other.key, note.key) for other in others)
+    return note.kind == "refused" and worker.is_online and not any(is_stacked)
