@@ -1,13 +1,17 @@
 """Epochs: the revision numbers of pushes (PROTOCOL rule W1).
 
-An epoch advances by the seconds elapsed since the previous push. The later of two pushes therefore wins even if its
-writer never saw the earlier one, as after a power loss, a restore from an old backup or a network partition.
+An epoch is the fleet's age in seconds, plus the scope's lead. The later of two pushes therefore wins even if its writer
+never saw the earlier one, as after a power loss, a restore from an old backup or a network partition.
+
+A scope gains a lead when a push is numbered ahead of the fleet's age, for example by a wrong clock. Later pushes must
+exceed that epoch, so they keep the lead and count on from there.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
+from operator import attrgetter
 
 from tars_settings.limits import MAX_INTEGER
-from tars_settings.protocol.journal import Journal
+from tars_settings.protocol.journal import Delta, Journal
 from tars_settings.protocol.names import ALL, KeySet, service_of
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import TrustDocument
@@ -18,8 +22,16 @@ MAX_EPOCH_GAP = 2**20
 """An upper bound on the concurrent pushes to one scope."""
 UNSEEN_PUSHES = 2
 """The epochs to skip if the broker had lost the scope: other writers may have pushed twice in the last second."""
-MAX_STEP = 2**25
-"""About a year in seconds. Without this cap, a few skewed clocks could exhaust the epochs that 0.1.0 can use."""
+FIRST_RELEASE_EPOCHS = 2**32
+"""Operators on 0.1.0 cannot exceed an epoch that is more than this above zero and above all other writers' epochs."""
+LONG_STEP_EPOCHS = 3 * 2**30
+"""About 102 years in seconds. Only short steps pass this epoch, which reserves the rest for operators on 0.1.0."""
+SHORT_STEP_S = 2**25
+"""About a year."""
+JITTER_S = 15
+"""A lead of up to this size comes from ordinary clock skew or a burst of pushes. Keeping it would accumulate both."""
+WRONG_CLOCK_S = 86_400
+"""A timestamp that is further than this in the future, or before the fleet's creation, comes from a wrong clock."""
 NEW_FLEET_S = 600
 """Until a fleet reaches this age, each scope starts with the epochs 1, 2 and 3."""
 
@@ -46,22 +58,44 @@ def next_epoch(
     now_unix_s: int = 0,
     trust: TrustDocument | None = None,
 ) -> int:
-    """Return the epoch for a new push: the highest epoch plus the seconds since the last push, at least 1.
+    """Return the epoch for a new push: the time on the scope's clock, but at least the highest epoch plus 1.
 
     If this writer has set one of *keys* at an epoch that `last_epoch` ignores, the push reuses that epoch, and the
     order within the journal breaks the tie.
     """
     highest = last_epoch(journals)
-    times = {delta.pushed_at for journal in journals for delta in journal.deltas}
-    if not highest and trust:  # The scope may have received pushes that this peer has not seen.
-        times = {trust.began_at + NEW_FLEET_S}
-    last_unix_s = max((time for time in times if time <= now_unix_s), default=now_unix_s)
+    deltas = [delta for journal in journals for delta in journal.deltas if delta.epoch <= highest]
     own = [delta for journal in journals if journal.writer_id == writer_id for delta in journal.deltas]
     pushed = KeySet(keys)
     reused = [delta.epoch for delta in own if delta.epoch > highest and any(map(pushed.overlaps, delta.keys))]
-    epoch = highest + min(max(1, now_unix_s - last_unix_s), MAX_STEP)
+    epoch = max(highest + 1, _count_time(deltas, highest, now_unix_s, trust))
     # Cap the epoch, or `last_epoch` would ignore the new push too.
     return max([min(epoch, max(highest, FREE_EPOCHS) + MAX_EPOCH_GAP // 2), *reused])
+
+
+def _count_time(deltas: Iterable[Delta], highest: int, now_unix_s: int, trust: TrustDocument | None) -> int:
+    """Return the highest epoch that counting seconds reaches, from the fleet's creation or from any of the pushes.
+
+    The latest push alone is not enough: an earlier version or a slow clock may have given it too low an epoch.
+    """
+    limit = max(LONG_STEP_EPOCHS, highest + SHORT_STEP_S) if highest <= FIRST_RELEASE_EPOCHS else MAX_INTEGER
+    # If the fleet seems to be from the future, either this clock or its creator's is wrong.
+    began_at = trust.began_at if trust and trust.began_at <= now_unix_s + WRONG_CLOCK_S else None
+    start_unix_s = now_unix_s if began_at is None else began_at + NEW_FLEET_S
+    earliest_unix_s = 0 if began_at is None else began_at - WRONG_CLOCK_S
+    count = now_unix_s - start_unix_s if now_unix_s - start_unix_s <= limit else 0
+    for delta in sorted(deltas, key=attrgetter("epoch", "pushed_at")):
+        elapsed_s = now_unix_s - delta.pushed_at
+        # A takeover can give a push a new epoch, but keeps its timestamp (X1).
+        if delta.signers or not earliest_unix_s <= delta.pushed_at <= now_unix_s + WRONG_CLOCK_S:
+            if began_at is None or delta.epoch <= count + WRONG_CLOCK_S:
+                continue
+            # The real time of this push is unknown. The remainder advances with time, and all writers agree on it.
+            elapsed_s %= SHORT_STEP_S
+        jitter_s = JITTER_S if delta.pushed_at > start_unix_s else 0
+        if count + jitter_s < delta.epoch + elapsed_s <= limit:
+            count = delta.epoch + elapsed_s
+    return count
 
 
 def order_of(unix_s: int, order: int) -> int:

@@ -5,6 +5,7 @@ import sys
 import time
 import traceback
 from contextlib import ExitStack
+from importlib import import_module
 from multiprocessing import get_context
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -67,4 +68,5 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    # Unless they are forked, the pool's processes cannot import functions from a package's `__main__` by that name.
+    sys.exit(import_module("tests.simulator.__main__").main())

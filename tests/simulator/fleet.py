@@ -21,6 +21,7 @@ from tars_settings.protocol.lines import Line, sign_line
 from tars_settings.protocol.names import scopes_above
 from tars_settings.protocol.takeover import NO_TAKEOVER, Takeover, take_over
 from tars_settings.protocol.trust import Trust, TrustDocument, Writer, encode_document
+from tests.simulator.order import DAY_S, Order
 from tests.simulator.world import SERVICE, START_UNIX_S, TOPICS, Broker, Host, Task, World
 
 ROOTS = {signer.public_key: signer for signer in (Signer(bytes([i]) * 32) for i in range(1, 5))}
@@ -28,7 +29,6 @@ ROOT, *NEW_ROOTS = ROOTS.values()
 OPS, COLLEAGUE, LEAVER, NARROW, NEWCOMER = (Signer(bytes([i]) * 32) for i in range(11, 16))
 FLEET_KEY = FleetKey.create(ROOT.public_key, b"k" * 32)
 CIPHER = Cipher(FLEET_KEY, TOPICS)
-DAY_S = 86_400
 WRITERS = (
     Writer("ops", OPS.public_key, ("*",)),
     Writer("colleague", COLLEAGUE.public_key, (SERVICE, "_all")),
@@ -73,8 +73,10 @@ class Fleet:
     earlier_releases: Collection[str] = ()
     """Those that some of the hosts have. Storms leave out what these releases do wrong also without later ones."""
 
-    def __init__(self, world: World, brokers: int = 1, workers: int = 2, signers: Sequence[Signer] = (OPS,)) -> None:
-        self.world = world
+    def __init__(
+        self, world: World, brokers: int = 1, workers: int = 2, signers: Sequence[Signer] = (OPS,), age_s: int = DAY_S
+    ) -> None:
+        self.world, self.order = world, Order(age_s)
         self.brokers = [Broker(world, name) for name in "AB"[:brokers]]
         instances = [f"pi-{i}" for i in range(1, workers + 1)]
         self.scopes = ("_all", SERVICE, *(f"{SERVICE}@{instance}" for instance in instances))
@@ -83,7 +85,7 @@ class Fleet:
         self.hosts = [*self.workers, *self.operators]
         self.admin = self.hosts[-1]
         """The only host that replaces the root key. If two did so at the same time, the fleet would be divided."""
-        first = sign_trust(TrustDocument(1, ROOT.public_key, WRITERS, START_UNIX_S - DAY_S), ROOT)
+        first = sign_trust(TrustDocument(1, ROOT.public_key, WRITERS, START_UNIX_S - age_s), ROOT)
         self.admin.disk[TOPICS.trust] = CIPHER.encrypt(TOPICS.trust, first.text)
 
     def add_host(self, name: str, scopes: tuple[str, ...]) -> Host:
@@ -106,6 +108,8 @@ class Fleet:
         delta = replace(
             delta, epoch=epoch or next_epoch(journals, writer_id, delta.keys, delta.at, host.peer.store.trust.document)
         )
+        if not (epoch or host.clock_error_s):
+            self.order.record(delta, journals)
         if (yield from self._write(host, scope, [delta])):
             self.world.log("stored:", delta)
             on_stored(delta)

@@ -18,7 +18,6 @@ from tests.simulator import reference
 from tests.simulator.fleet import (
     CIPHER,
     COLLEAGUE,
-    DAY_S,
     FLEET_KEY,
     LEAVER,
     NARROW,
@@ -30,6 +29,7 @@ from tests.simulator.fleet import (
     sign_deltas,
     without,
 )
+from tests.simulator.order import FLEET_AGES_S
 from tests.simulator.world import SERVICE, START_UNIX_S, TOPICS, Broker, Host, World, break_bridge, build_bridge
 
 KEYS = ("a", "b", "b.c", "b.d", "b.x-y", "e")
@@ -44,8 +44,6 @@ REPAIR_S = 20.0
 HUGE_EPOCHS = (2**32 + 1, START_UNIX_S * 1000, 2**45)
 """Of programs with a writer's key that number their pushes in another way, for example by the time in milliseconds."""
 HIGHEST_EPOCH = 2**53 - 1
-MIN_DISTANCE_S = 30.0
-"""How much later a push must be to win in any case. Meanwhile, operators can push several times in a second."""
 FIRST_RELEASE = "73ce17e"
 FAR_EPOCHS = (2**40, HIGHEST_EPOCH - 1, HIGHEST_EPOCH)
 
@@ -75,7 +73,8 @@ class Storm:
         self.world = World(seed, trace)
         self.random = self.world.random
         signers = (OPS, *self.random.choices((OPS, COLLEAGUE, LEAVER), k=self.random.randint(1, 3)))
-        self.fleet = fleet_type(self.world, self.random.randint(1, 2), self.random.randint(2, 3), signers)
+        age_s = FLEET_AGES_S[seed // 10 % len(FLEET_AGES_S)]  # The last digit selects the kind of storm.
+        self.fleet = fleet_type(self.world, self.random.randint(1, 2), self.random.randint(2, 3), signers, age_s)
         self.has_first_release = FIRST_RELEASE in self.fleet.earlier_releases
         self.brokers, self.hosts, self.operators = self.fleet.brokers, self.fleet.hosts, list(self.fleet.operators)
         for host in self.hosts:
@@ -329,11 +328,11 @@ class Storm:
             push
             for push in self.pushes
             if push.is_punctual and not (push.is_excused or push.delta.for_s)
-            if push.delta.epoch <= push.stored_s + DAY_S  # No wrong clock and no other program has raised the numbers.
             if document and document.writer(push.place.writer_id)
         ]
         for push, older in product(pushes, pushes):
-            is_older = push.place.scope == older.place.scope and older.stored_s + MIN_DISTANCE_S < push.stored_s
+            must_win = self.fleet.order.must_win(push.delta, older.delta, push.stored_s - older.stored_s)
+            is_older = push.place.scope == older.place.scope and must_win
             is_stronger = (older.delta.epoch, older.place.writer_id) > (push.delta.epoch, push.place.writer_id)
             if is_older and is_stronger and KeySet(push.delta.keys).overlapping(older.delta.keys):
                 raise BrokenPromiseError(

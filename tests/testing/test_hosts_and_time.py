@@ -9,7 +9,6 @@ from unittest.mock import patch
 import pytest
 
 from tars_settings import ConfigurationError, Fleet, PushError, Settings, fetch
-from tars_settings.protocol import epochs
 from tars_settings.testing import InMemoryFleet
 
 
@@ -25,7 +24,7 @@ def fleet() -> Iterator[InMemoryFleet]:
 
 @pytest.mark.parametrize(("manual_clock", "revisions"), [(False, [3, 2, 1]), (True, [62, 2, 1])])
 def test_revisions_count_seconds_only_on_a_manual_clock(manual_clock: bool, revisions: list[int]) -> None:
-    with patch.object(epochs, "MAX_STEP", 2**25), InMemoryFleet(manual_clock=manual_clock) as fleet:
+    with InMemoryFleet(manual_clock=manual_clock) as fleet:
         for rate, seconds in enumerate((0, 0, 60)):
             fleet.advance(seconds)
             fleet.push("app", {"rate": rate})
