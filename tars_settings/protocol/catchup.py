@@ -18,14 +18,14 @@ class Pass(Enum):
     """The kind of catch-up, which determines what it reads and what is scheduled afterwards.
 
     =====  ==============================  ==============================  =================================
-    Pass   Reads                           Next full pass                  Rebroadcasts changes (P6)
+    Pass   Reads                           Next full pass                  Rebroadcasts (P6, P7)
     =====  ==============================  ==============================  =================================
-    FIRST  everything, after connecting;   in one minute, because a        after five minutes, if an older
-           waits for the trust document    broker cluster can lag          version was cached on disk
+    FIRST  everything, after connecting;   in one minute, because a        all topics, after 45 seconds
+           waits for the trust document    broker cluster can lag
            (R4)
-    ALL    everything                      in ten minutes, or in one if    after 20 seconds
+    ALL    everything                      in ten minutes, or in one if    changes, after 20 seconds
                                            something was missing
-    SOME   the topics of this peer's push  unchanged                       after 20 seconds
+    SOME   the topics of this peer's push  unchanged                       changes, after 20 seconds
     =====  ==============================  ==============================  =================================
     """
 

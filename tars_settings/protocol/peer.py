@@ -10,7 +10,8 @@ Between them, each message takes effect immediately.
 
 A broker can lose messages, so the peer compares each topic's retained lines with its own. If a line is missing, it
 schedules a *repair*: it republishes the topic after a random delay, unless another peer does so first. The jitter
-matters because all peers notice the loss at the same time.
+matters because all peers notice the loss at the same time. A peer cannot see what a bridged broker has lost, so it
+also *rebroadcasts* topics as a precaution: see `rebroadcast`.
 
 Messages may be reordered or duplicated. `JournalStore` converges to the same state regardless.
 """
@@ -44,6 +45,7 @@ from tars_settings.protocol.events import (
 from tars_settings.protocol.lines import join_lines
 from tars_settings.protocol.merge import Assignment, Period, effective
 from tars_settings.protocol.names import Topics
+from tars_settings.protocol.rebroadcast import Rebroadcasts
 from tars_settings.protocol.repair import Schedule
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import TemporaryValues
@@ -64,10 +66,6 @@ ARRIVAL_TIMES_SUFFIX = "/times"
 
 No version mistakes such a key for a topic.
 """
-REBROADCAST_DELAY_S = 20.0
-"""The delay before a changed topic is rebroadcast (P6)."""
-LATE_REBROADCAST_DELAY_S = 300.0
-"""The rebroadcast delay for a change made while this peer was offline, which most other peers already have."""
 
 
 class Session:
@@ -81,6 +79,8 @@ class Session:
         self.denied: dict[str, str] = {}
         self.had_foreign_trust = False
         """Whether the last catch-up finished with a trust document that the fleet key cannot decrypt."""
+        self.has_caught_up = False
+        """Whether a catch-up has finished without being truncated."""
         self.unacked_repairs: set[str] = set()
         """Topics to republish after the broker's SUBACK. Until then, another peer's repair may be in flight (P1)."""
 
@@ -102,11 +102,7 @@ class Peer:
         self._random = random
         self._temporary = TemporaryValues()
         self._repairs = Schedule(random)
-        self._rebroadcasts = Schedule(random)
-        """Changed topics to publish once more (P6).
-
-        A connecting bridge can swap old and new messages, which leaves the other broker with the old ones.
-        """
+        self._rebroadcasts = Rebroadcasts(random)
         self._session: Session | None = None
         self._unconfirmed: dict[str, bytes] = {}
         """The previous payload of each topic with a local write that the broker has not confirmed (W5)."""
@@ -257,9 +253,11 @@ class Peer:
                 yield from self._on_subscribed(event, self._session, now)
             case Received() | OtherReceived() if self._session:
                 yield from self._receive(event, self._session, now)
-            case PublishDenied() if self._session and not self._session.catch_up:
-                # The next catch-up republishes the topic. The ACLs may have been fixed by then.
-                self._session.next_catch_up_s = min(self._session.next_catch_up_s, now.s + RETRY_INTERVAL_S)
+            case PublishDenied(topic) if self._session:
+                self._rebroadcasts.on_denied(topic, now.s)
+                if not self._session.catch_up:
+                    # The next catch-up republishes the topic. The ACLs may have been fixed by then.
+                    self._session.next_catch_up_s = min(self._session.next_catch_up_s, now.s + RETRY_INTERVAL_S)
             case Written():
                 yield from self._write(event, now)
             case TakenBack():
@@ -311,6 +309,7 @@ class Peer:
             if session.catch_up:
                 session.catch_up.on_other_received(event, now.s)
             return
+        self._rebroadcasts.on_received(event, session.catch_up.store if session.catch_up else self.store, now.s)
         if session.catch_up is None and event.topic == self.store.topics.trust:
             candidate = self.store.copy()
             candidate.add(event.topic, event.payload)
@@ -324,13 +323,11 @@ class Peer:
         record_retained(session.retained_ids, event.topic, ids)
         self.forged_messages += bool(event.payload and not ids and not self.key_problem)
         if changed := self._commit(store, now):
-            self._rebroadcasts.cancel(event.topic)
-            self._rebroadcasts.plan(event.topic, now.s, REBROADCAST_DELAY_S)
+            self._rebroadcasts.on_changed(event.topic, now.s)
             yield SettingsChanged()
             yield Save(tuple(changed), self._temporary.has_new)
         if self.is_stored(event.topic):
             self._repairs.cancel(event.topic)
-            self._rebroadcasts.cancel(event.topic, now.s)
         else:
             self._repairs.plan(event.topic, now.s)
 
@@ -394,14 +391,13 @@ class Peer:
         session.retained_ids, session.denied = catch_up.retained_ids, catch_up.denied
         session.had_foreign_trust = catch_up.has_foreign_trust
         self.completed_catch_ups += 1
-        previous = self.store
         if changed := self._commit(catch_up.store, now):
-            for topic in changed:
-                if not is_first:
-                    self._rebroadcasts.plan(topic, now.s, REBROADCAST_DELAY_S)
-                elif previous.lines(topic):  # With nothing cached, there is no evidence of a change.
-                    self._rebroadcasts.plan(topic, now.s, LATE_REBROADCAST_DELAY_S)
+            for topic in () if is_first else changed:
+                self._rebroadcasts.on_changed(topic, now.s)
             yield SettingsChanged()
+        if not session.has_caught_up:
+            session.has_caught_up = not self.is_truncated
+            self._rebroadcasts.on_connected(self.store, now.s)
         self._unconfirmed = {topic: old for topic, old in self._unconfirmed.items() if not self.is_stored(topic)}
         # Save every topic, in case the replica has lost data. The replica skips unchanged messages.
         topics = [topic for topic in self.store.journal_topics() if topic not in catch_up.known]
@@ -430,8 +426,10 @@ class Peer:
                 session.unacked_repairs.add(topic)
                 yield Subscribe((topic,))
         if not session.catch_up:
-            for topic in filter(store.lines, self._rebroadcasts.take_due(now.s)):
-                yield from self._republish(topic, store)
+            for topic in self._rebroadcasts.take_due(now):
+                # A topic that the broker lacks is left to the repair, which first checks for a newer message.
+                if store.lines(topic) and self.is_stored(topic) and not self.key_problem:
+                    yield Publish(topic, self._rebroadcasts.create_payload(topic, store, now))
 
     def _republish(self, topic: str, store: JournalStore) -> Iterator[Effect]:
         if not store.is_key_rotated:  # After a rotation, only an attacker with the old key could read the message.

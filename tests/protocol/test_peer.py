@@ -19,7 +19,8 @@ from tars_settings.protocol.events import (
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import merge
 from tars_settings.protocol.names import scopes_above
-from tars_settings.protocol.peer import REBROADCAST_DELAY_S, Peer
+from tars_settings.protocol.peer import Peer
+from tars_settings.protocol.rebroadcast import CHANGE_DELAY_S
 from tars_settings.protocol.repair import Schedule
 from tests.simulator.fleet import FLEET_KEY, OPS, sign_deltas
 from tests.simulator.world import SERVICE, START_UNIX_S, TOPICS
@@ -219,7 +220,7 @@ def test_few_peers_repeat_a_change_also_if_a_message_needs_two_seconds_to_reach_
     due = []
     for seed in range(10_000):
         repetitions = Schedule(Random(seed))
-        repetitions.plan("topic", 0, REBROADCAST_DELAY_S)
+        repetitions.plan("topic", 0, CHANGE_DELAY_S)
         due.append(repetitions.next_s)
     assert sum(due_s < min(due) + 2 for due_s in due) < 10
 

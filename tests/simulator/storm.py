@@ -84,9 +84,6 @@ class Storm:
         self.number_of_pushes = 0
         self.scopes = self.random.sample(self.fleet.scopes, self.random.randint(1, 3))
         """The scopes that operators push to. Few scopes get many pushes."""
-        self.must_reconnect_bridge = False
-        """Whether an old backup can have come back to a bridged broker. If that swaps it for the newer messages of the
-        other broker, and all processes there are away, nobody can notice."""
 
     def run(self) -> None:
         """Let the storm pass, and check what is left. Raises BrokenPromiseError."""
@@ -128,7 +125,7 @@ class Storm:
         """End all faults. If the bridge is down, it connects again, maybe when nobody is left at one of the brokers."""
         self.world.is_stormy = False
         self.start_all()
-        if self.brokers[0].other is None or self.must_reconnect_bridge:
+        if self.brokers[0].other is None:
             if self.random.random() < 0.5:
                 self.world.after(10, self.leave, self.random.choice(self.brokers))
             self.world.after(20, build_bridge, self.brokers[0], self.brokers[-1])
@@ -215,8 +212,14 @@ class Storm:
     def restart_broker(self) -> None:
         broker = self.random.choice(self.brokers)
         retained = self.random.choice([{}, broker.retained, *broker.backups])
-        self.must_reconnect_bridge |= retained not in ({}, broker.retained)
         broker.restart(retained)
+
+    def cut_power(self) -> None:
+        """A broker and its hosts stop. The broker returns first, with old messages."""
+        self.leave(broker := self.random.choice(self.brokers))
+        broker.restart(self.random.choice(broker.backups))
+        for host in self.hosts:
+            self.world.after(self.random.random() * 30, host.start)
 
     def hang_up(self) -> None:
         self.random.choice(self.brokers).hang_up()
@@ -455,6 +458,7 @@ class Rush(Storm):
 
 FAULTS = (
     *(Storm.push_together, Storm.push_with_huge_epoch),
+    Storm.cut_power,
     *(Storm.crash, Storm.restart_broker, Storm.hang_up, Storm.toggle_bridge, Storm.slow_down, Storm.change_clock),
     *(Storm.stranger, Storm.member, Storm.narrow_writer, Storm.change_writers, Storm.remove_leaver, Storm.replace_root),
 )

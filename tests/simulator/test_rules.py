@@ -12,7 +12,7 @@ from unittest.mock import patch
 import pytest
 from msgspec.structs import replace
 
-from tars_settings.protocol import catchup, journal, journal_writer, lines, peer, store, takeover, temporary
+from tars_settings.protocol import catchup, journal, journal_writer, lines, peer, rebroadcast, store, takeover, temporary
 from tars_settings.protocol import compaction as pruning
 from tars_settings.protocol import merge as merging
 from tars_settings.protocol.compaction import Entry
@@ -154,9 +154,9 @@ def a_newer_release_reads_more() -> None:
     fleet.set(values={"a": 1})
     epoch = fleet.journals[0].last_epoch + 1
     fleet.publish(JOURNAL, sign_deltas(OPS, Delta(epoch, 0, values={"a": 2, "new kind of key": 2})))
-    fleet.wait(60)
+    fleet.wait(100)
     fleet.world.publishes.clear()
-    fleet.wait(60)
+    fleet.wait(700)
     assert fleet.world.publishes == []
 
 
@@ -188,7 +188,7 @@ def a_command_pushes_while_a_bridge_is_down(workers_restart: bool = False) -> No
     fleet.wait(5)
     for worker in fleet.workers:
         worker.start()
-    fleet.wait(600 if workers_restart else 40)
+    fleet.wait(100 if workers_restart else 40)
     assert fleet.workers[0].settings == {"a": "new"}
     assert office.retained[JOURNAL] == site.retained[JOURNAL]
 
@@ -334,6 +334,8 @@ def a_program_in_javascript_cuts_an_emoji() -> None:
             handle(event)
 
     fleet.workers[0].handle = handle_as_earlier_release
+    fleet.wait(100)  # The rebroadcasts that follow the start do not count.
+    fleet.world.publishes.clear()
     fleet.set(values={"a": 1, "b": 1})
     deltas = b",".join(fleet.journals[0].deltas_by_text)
     for epoch, change in enumerate((rb'"a":"\ud83d"', b'"b":3'), fleet.journals[0].last_epoch + 1):
@@ -342,7 +344,7 @@ def a_program_in_javascript_cuts_an_emoji() -> None:
         fleet.publish(JOURNAL, sign_line("journal", FLEET_KEY.fleet_id, body, [OPS]))
         fleet.wait(60)
     assert [worker.settings for worker in fleet.workers] == [{"a": 1, "b": 1}, {"a": 1, "b": 3}]
-    assert len(fleet.world.publishes) < 10
+    assert len(fleet.world.publishes) < 9
     fleet.set(values={"a": 4})
     assert [worker.settings for worker in fleet.workers] == [{"a": 4, "b": 3}] * 2
     assert len(fleet.journals) == 1
@@ -467,8 +469,8 @@ RULES = [
     ("J4 surrogates", a_program_in_javascript_cuts_an_emoji, (Journal, "covers", cover_what_others_read)),
     ("M4 P2", a_newer_release_reads_more, (catchup, "lacks_lines", differs), (peer, "lacks_lines", differs)),
     ("P1", the_broker_loses_everything, (Schedule, "take_due", lambda repairs, now_s: [])),
-    ("P6", a_command_pushes_while_a_bridge_is_down, (peer, "REBROADCAST_DELAY_S", math.inf)),
-    ("P6 late", a_site_has_a_power_cut_during_a_push, (peer, "LATE_REBROADCAST_DELAY_S", math.inf)),
+    ("P6", a_command_pushes_while_a_bridge_is_down, (rebroadcast, "CHANGE_DELAY_S", math.inf)),
+    ("P7", a_site_has_a_power_cut_during_a_push, (rebroadcast, "PRECAUTION_DELAY_S", math.inf)),
     ("T2", a_replaced_root_key_returns, (Trust, "root", property(lambda trust: trust.first_root))),
     ("T4", a_writer_leaves_and_a_worker_misses_a_message, (Peer, "handle", accept_trust_at_once)),
     ("J2", a_narrow_writer_sets_another_key, (Writer, "may_set", lambda writer, scope, key: True)),

@@ -90,6 +90,8 @@ class Broker:
         self.retained: dict[str, bytes] = {}
         self.backups: list[dict[str, bytes]] = []
         self.links: list[Link] = []
+        self.forwarded_bytes = 0
+        """The payload bytes of all live messages to subscribers."""
         self.other: Broker | None = None
         """The broker at the other end of the bridge, while the bridge works."""
 
@@ -100,6 +102,7 @@ class Broker:
             del self.retained[topic]
         for link in self.links:
             if topic in link.subscriptions:
+                self.forwarded_bytes += len(payload)
                 link.deliver(Received(topic, payload), can_be_late=True)
         if self.other and not came_over_bridge:
             self.world.after(0.05, self._cross, self.other, topic, payload)

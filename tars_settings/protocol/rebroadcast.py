@@ -1,0 +1,179 @@
+"""Rebroadcasts, which repair the broker at the other end of a bridge (PROTOCOL rules P6 to P9).
+
+When a bridge connects, its two brokers swap their retained messages. The older message can end up on a broker where no
+peer reads the topic, and the peers at the other broker see nothing wrong. They therefore publish a topic once more
+whenever a swap may have happened: after the topic changed, after they connected, and after a message was replayed.
+
+Every rebroadcast reaches all subscribers, so the fleet shares a rate limit for each topic. Its state is a *stamp* in
+the retained message, where even a peer without a local replica finds it. The stamp also distinguishes a new
+rebroadcast from a message that a bridge replays.
+"""
+
+import math
+from collections import defaultdict
+from dataclasses import dataclass, field
+from random import Random
+from typing import Annotated
+
+import msgspec
+from msgspec import Meta, Struct
+
+from tars_settings.limits import MAX_CONTENT_BYTES, MAX_JOURNAL_BYTES
+from tars_settings.protocol.events import Now, Received
+from tars_settings.protocol.lines import join_lines, parse_json
+from tars_settings.protocol.repair import Schedule
+from tars_settings.protocol.store import JournalStore
+
+CHANGE_DELAY_S = 20.0
+"""The delay before a changed topic is rebroadcast (P6)."""
+PRECAUTION_DELAY_S = 45.0
+"""The delay after connecting or after a replay (P7). One rebroadcast serves all peers that reconnect meanwhile."""
+ECHO_S = 10.0
+"""How long further copies of a message count as duplicates from the broker, not as replays by a bridge."""
+BURST = 5
+"""How many rebroadcasts of a topic the rate limit allows without a pause (P9)."""
+EARLY_REBROADCASTS = 10
+EARLY_INTERVAL_S = 600
+"""The interval between the first rebroadcasts after a change, which a broker may not have written to disk yet."""
+INTERVAL_S = 3600
+MAX_REMEMBERED_STAMPS = 8
+MAX_STAMP_BYTES = 200
+
+_Number = Annotated[int, Meta(ge=0, lt=2**53)]
+
+
+class Stamp(Struct, frozen=True):
+    """The last line of a rebroadcast (P8). It is not a signed line, so readers of all versions skip it."""
+
+    count: _Number = msgspec.field(name="rebroadcast")
+    """The number of rebroadcasts since the topic changed, up to `EARLY_REBROADCASTS`."""
+    next: _Number
+    """The Unix timestamp from which the rate limit allows the next rebroadcast."""
+    id: _Number
+    """A random number that distinguishes concurrent rebroadcasts."""
+
+    def wait_s(self, unix_s: float) -> float:
+        """Return the time until the next rebroadcast is allowed. A wait that only clock skew explains is ignored."""
+        wait_s = self.next - unix_s
+        return wait_s if 0 < wait_s <= _interval_s(self.count) else 0.0
+
+    def advance(self, unix_s: float, random: Random) -> "Stamp":
+        """Return the stamp of the next rebroadcast."""
+        count = min(self.count + 1, EARLY_REBROADCASTS)
+        now, interval_s = int(unix_s), _interval_s(count)
+        start = max(min(self.next, now), now - (BURST - 1) * interval_s)
+        return Stamp(count, max(0, start + interval_s), random.getrandbits(24))
+
+
+_UNSTAMPED = Stamp(0, 0, 0)
+
+
+def _interval_s(count: int) -> int:
+    return EARLY_INTERVAL_S if count < EARLY_REBROADCASTS else INTERVAL_S
+
+
+@dataclass
+class _Topic:
+    """What a peer remembers about the rebroadcasts of one topic."""
+
+    stamp: Stamp = _UNSTAMPED
+    """The state of the rate limit."""
+    seen: dict[Stamp, float] = field(default_factory=dict)
+    """When each of the latest stamps first arrived, on the monotonic clock."""
+    has_changed: bool = False
+    """Whether the scheduled rebroadcast follows a change, which exempts it from the rate limit."""
+    has_answered_unstamped: bool = False
+    """Whether a message without a stamp has caused a rebroadcast since the last stamp arrived."""
+    sent_bytes: float = math.inf
+    """The size of this peer's last rebroadcast, if it had a stamp."""
+    max_bytes: float = MAX_JOURNAL_BYTES
+    """The size above which the stamp is omitted."""
+    lacks_room: bool = False
+    """Whether this peer's last rebroadcast omitted the stamp."""
+
+
+class Rebroadcasts:
+    """Decides when a peer publishes a topic that its own broker already retains."""
+
+    def __init__(self, random: Random) -> None:
+        self._random = random
+        self._schedule = Schedule(random)
+        self._topics: defaultdict[str, _Topic] = defaultdict(_Topic)
+
+    @property
+    def next_s(self) -> float:
+        """When the next rebroadcast is due."""
+        return self._schedule.next_s
+
+    def on_changed(self, topic: str, now_s: float) -> None:
+        """Schedule the rebroadcast of a topic that changed while the peer was connected (P6)."""
+        state = self._topics[topic]
+        state.has_changed, state.lacks_room = True, False
+        self._schedule.cancel(topic)
+        self._schedule.plan(topic, now_s, CHANGE_DELAY_S)
+
+    def on_connected(self, store: JournalStore, now_s: float) -> None:
+        """Schedule a rebroadcast of every topic, because the broker may have restarted with old messages (P7)."""
+        self._schedule.take_due(now_s)  # After an outage, these would be due on all peers at the same moment.
+        for topic in filter(store.lines, (store.topics.trust, *store.journal_topics())):
+            self._schedule.plan(topic, now_s, PRECAUTION_DELAY_S)
+
+    def on_received(self, message: Received, store: JournalStore, now_s: float) -> None:
+        """Read a message's stamp. Another peer's rebroadcast cancels ours, and a replay schedules one (P7)."""
+        topic = message.topic
+        is_replicated = topic == store.topics.trust or topic in store.journal_topics()
+        if not (is_replicated and (content := store.cipher.decrypt(topic, message.payload))):
+            return
+        state = self._topics[topic]
+        last_line = content[-MAX_STAMP_BYTES:].rpartition(b"\n")[2]
+        stamp = parse_json(last_line, Stamp)
+        first_seen_s = state.seen.get(stamp) if stamp else None
+        if stamp:
+            state.stamp, state.has_answered_unstamped = stamp, False
+            state.seen.setdefault(stamp, now_s)
+            if len(state.seen) > MAX_REMEMBERED_STAMPS:
+                del state.seen[next(iter(state.seen))]
+        elif not state.lacks_room:
+            state.stamp = _UNSTAMPED
+        if message.retained:
+            return
+        if first_seen_s is not None:
+            if now_s > first_seen_s + ECHO_S:
+                self._schedule.plan(topic, now_s, PRECAUTION_DELAY_S)
+        elif topic in self._schedule.topics:
+            self._schedule.cancel(topic, now_s)
+            state.has_changed &= topic in self._schedule.topics
+        elif not (stamp or state.has_answered_unstamped or state.lacks_room):
+            # This may be a replay or a rebroadcast. Answering only once keeps peers from answering each other forever.
+            state.has_answered_unstamped = True
+            self._schedule.plan(topic, now_s, PRECAUTION_DELAY_S)
+
+    def on_denied(self, topic: str, now_s: float) -> None:
+        """Retry a denied rebroadcast without its stamp, which may have exceeded the broker's size limit."""
+        state = self._topics.get(topic)
+        if state and state.sent_bytes <= state.max_bytes:
+            state.max_bytes = state.sent_bytes - MAX_STAMP_BYTES
+            self.on_changed(topic, now_s)
+
+    def take_due(self, now: Now) -> list[str]:
+        """Remove and return the topics to rebroadcast now. Those that the rate limit holds back are rescheduled."""
+        due = []
+        for topic in self._schedule.take_due(now.s):
+            state = self._topics[topic]
+            if not state.has_changed and (wait_s := state.stamp.wait_s(now.unix_s)):
+                # From the moment that the limit allows a rebroadcast, another peer's cancels this one.
+                self._schedule.plan(topic, now.s + wait_s - PRECAUTION_DELAY_S / 2, PRECAUTION_DELAY_S)
+            else:
+                state.has_changed = False
+                due.append(topic)
+        return due
+
+    def create_payload(self, topic: str, store: JournalStore, now: Now) -> bytes:
+        """Return the message that rebroadcasts a topic, and count it towards the rate limit."""
+        state = self._topics[topic]
+        state.stamp = state.stamp.advance(now.unix_s, self._random)
+        content = join_lines(store.lines(topic)) + b"\n" + msgspec.json.encode(state.stamp)
+        payload = store.cipher.encrypt(topic, content)
+        state.lacks_room = len(payload) > state.max_bytes or len(content) > MAX_CONTENT_BYTES
+        state.sent_bytes = math.inf if state.lacks_room else len(payload)
+        return store.payload(topic) if state.lacks_room else payload

@@ -1,0 +1,69 @@
+"""Two bridged mosquitto instances reconverge after a power loss at one site."""
+
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from tars_settings import Settings, join
+from tests.support.brokers import Mosquitto
+from tests.support.fleets import BrokerFleet
+from tests.support.runtimes import SetRuntime
+from tests.support.waiting import wait_until
+
+JOURNALS = "system/config/robot/+"
+
+
+class RobotSettings(Settings, service="robot"):
+    speed: int = 0
+
+
+@dataclass
+class SkippingClock:
+    """The real clock, plus the time that a test has skipped."""
+
+    skipped_s: float = 0.0
+
+    def time(self) -> float:
+        return time.time() + self.skipped_s
+
+    def monotonic(self) -> float:
+        return time.monotonic() + self.skipped_s
+
+
+def test_the_office_recovers_from_a_power_loss_at_a_bridged_site(
+    broker: Mosquitto, fleet: BrokerFleet, set_runtime: SetRuntime, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    office, clock = broker, SkippingClock()
+    bridge = ["connection office", f"address 127.0.0.1:{office.port}", "topic system/config/# both 1"]
+    with Mosquitto(options=bridge) as site:
+
+        def push(speed: int) -> dict[str, bytes]:
+            with fleet.operator() as operator:
+                operator.push("robot", {"speed": speed}, force=True)
+            wait_until(lambda: site.retained(JOURNALS) == office.retained(JOURNALS))
+            return office.retained(JOURNALS)
+
+        monkeypatch.setenv("TARS_SETTINGS_BROKER", site.url)
+        set_runtime(site.url, clock=clock)
+        old = push(1)
+        site.save()
+        new = push(2)
+        with join(RobotSettings) as live:
+            wait_until(lambda: live.current.speed == 2)
+            site.kill()
+        site.start()
+        wait_until(lambda: (office.retained(JOURNALS), site.retained(JOURNALS)) == (old, new))
+
+        with join(RobotSettings) as live:
+            wait_until(lambda: live.status.state == "ready")
+            clock.skipped_s = 100
+            live.set_problem("test", "wakes the worker, which then reads the clock")
+            wait_until(lambda: office.retained(JOURNALS) != old)
+
+    monkeypatch.setenv("TARS_SETTINGS_BROKER", office.url)
+    monkeypatch.setenv("TARS_SETTINGS_STATE_DIR", str(tmp_path / "new-host"))
+    with join(RobotSettings) as live:
+        assert live.wait_until_ready(30)
+        assert live.current.speed == 2
