@@ -254,10 +254,7 @@ class Peer:
             case Received() | OtherReceived() if self._session:
                 yield from self._receive(event, self._session, now)
             case PublishDenied(topic) if self._session:
-                self._rebroadcasts.on_denied(topic, now.s)
-                if not self._session.catch_up:
-                    # The next catch-up republishes the topic. The ACLs may have been fixed by then.
-                    self._session.next_catch_up_s = min(self._session.next_catch_up_s, now.s + RETRY_INTERVAL_S)
+                self._on_publish_denied(topic, self._session, now)
             case Written():
                 yield from self._write(event, now)
             case TakenBack():
@@ -269,6 +266,12 @@ class Peer:
                 self._start_catch_up(now, scopes, messages)
             case CatchUpRequested(topics):
                 self._start_catch_up(now, topics=topics)
+
+    def _on_publish_denied(self, topic: str, session: Session, now: Now) -> None:
+        self._rebroadcasts.on_denied(topic, now.s)
+        if not session.catch_up:
+            # The next catch-up republishes the topic. The ACLs may have been fixed by then.
+            session.next_catch_up_s = min(session.next_catch_up_s, now.s + RETRY_INTERVAL_S)
 
     def _on_subscribed(self, event: Subscribed, session: Session, now: Now) -> Iterator[Effect]:
         if session.catch_up:

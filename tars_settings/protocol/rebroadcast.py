@@ -85,11 +85,21 @@ class _Topic:
     has_answered_unstamped: bool = False
     """Whether a message without a stamp has caused a rebroadcast since the last stamp arrived."""
     sent_bytes: float = math.inf
-    """The size of this peer's last rebroadcast, if it had a stamp."""
+    """The size of this peer's last stamped rebroadcast, until the broker echoes it."""
     max_bytes: float = MAX_JOURNAL_BYTES
     """The size above which the stamp is omitted."""
     lacks_room: bool = False
     """Whether this peer's last rebroadcast omitted the stamp."""
+
+    def record(self, stamp: Stamp | None, now_s: float) -> None:
+        """Adopt the stamp of the latest message. A message without one resets the rate limit."""
+        if stamp:
+            self.stamp, self.has_answered_unstamped = stamp, False
+            self.seen.setdefault(stamp, now_s)
+            if len(self.seen) > MAX_REMEMBERED_STAMPS:
+                del self.seen[next(iter(self.seen))]
+        elif not self.lacks_room:
+            self.stamp = _UNSTAMPED
 
 
 class Rebroadcasts:
@@ -128,15 +138,11 @@ class Rebroadcasts:
         last_line = content[-MAX_STAMP_BYTES:].rpartition(b"\n")[2]
         stamp = parse_json(last_line, Stamp)
         first_seen_s = state.seen.get(stamp) if stamp else None
-        if stamp:
-            state.stamp, state.has_answered_unstamped = stamp, False
-            state.seen.setdefault(stamp, now_s)
-            if len(state.seen) > MAX_REMEMBERED_STAMPS:
-                del state.seen[next(iter(state.seen))]
-        elif not state.lacks_room:
-            state.stamp = _UNSTAMPED
+        state.record(stamp, now_s)
         if message.retained:
             return
+        if len(message.payload) == state.sent_bytes:
+            state.sent_bytes = math.inf
         if first_seen_s is not None:
             if now_s > first_seen_s + ECHO_S:
                 self._schedule.plan(topic, now_s, PRECAUTION_DELAY_S)

@@ -12,7 +12,17 @@ from unittest.mock import patch
 import pytest
 from msgspec.structs import replace
 
-from tars_settings.protocol import catchup, journal, journal_writer, lines, peer, rebroadcast, store, takeover, temporary
+from tars_settings.protocol import (
+    catchup,
+    journal,
+    journal_writer,
+    lines,
+    peer,
+    rebroadcast,
+    store,
+    takeover,
+    temporary,
+)
 from tars_settings.protocol import compaction as pruning
 from tars_settings.protocol import merge as merging
 from tars_settings.protocol.compaction import Entry
