@@ -127,9 +127,9 @@ def _shadowing_notes(snapshot: FleetSnapshot, result: PushResult, changes: Chang
 def report(result: PushResult, *notes: str, answers: Iterable[Note] | None = None) -> Result:
     """Report which workers applied a push, and why the rest did not. *answers* replaces the result's notes."""
     advice = list(result.warnings)
-    if not result.online:
+    if not (result.online or result.replaced):
         advice.append("If workers are running, run `tars-settings doctor` to find out why they are not reporting.")
-    if not (result.is_ok or result.replaced or result.is_final):
+    if not (result.is_ok or result.replaced or result.overwritten or result.is_final):
         advice.append(f"To roll back, run: tars-settings rollback {result.scope} {result.epoch}")
     text: list[str | Table] = [
         f"Nothing to push: {result.scope} already has these values from revision {result.epoch}, and {result.summary}."

@@ -364,6 +364,7 @@ class Client:
                 self._disconnect(error, is_unreachable=False)
         with self.signal.lock:
             effects = self.peer.handle(event, self.runtime.now())
+            self._handler.observe(event)
         self._execute(effects)
 
     def _execute(self, effects: Iterable[Effect]) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable
 from threading import Thread
 
 from tars_settings.connection.transport import Transport
-from tars_settings.protocol.events import Publish, Received, Subscribed
+from tars_settings.protocol.events import Event, Publish, Received, Subscribed
 
 RETRY_S = 60.0
 """The delay before retrying a denied subscription."""
@@ -47,6 +47,9 @@ class ClientHandler:
 
     def save(self) -> None:
         """Persist what this process needs to start offline. Raises StorageError."""
+
+    def observe(self, event: Event) -> None:
+        """Take note of an event that the peer has just handled. The client's lock is held, so do not block."""
 
     def receive(self, message: Received) -> None:
         """Handle a message that is not for the peer."""

@@ -4,6 +4,7 @@ import time
 from collections import deque
 from collections.abc import Collection, Iterable, Mapping
 from itertools import takewhile
+from weakref import WeakSet
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -16,7 +17,7 @@ from tars_settings.fleet.snapshot.index import WorkerIndex
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker as Worker  # A released import path.
 from tars_settings.protocol.crypto import ReplyKey
-from tars_settings.protocol.events import Publish, Received
+from tars_settings.protocol.events import Event, Publish, Received, Written
 from tars_settings.protocol.query import Answer, open_answer
 from tars_settings.protocol.status import hash_schema, parse_status
 from tars_settings.protocol.store import JournalStore
@@ -27,6 +28,8 @@ MAX_MESSAGES = 50_000
 MAX_SILENCE_S = 1_500
 """The age at which a report is stale. Workers report every ten minutes."""
 MAX_NAMES = 5
+MAX_RECORDED = 256
+"""Bounds the memory of a recording, since anyone can publish to a topic."""
 
 
 class Departure(Struct, frozen=True):
@@ -38,6 +41,16 @@ class Departure(Struct, frozen=True):
     """The worker with its last status before it left."""
     is_clean: bool
     """Whether the worker announced a clean exit. If so, its status covers every push that it received (H6)."""
+
+
+class Recording:
+    """The distinct payloads that arrive on one journal topic. The client's lock guards them."""
+
+    def __init__(self, topic: str) -> None:
+        self.topic = topic
+        self.payloads: set[bytes] = set()
+        self.is_written = False
+        """Whether the peer has processed this host's own write to the topic."""
 
 
 class Observer(ClientHandler):
@@ -69,6 +82,8 @@ class Observer(ClientHandler):
         self._departures: deque[Departure] = deque(maxlen=MAX_MESSAGES)
         self._clock_skews_s: dict[str, float] = {}
         """How far each worker's clock is ahead of this host's, measured from live reports."""
+        self.recordings = WeakSet[Recording]()
+        """The recordings in progress. The client's lock guards the set."""
 
     def _now(self) -> float:
         return self.client.runtime.clock.time()
@@ -129,6 +144,15 @@ class Observer(ClientHandler):
     def optional_topics(self) -> Collection[str]:
         """Return the topic for query responses to this process."""
         return (self._topics.answer("+", self.reply_key.address),)
+
+    def observe(self, event: Event) -> None:
+        """Add an event to the recordings of its topic."""
+        if isinstance(event, Received | Written):
+            for recording in (it for it in self.recordings if it.topic == event.topic):
+                if isinstance(event, Written):
+                    recording.is_written = True
+                elif len(recording.payloads) < MAX_RECORDED:
+                    recording.payloads.add(event.payload)
 
     def receive(self, message: Received) -> None:
         """Record a query response, a status, a schema, or the existence of a scope."""

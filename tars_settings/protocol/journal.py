@@ -49,6 +49,10 @@ class Delta(Struct, frozen=True, omit_defaults=True, dict=True):
     """The epoch of the last push that the writer had seen, or 0 if that is `epoch - 1`."""
     order: Count = 0
     """The sort key across scopes, in milliseconds, or 0 if the timestamp already gives the right order (W8)."""
+    merged: tuple[Count, ...] = ()
+    """The epochs of the late pushes that the writer had seen (W9)."""
+    nonce: str = ""
+    """A random string that keeps a compare-and-swap distinct from an identical one on another host (W6)."""
 
     @property
     def pushed_at(self) -> int:

@@ -136,6 +136,8 @@ class PushAnswer(PushResult, frozen=True):
     """The keys that a newer push has overwritten. The values are omitted because they may be secret."""
     ended: tuple[str, ...] = ()  # type: ignore[assignment]
     """The keys whose temporary overrides this push cancelled."""
+    overwritten: tuple[str, ...] = ()  # type: ignore[assignment]
+    """The keys of a concurrent push that this push superseded, despite `expect_epoch` or `seen_epoch`."""
     is_ok: bool = False
     summary: str = ""
     answers: tuple[NoteGroup, ...] = ()

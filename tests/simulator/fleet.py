@@ -19,9 +19,11 @@ from tars_settings.protocol.journal import Delta, JournalBody, encode_delta
 from tars_settings.protocol.journal_writer import sign_journal
 from tars_settings.protocol.lines import Line, sign_line
 from tars_settings.protocol.names import scopes_above
+from tars_settings.protocol.revisions import place_after
 from tars_settings.protocol.takeover import NO_TAKEOVER, Takeover, take_over
 from tars_settings.protocol.trust import Trust, TrustDocument, Writer, encode_document
 from tests.simulator.order import DAY_S, Order
+from tests.simulator.swaps import Swap
 from tests.simulator.world import SERVICE, START_UNIX_S, TOPICS, Broker, Host, Task, World
 
 ROOTS = {signer.public_key: signer for signer in (Signer(bytes([i]) * 32) for i in range(1, 5))}
@@ -77,6 +79,7 @@ class Fleet:
         self, world: World, brokers: int = 1, workers: int = 2, signers: Sequence[Signer] = (OPS,), age_s: int = DAY_S
     ) -> None:
         self.world, self.order = world, Order(age_s)
+        self.swaps: list[Swap] = []
         self.brokers = [Broker(world, name) for name in "AB"[:brokers]]
         instances = [f"pi-{i}" for i in range(1, workers + 1)]
         self.scopes = ("_all", SERVICE, *(f"{SERVICE}@{instance}" for instance in instances))
@@ -108,10 +111,13 @@ class Fleet:
         delta = replace(
             delta, epoch=epoch or next_epoch(journals, writer_id, delta.keys, delta.at, host.peer.store.trust.document)
         )
+        delta = delta if epoch else place_after(journals, delta)
         if not (epoch or host.clock_error_s):
             self.order.record(delta, journals)
+        swap = Swap(host, scope, writer_id, delta)
         if (yield from self._write(host, scope, [delta])):
             self.world.log("stored:", delta)
+            self.swaps.append(swap.finish())
             on_stored(delta)
 
     def _write(self, host: Host, scope: str, deltas: Sequence[Delta], takeover: Takeover = NO_TAKEOVER) -> Answer:

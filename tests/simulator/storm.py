@@ -30,6 +30,7 @@ from tests.simulator.fleet import (
     without,
 )
 from tests.simulator.order import FLEET_AGES_S
+from tests.simulator.swaps import find_lost_update
 from tests.simulator.world import SERVICE, START_UNIX_S, TOPICS, Broker, Host, World, break_bridge, build_bridge
 
 KEYS = ("a", "b", "b.c", "b.d", "b.x-y", "e")
@@ -72,7 +73,7 @@ class Storm:
     def __init__(self, seed: int, trace: bool = False, fleet_type: Callable[..., Fleet] = Fleet) -> None:
         self.world = World(seed, trace)
         self.random = self.world.random
-        signers = (OPS, *self.random.choices((OPS, COLLEAGUE, LEAVER), k=self.random.randint(1, 3)))
+        signers = (OPS, OPS, *self.random.choices((OPS, COLLEAGUE, LEAVER), k=self.random.randint(1, 2)))
         age_s = FLEET_AGES_S[seed // 10 % len(FLEET_AGES_S)]  # The last digit selects the kind of storm.
         self.fleet = fleet_type(self.world, self.random.randint(1, 2), self.random.randint(2, 3), signers, age_s)
         self.has_first_release = FIRST_RELEASE in self.fleet.earlier_releases
@@ -324,6 +325,11 @@ class Storm:
         for push in self.pushes:
             self._check_push(push, trust.document)
         self._check_order(trust.document)
+        self.check_swaps()
+
+    def check_swaps(self) -> None:
+        if problem := find_lost_update(self.fleet.swaps):
+            raise BrokenPromiseError(problem)
 
     def _check_order(self, document: TrustDocument | None) -> None:
         """Check that of two permanent pushes of a key, the later one wins, whatever was lost between them (W1)."""
@@ -443,6 +449,7 @@ class Rush(Storm):
                 self._wait(5)
                 self.check_moment()
         self._wait(STORM_S)
+        self.check_swaps()
         self.check_that_a_writer_can_leave()
         self.check_that_each_scope_can_be_changed()
 

@@ -198,6 +198,7 @@ class Host:
         self.world, self.broker, self.name = world, broker, name
         self.fleet_key, self.scopes = fleet_key, scopes
         self.disk: dict[str, bytes] = {}
+        self.events: list[Event] = []
         self.older_disks: list[dict[str, bytes]] = []
         """What the disk contained before each of the last saves."""
         self.clock_error_s = 0.0
@@ -256,6 +257,7 @@ class Host:
         if self.peer is None:
             return
         self.world.log(self.name, "<", event)
+        self.events.append(event)
         must_update = False
         for effect in self.peer.handle(event, self.now):
             self.world.log(self.name, ">", effect)

@@ -25,6 +25,7 @@ from tars_settings.cli.output import UNCHANGED, Result, confirm, is_interactive,
 from tars_settings.cli.pushing import preflight, preview, push_and_wait
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.push.conflicts import check_expected
 from tars_settings.fleet.snapshot.diff import diff_values
 from tars_settings.protocol.names import ALL, KeySet
 from tars_settings.protocol.temporary import CANCEL_TTL_S
@@ -112,6 +113,7 @@ def push(
         for key in [key for key, value in values.items() if isinstance(value, str) and value.lower() == "null"]:
             warn(f"{key} is set to the string '{values[key]}'. For a null value, use {key}:=null")
         if dry_run:
+            check_expected(fleet.snapshot(service).pushes, service, expect_epoch)
             if is_rollout:
                 from tars_settings.fleet.rollout import Rollout  # Rarely needed, so imported lazily.
 

@@ -8,9 +8,9 @@ from tars_settings.fleet.history.archive import JournalArchive
 from tars_settings.fleet.history.inversions import find_order_problems
 from tars_settings.fleet.history.log import PastPush, add_revoked, find_gaps, list_pushes
 from tars_settings.fleet.history.roster import Roster
-from tars_settings.protocol.epochs import last_epoch
 from tars_settings.protocol.journal import Journal
 from tars_settings.protocol.merge import Assignment, Period
+from tars_settings.protocol.revisions import current_revision
 from tars_settings.protocol.store import JournalStore
 from tars_settings.storage.replica import Replica
 
@@ -36,6 +36,7 @@ class Journals:
         self._local = local
         self._followed = local.log.followed or store
         self._histories: dict[object, list[PastPush]] = {}
+        self._revisions: dict[str, int] = {}
 
     def assignments(self, scopes: Iterable[str]) -> list[Assignment]:
         """Return the unexpired assignments of the given scopes, in scope order."""
@@ -43,7 +44,9 @@ class Journals:
 
     def last_epoch(self, scope: str) -> int:
         """Return the latest revision of a scope, or 0 if nothing was pushed to it."""
-        return last_epoch(self.store.journals(scope))
+        if scope not in self._revisions:
+            self._revisions[scope] = current_revision(self.store.journals(scope))
+        return self._revisions[scope]
 
     def history(self, scope: str, names: Mapping[str, str] | None = None) -> list[PastPush]:
         """Return up to a year of the pushes to a scope that this host has seen, newest first.

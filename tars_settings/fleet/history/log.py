@@ -22,6 +22,7 @@ from tars_settings.protocol.merge import (
 from tars_settings.protocol.reasons import is_canary, rolled_back_since
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import ends_at
+from tars_settings.protocol.twins import Twins
 from tars_settings.text import has_words, to_text
 
 CANARY_MARGIN_S = 300
@@ -85,8 +86,9 @@ def list_assignments(store: JournalStore, scope: str, past: Iterable[Journal] = 
 
     *past* are journals that the store no longer has.
     """
-    journals = [*store.journals(scope), *(journal for journal in past if journal.writer_id in store.trust.writers)]
-    found = find_assignments(scope, journals, store.trust.writers, ())
+    current, past = store.journals(scope), [journal for journal in past if journal.writer_id in store.trust.writers]
+    found = find_assignments(scope, [*current, *past], store.trust.writers, (), Twins(current, past))
+    found.sort(key=attrgetter("epoch", "writer_id", "twin"))
     # Journals overlap, and compaction can leave a different part of a push in each.
     pushes: dict[PushId, dict[str, Assignment]] = {}
     for assignment in found:

@@ -47,19 +47,28 @@ class RollbackPlanner:
         if to is not None:
             return self._restore(to)
         last = pushes[0]
-        if last.is_rollback and epoch in (None, undone_epoch(last.reason)):
+        if last.is_rollback and epoch in (None, undone_epoch(last.reason)) and not self._has_other_push(epoch, last):
             return Changes(last.values, last.unset, last.reason, last.for_s)  # Makes a repeated rollback idempotent.
-        return self._undo(_first_repetition(pushes).epoch if epoch is None else epoch)
+        if epoch is not None:
+            return self._undo(epoch)
+        return self._undo(_first_repetition(pushes).epoch, only_last=True)
 
-    def _undo(self, epoch: int) -> Changes:
-        """Undo one push. Keys that a later push has set to another value keep that value."""
+    def _has_other_push(self, epoch: int | None, rollback: PastPush) -> bool:
+        """Return whether a revision has concurrent pushes with values that a rollback has left in effect."""
+        pushes = {assignment.push for assignment in self.assignments if assignment.epoch == epoch}
+        left = (a for a in effective(self.assignments) if a.epoch == epoch and not a.for_s)
+        return len(pushes) > 1 and any(a.key not in (*rollback.values, *rollback.unset) for a in left)
+
+    def _undo(self, epoch: int, *, only_last: bool = False) -> Changes:
+        """Undo the pushes with a revision, or only the last one. Keys that a later push changed keep their value."""
         self._require_listed(epoch)
         renamed = rename(self.assignments, self.aliases)
         push = [assignment for assignment in renamed if assignment.epoch == epoch]
         if not push:
             raise PushError(f"revision {epoch} of {self.scope} has no effect, because its operator was removed")
-        assignments = list(_without_repetitions(renamed, push))
-        current = [assignment for assignment in effective(assignments) if assignment.epoch == epoch]
+        undone = {assignment.push for assignment in (push[-1:] if only_last else push)}
+        assignments = list(_without_repetitions(renamed, [a for a in push if a.push in undone]))
+        current = [assignment for assignment in effective(assignments) if assignment.push in undone]
         if not current:
             raise PushError(f"later pushes have replaced all values of revision {epoch} of {self.scope}")
         if current[0].for_s and ends_at(current[0]) < self.now_unix_s:
@@ -67,7 +76,7 @@ class RollbackPlanner:
         if current[0].for_s:
             return self._as_pushed(Changes(*split_assignments(current), undo_marker(epoch), CANCEL_TTL_S), epoch)
         self._require_complete(epoch - 1, f"before revision {epoch}")
-        others = [assignment for assignment in assignments if assignment.epoch != epoch]
+        others = [assignment for assignment in assignments if assignment.push not in undone]
         changes = changes_to_restore(others, {assignment.key for assignment in current}, undo_marker(epoch))
         return self._as_pushed(changes, epoch)
 

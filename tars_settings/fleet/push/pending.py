@@ -1,14 +1,15 @@
 """Tracking a push from its publication until the workers have acknowledged it."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 
 from msgspec.structs import replace
 
 from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.history.rollback import changes_to_restore
-from tars_settings.fleet.observer import Observer
+from tars_settings.fleet.observer import Observer, Recording
+from tars_settings.fleet.push.conflicts import Rivals, find_rivals
 from tars_settings.fleet.push.result import PushResult, classify_acks
 from tars_settings.fleet.push.signing import write_journal
 from tars_settings.fleet.snapshot.notes import Note
@@ -16,11 +17,11 @@ from tars_settings.fleet.snapshot.workers import has_received
 from tars_settings.limits import MAX_JOURNAL_BYTES
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.epochs import next_epoch
-from tars_settings.protocol.journal import Delta
+from tars_settings.protocol.journal import Delta, Journal
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import undo_marker
 from tars_settings.protocol.status import is_frozen
+from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 
 REPUBLISH_AFTER_S = 3.0
@@ -37,19 +38,33 @@ class PendingPush:
         self._writer_id = signer.key_id
         self._scope = scope
         self._delta = delta
-        self._keys = KeySet(delta.keys)
         self._topic = observer.store.topics.journal(scope, signer.key_id)
         self._previous: bytes | None = None
         """The topic's previous message, or None if this object did not publish the push."""
         self._start_s = time.monotonic() - age_s
         self._ttl_end_s = self._client.runtime.clock.monotonic() - age_s + delta.for_s
+        self._recording: Recording | None = None
+        self._received: dict[bytes, list[Journal]] = {}
+        """The journals in each recorded payload."""
+        self._known: Collection[Assignment] = ()
+        self._is_conditional = False
+        self._rivals: tuple[object, Rivals] = None, Rivals((), (), ())
+        """The latest result of `_find_rivals`, after its input. Acknowledgements change far more often."""
 
-    def publish(self) -> None:
+    @property
+    def keys(self) -> tuple[str, ...]:
+        """The keys that the push sets or unsets."""
+        return self._delta.keys
+
+    def publish(self, known: Collection[Assignment], recording: Recording, *, is_conditional: bool) -> None:
         """Publish the delta, and wait briefly for the broker to store it.
+
+        *known* are the assignments from which its epoch was chosen, and *recording* started before they were read.
 
         Raises PushError if nothing was published. It is also raised, after a rollback, if another host pushed
         concurrently with the same writer key and the two journals do not fit in one message (W5).
         """
+        self._known, self._recording, self._is_conditional = known, recording, is_conditional
         self._previous = write_journal(self._observer, self._signer, self._scope, [self._delta])
         self._client.signal.wait(lambda: self._is_message_too_large() or self.result().is_stored, REPUBLISH_AFTER_S)
         if self._is_message_too_large():
@@ -82,7 +97,7 @@ class PendingPush:
         trust, now = store.trust.document, self._client.runtime.revision_time()
         epoch = next_epoch(store.journals(self._scope), self._writer_id, delta.keys, now, trust)
         reason = undo_marker(delta.epoch)
-        back = replace(delta, epoch=epoch, reason=reason)
+        back = replace(delta, epoch=epoch, reason=reason, nonce="")
         if delta.for_s:
             back = replace(back, at=0, for_s=CANCEL_TTL_S, time=delta.at)
         else:
@@ -105,6 +120,14 @@ class PendingPush:
 
         Raises BrokerError if the push may be in effect although the broker has not confirmed it.
         """
+        try:
+            return self._wait(timeout_s, on_progress)
+        finally:
+            with self._client.signal.lock:
+                if self._recording:
+                    self._observer.recordings.discard(self._recording)
+
+    def _wait(self, timeout_s: float, on_progress: Callable[[PushResult], object]) -> PushResult:
         start_s = time.monotonic()
         result = self._report_progress(min(start_s + REPUBLISH_AFTER_S, start_s + timeout_s), on_progress)
         if not result.is_complete and timeout_s > REPUBLISH_AFTER_S:
@@ -144,6 +167,7 @@ class PendingPush:
         """Return the current result, without waiting for the network."""
         with self._client.signal.lock:
             is_on_broker, snapshot = self._client.peer.is_stored(self._topic), self._observer.snapshot()
+            rivals = self._find_rivals(snapshot.pushes.store)
         store, workers = snapshot.pushes.store, snapshot.workers(self._scope)
         journals = [journal for journal in store.journals(self._scope) if self._delta in journal.deltas]
         is_early = time.monotonic() < self._start_s + REPUBLISH_AFTER_S
@@ -167,41 +191,47 @@ class PendingPush:
             if journals and has_received(worker, journals) and known.issuperset(worker.status.journals)
         ]
         names = {worker.name for worker in answered}
-        assignments = [a for a in store.assignments([self._scope]) if a.epoch >= self._delta.epoch]
-        # The topic still holds its previous message until the client has processed the push.
-        is_lost = not journals and store.payload(self._topic) != self._previous
-        replaced = tuple(a for a in assignments if self._is_replacement(a, is_lost=is_lost))
         late = [
             Note(worker.name, "refused", message="the values have already expired according to its clock")
             for worker in answered
             if self._expired_early(worker.status.at)
         ]
         absent = offline - left - names
+        acks = classify_acks(answered, self._scope, self._delta, late)
+        if rivals.replaced:  # An acknowledgement proves only that the worker holds the journal.
+            acks["applied"] = ()
         return PushResult(
             self._scope,
             self._delta.epoch,
-            is_stored=is_on_broker and bool(journals or replaced),
+            is_stored=is_on_broker and bool(journals or rivals.replaced),
             # A push that is in no journal was superseded entirely, so no worker will acknowledge it.
             waiting=tuple(worker.name for worker in online if journals and worker.name not in names),
             offline=tuple(sorted(absent)),
             frozen=tuple(sorted(w.name for w in workers if w.name in absent and is_frozen(w.status))),
             left=tuple(sorted(left)),
-            replaced=replaced,
-            conflicts=tuple(dict.fromkeys(a.writer for a in assignments if self._is_conflict(a))),
+            replaced=rivals.replaced,
+            overwritten=rivals.overwritten,
+            conflicts=rivals.conflicts,
             is_final=any(journal.complete_since >= self._delta.epoch for journal in journals),
-            **classify_acks(answered, self._scope, self._delta, late),
+            **acks,
         )
+
+    def _find_rivals(self, store: JournalStore) -> Rivals:
+        """Return the pushes that compete with this one. The caller holds the client's lock."""
+        recording = self._recording
+        if recording and not recording.is_written:  # The store does not contain the push yet.
+            return Rivals((), (), ())
+        for payload in recording.payloads - self._received.keys() if recording else ():
+            content = store.cipher.decrypt(self._topic, payload)
+            self._received[payload] = store.parse_journals(self._topic, content or b"")
+        if self._rivals[0] != (state := (store, len(self._received))):
+            received = [journal for journals in self._received.values() for journal in journals]
+            push = self._scope, self._writer_id, self._delta
+            self._rivals = state, find_rivals(store, *push, received, self._known, is_conditional=self._is_conditional)
+        return self._rivals[1]
 
     def _expired_early(self, worker_at: int) -> bool:
         """Return whether the TTL has expired by a worker's clock but not by this host's."""
         delta = self._delta
         is_expired_here = delta.for_s <= CANCEL_TTL_S or self._client.runtime.clock.monotonic() >= self._ttl_end_s
         return not is_expired_here and worker_at >= delta.at + delta.for_s
-
-    def _is_conflict(self, assignment: Assignment) -> bool:
-        return assignment.epoch == self._delta.epoch and assignment.writer_id != self._writer_id
-
-    def _is_replacement(self, assignment: Assignment, *, is_lost: bool) -> bool:
-        age, own_age = (assignment.epoch, assignment.writer_id), (self._delta.epoch, self._writer_id)
-        # A lost push was superseded by a concurrent one from another host with the same writer key.
-        return (age > own_age or (is_lost and age == own_age)) and self._keys.has_below(assignment.key)

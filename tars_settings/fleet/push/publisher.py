@@ -1,37 +1,37 @@
 """Serializing pushes. A push needs the next revision, so it must first see all earlier pushes to its scope (W1)."""
 
 import math
+import secrets
 import time
-from collections import defaultdict
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 
 import msgspec
-from msgspec import UNSET
 from msgspec.structs import replace
 
 from tars_settings.config import FleetConfig
-from tars_settings.errors import BrokerError, ConfigurationError, ConflictError, StorageError
-from tars_settings.fleet.observer import Observer
+from tars_settings.errors import BrokerError, ConfigurationError, StorageError
+from tars_settings.fleet.observer import Observer, Recording
+from tars_settings.fleet.push.conflicts import check_expected, check_seen
 from tars_settings.fleet.push.pending import PendingPush
 from tars_settings.fleet.push.result import PushResult
 from tars_settings.protocol.crypto import Signer
-from tars_settings.protocol.epochs import UNSEEN_PUSHES, last_epoch, next_epoch, next_order
+from tars_settings.protocol.epochs import UNSEEN_PUSHES, next_epoch, next_order
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.journal_writer import REVISION_KEY
-from tars_settings.protocol.merge import Assignment, effective
-from tars_settings.protocol.names import KeySet
+from tars_settings.protocol.revisions import place_after
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.storage.locks import exclusive
 from tars_settings.storage.private_files import write_private_file
-from tars_settings.text import author
 
 TIMEOUT_S = 10.0
 LATE_FACTOR = 10
 """How long to wait for a late retained message, as a multiple of the catch-up's duration."""
 MAX_LATE_S = 2.0
+MAX_RECENT = 16
+NONCE_BYTES = 6
 
 OnProgress = Callable[[PushResult], object]
 
@@ -51,6 +51,8 @@ class Publisher:
         """
         self._complete_s = math.inf
         """The monotonic time by which all messages that were retained at startup have arrived."""
+        self.recent: dict[tuple[str, int], PendingPush] = {}
+        """This session's latest pushes by scope and revision. Another host can have used the same revision."""
 
     def start(self) -> None:
         """Catch up with the broker, and immediately republish whatever it has lost.
@@ -96,8 +98,14 @@ class Publisher:
         """
         with exclusive(self._lock_path, TIMEOUT_S):
             self._read_earlier_pushes(scope, signer.key_id)
-            self._check_preconditions(scope, delta, expect_epoch, seen_epoch)
-            store = self._observer.store
+            recording = Recording(self._observer.store.topics.journal(scope, signer.key_id))
+            # The checks and the epoch use one view. Whatever arrives after it counts as concurrent.
+            with self._client.signal.lock:
+                self._observer.recordings.add(recording)
+                pushes = self._observer.snapshot().pushes
+            check_expected(pushes, scope, expect_epoch)
+            check_seen(pushes, scope, delta, seen_epoch)
+            store = pushes.store
             journals, topics = store.journals(scope), store.topics
             repaired = {topic for topic in self._repaired_topics if topic.startswith(topics.journal(scope, ""))}
             if not journals:  # A broker that lost the trust document may have lost this scope too.
@@ -111,12 +119,14 @@ class Publisher:
             )
             epoch += bool(repaired) * UNSEEN_PUSHES
             self._save_repaired_topics(self._repaired_topics - (repaired - {topics.trust}))
-            last_known = last_epoch(journals)
-            delta = replace(delta, epoch=epoch, after=last_known if last_known < epoch - 1 else 0)
+            nonce = "" if expect_epoch is None else secrets.token_urlsafe(NONCE_BYTES)
+            delta = place_after(journals, replace(delta, epoch=epoch, nonce=nonce))
             delta = replace(delta, order=next_order(store, scope, delta.pushed_at))
             push = PendingPush(self._observer, signer, scope, delta)
-            on_progress(PushResult(scope, epoch, is_stored=False))  # From here on, the push may take effect.
-            push.publish()
+            self.recent = dict([*self.recent.items(), ((scope, delta.epoch), push)][-MAX_RECENT:])
+            on_progress(PushResult(scope, delta.epoch, is_stored=False))  # From here on, the push may take effect.
+            is_conditional = expect_epoch is not None or seen_epoch is not None
+            push.publish(store.assignments([scope]), recording, is_conditional=is_conditional)
             return push, False
 
     def _read_earlier_pushes(self, scope: str, writer_id: str) -> None:
@@ -131,26 +141,6 @@ class Publisher:
         self._check_fleet_key()
         if denials := self._client.peer.denials(scope):
             raise BrokerError(f"nothing was pushed, because earlier pushes are unknown: {'; '.join(denials)}")
-
-    def _check_preconditions(self, scope: str, push: Delta, expect_epoch: int | None, seen_epoch: int | None) -> None:
-        """Raise ConflictError if the `expect_epoch` or `seen_epoch` precondition of `Fleet.push` fails."""
-        pushes = self._observer.snapshot().pushes
-        if expect_epoch not in (None, last := pushes.last_epoch(scope)):
-            raise ConflictError(
-                f"the latest revision of {scope} is {last}, not {expect_epoch}",
-                f"Review the changes with `tars-settings history {scope}`",
-                separator=". ",
-            )
-        if seen_epoch is None:
-            return
-        keys = KeySet(push.keys)
-        changes = defaultdict[str, list[str]](list)
-        for value in effective(pushes.assignments([scope])):
-            if value.epoch > seen_epoch and keys.overlaps(value.key) and not _is_same(value, push):
-                changes[author(value)].append(value.key)
-        if changes:
-            names = " and ".join(f"{name} has changed {', '.join(changed)}" for name, changed in changes.items())
-            raise ConflictError(f"{names} of {scope} since you loaded it. Nothing was pushed")
 
     def _catch_up(self, has_arrived: Callable[[], object], topics: Iterable[str] = ()) -> None:
         """Catch up on *topics* (default: all), then wait a grace period for *has_arrived* to become true.
@@ -167,11 +157,6 @@ class Publisher:
             raise ConfigurationError(problem)
 
 
-def _is_same(value: Assignment, push: Delta) -> bool:
-    """Return whether a push sets or unsets a key exactly as *value* already does."""
-    return value.key in push.keys and push.values.get(value.key, UNSET) == (UNSET if value.is_unset else value.value)
-
-
 def _find_duplicate(store: JournalStore, scope: str, writer_id: str, push: Delta) -> Delta | None:
     """Return the latest push to a scope if *push* repeats it and comes from the same writer.
 
@@ -179,12 +164,12 @@ def _find_duplicate(store: JournalStore, scope: str, writer_id: str, push: Delta
     """
     pushes = [
         (delta.epoch, journal.writer_id, delta)
-        for journal in store.journals(scope)
+        for journal in sorted(store.journals(scope), key=attrgetter("id"))
         for delta in journal.deltas
         if REVISION_KEY not in delta.keys
     ]
-    _, last_writer_id, last = max(pushes, key=itemgetter(0, 1), default=(0, "", push))
+    _, last_writer_id, last = max(reversed(pushes), key=itemgetter(0, 1), default=(0, "", push))
     same = {"epoch": last.epoch, "after": last.after, "at": last.at, "time": last.time, "order": last.order}
-    repetition = replace(push, reason=push.reason or last.reason, **same)
+    repetition = replace(push, reason=push.reason or last.reason, merged=last.merged, nonce=last.nonce, **same)
     is_same = last_writer_id == writer_id and msgspec.json.encode(repetition) == msgspec.json.encode(last)
     return last if is_same and push.for_s <= CANCEL_TTL_S else None  # Repeating a temporary push restarts its TTL.

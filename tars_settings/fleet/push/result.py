@@ -34,7 +34,7 @@ class PushResult(Struct, frozen=True):
     is_stored: bool
     """Whether the broker has stored the push."""
     applied: tuple[str, ...] = ()
-    """Workers that use all new values, or applied them and then exited cleanly."""
+    """Workers that use all new values, or applied them and then exited cleanly. Empty if a value is `replaced`."""
     refused: tuple[WorkerKey, ...] = ()
     """Workers whose settings class rejected a value."""
     hidden: tuple[WorkerKey, ...] = ()
@@ -68,6 +68,11 @@ class PushResult(Struct, frozen=True):
     """New keys that are masked because their names look secret, although they are declared as `str`."""
     frozen: tuple[str, ...] = ()
     """The workers in `offline` that run with `TARS_SETTINGS_FOLLOW=no`, and so receive no live updates."""
+    overwritten: tuple[Assignment, ...] = ()
+    """Values of concurrent pushes that this push superseded, although it had `expect_epoch` or `seen_epoch`.
+
+    The values of this push are in effect, but the other operator may have been told that its push succeeded.
+    """
 
     @property
     def is_complete(self) -> bool:
@@ -76,8 +81,8 @@ class PushResult(Struct, frozen=True):
 
     @property
     def is_ok(self) -> bool:
-        """Whether the push is complete, and `refused`, `replaced` and `left` are all empty."""
-        return self.is_complete and not (self.refused or self.replaced or self.left)
+        """Whether the push is complete, and `refused`, `replaced`, `overwritten` and `left` are all empty."""
+        return self.is_complete and not (self.refused or self.replaced or self.overwritten or self.left)
 
     @property
     def notes(self) -> list[Note]:
@@ -95,6 +100,8 @@ class PushResult(Struct, frozen=True):
     @property
     def summary(self) -> str:
         """How many workers applied the push, such as `2 of 3 workers applied it`."""
+        if self.replaced:
+            return "superseded by another push"
         if not self.online:
             return "no worker is online"
         later = len({answer.worker for answer in self.restart})
@@ -105,6 +112,7 @@ class PushResult(Struct, frozen=True):
     def warnings(self) -> tuple[str, ...]:
         """Warnings about other pushes, undeclared secrets, and a push that cannot be rolled back."""
         texts = [f"A newer push by {author(a)} sets {a.key}, so that value applies." for a in self.replaced]
+        texts += [f"This push overwrote a concurrent change of {a.key} by {author(a)}." for a in self.overwritten]
         texts += [f"{writer} pushed concurrently. Check which values took effect." for writer in self.conflicts]
         texts += [f"This push cancelled the temporary override of {a.key} by {author(a)}." for a in self.ended]
         if self.undeclared:
@@ -120,8 +128,9 @@ class PushResult(Struct, frozen=True):
         return tuple(texts)
 
     def to_dict(self) -> dict[str, Any]:
-        """Return all fields and `is_ok`. `replaced` and `ended` list only keys, because values can be secret."""
-        keys = {name: tuple(assignment.key for assignment in getattr(self, name)) for name in ("replaced", "ended")}
+        """Return all fields and `is_ok`. Assignments are reduced to their keys, because values can be secret."""
+        names = "replaced", "ended", "overwritten"
+        keys = {name: tuple(assignment.key for assignment in getattr(self, name)) for name in names}
         return asdict(self) | keys | {"is_ok": self.is_ok}
 
 

@@ -25,6 +25,7 @@ from tars_settings.protocol.entries import as_ordinary_keys
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment, effective, merge
 from tars_settings.protocol.names import ALL, KeySet, scopes_above, service_of
+from tars_settings.protocol.revisions import epoch_of
 from tars_settings.schema.encoding import encode_value
 from tars_settings.schema.lookup import find_keys, suggest
 from tars_settings.schema.model import Schema, parse_setting_infos
@@ -156,7 +157,10 @@ class FleetSnapshot:
     # History
 
     def last_epoch(self, scope: str) -> int:
-        """Return the latest revision of a scope, for use as `seen_epoch`, or 0 if nothing was pushed to it."""
+        """Return the latest revision of a scope, for use as `seen_epoch`, or 0 if nothing was pushed to it.
+
+        A concurrent push, or one that arrives late from another site, raises it above the highest one in the history.
+        """
         return self.pushes.last_epoch(scope)
 
     def history(self, scope: str) -> list[PastPush]:
@@ -178,6 +182,8 @@ class FleetSnapshot:
         aliases = self.report(service_of(scope)).find_aliases({assignment.key for assignment in assignments})
         is_complete = partial(is_complete_at, store, scope, past)
         history, now = self.pushes.history(scope), self.pushes.now()
+        listed = {None, *(push.epoch for push in history)}
+        epoch, to = (it if it in listed else epoch_of(store.journals(scope), it or 0) for it in (epoch, to))
         return RollbackPlanner(scope, history, assignments, aliases, is_complete, now).plan(epoch, to)
 
     # Workers

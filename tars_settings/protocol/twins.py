@@ -1,0 +1,73 @@
+"""Telling apart the pushes that hosts with one writer key made with the same epoch (PROTOCOL rule J7)."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from operator import attrgetter
+
+import msgspec
+
+from tars_settings.protocol.journal import Delta, Journal
+
+
+class Twins:
+    """Numbers the pushes of a scope that share a writer and an epoch, from 0, in the order in which they apply.
+
+    *past* are journals that the *current* ones have replaced. A push that only they contain comes first.
+    """
+
+    def __init__(self, current: Iterable[Journal], past: Iterable[Journal] = ()) -> None:
+        states = [[journal] for journal in sorted(past, key=attrgetter("last_epoch", "id"))]
+        states.append(sorted(current, key=attrgetter("id")))
+        copies = defaultdict[tuple[str, int], list[tuple[int, Delta]]](list)
+        for age, journals in enumerate(states):
+            for journal in journals:
+                for delta in journal.deltas:
+                    copies[journal.writer_id, delta.epoch].append((age, delta))
+        self._pushes = {place: _order(found) for place, found in copies.items() if len(found) > 1}
+
+    def number(self, writer_id: str, delta: Delta) -> int:
+        """Return the number of the push that a delta belongs to. It is 0 for a push without a twin."""
+        pushes = self._pushes.get((writer_id, delta.epoch), ())
+        return _find(pushes, delta) if len(pushes) > 1 else 0
+
+
+def is_part_of(part: Delta, push: Delta) -> bool:
+    """Return whether a delta is a copy of *push*, or what compaction has left of it (W2)."""
+    if part is push:
+        return True
+    return (
+        (part.epoch, part.at, part.for_s, part.by) == (push.epoch, push.at, push.for_s, push.by)
+        and part.reason in ("", push.reason)
+        and part.nonce in ("", push.nonce)  # Version 0.1.0 drops the field.
+        and set(part.removed).issubset(push.removed)
+        and part.values.keys() <= push.values.keys()
+        # As JSON, because 1 == True in Python.
+        and msgspec.json.encode(part.values) == msgspec.json.encode({key: push.values[key] for key in part.values})
+    )
+
+
+def _find(pushes: Sequence[Delta], delta: Delta) -> int:
+    return next((number for number, push in enumerate(pushes) if is_part_of(delta, push)), 0)
+
+
+def _order(copies: Sequence[tuple[int, Delta]]) -> list[Delta]:
+    """Return the fullest copy of each push, in order. Each copy comes with the age of the state that contains it."""
+    pushes: list[Delta] = []
+    for _, delta in copies:
+        if not any(is_part_of(delta, push) for push in pushes):
+            pushes = [*(push for push in pushes if not is_part_of(push, delta)), delta]
+    if len(pushes) == 1:
+        return pushes
+    states = defaultdict[int, list[int]](list)
+    for age, delta in copies:
+        states[age].append(_find(pushes, delta))
+    order: list[int] = []
+    compared: set[int] = set()
+    for present in states.values():
+        if len(set(present)) > 1:
+            compared.update(present)
+        elif present[0] in compared:
+            continue  # Compaction has dropped its twin, which says nothing about their order.
+        for number in present:
+            order = [*(other for other in order if other != number), number]
+    return [pushes[number] for number in order]
