@@ -66,9 +66,18 @@ class PendingPush:
         """
         self._known, self._recording, self._is_conditional = known, recording, is_conditional
         self._previous = write_journal(self._observer, self._signer, self._scope, [self._delta])
-        self._client.signal.wait(lambda: self._is_message_too_large() or self.result().is_stored, REPUBLISH_AFTER_S)
+        self._client.signal.wait(lambda: self._is_message_too_large() or self._is_decided(), REPUBLISH_AFTER_S)
+        if not (self._is_message_too_large() or (result := self.result()).is_stored) and result.conflicts:
+            # The message may have replaced that of another host with this key. Do not wait for a repair (P1).
+            self._client.write(self._topic, self._client.peer.store.lines(self._topic))
+            self._client.signal.wait(lambda: self._is_message_too_large() or self.result().is_stored, REPUBLISH_AFTER_S)
         if self._is_message_too_large():
             self._merge_journals()
+
+    def _is_decided(self) -> bool:
+        """Return whether the broker has stored the push, or a concurrent push has appeared."""
+        result = self.result()
+        return result.is_stored or bool(result.conflicts)
 
     def _is_message_too_large(self) -> bool:
         """Return whether concurrent journals on the topic exceed the size that every broker retains (W4)."""

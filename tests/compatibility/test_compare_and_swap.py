@@ -1,0 +1,26 @@
+"""Old releases in a fleet whose deltas contain `nonce` and `merged`."""
+
+from unittest.mock import patch
+
+from msgspec.structs import replace
+
+from tars_settings.fleet.push import publisher
+from tars_settings.protocol.revisions import place_after
+from tests.compatibility.released_fleet import ReleasedFleet
+from tests.compatibility.test_mixed_fleet import each_release
+from tests.support.old_release import OldRelease, OldWorker
+
+
+@each_release
+def test_old_releases_apply_and_continue_a_compare_and_swap(
+    old: OldRelease, fleet: ReleasedFleet, old_worker: OldWorker
+) -> None:
+    before = fleet.ann.read("history", "stt-worker")
+    with patch.object(publisher, "place_after", lambda *arguments: replace(place_after(*arguments), merged=(1,))):
+        result = fleet.ann.read("push", "stt-worker", "language=en", "--expect-revision", before[0]["epoch"])
+    assert (result["applied"], old_worker.settings["language"]) == (["stt-worker@attic"], "en")
+    old.type(fleet.ann, "push", "stt-worker", "log_level=DEBUG", "--expect-epoch", result["epoch"])
+    assert (old_worker.settings["language"], old_worker.settings["log_level"]) == ("en", "DEBUG")
+    # 0.1.0 rewrites the delta without the new fields, and it is still one push.
+    history = fleet.ann.read("history", "stt-worker")
+    assert [push["values"] for push in history[: -len(before)]] == [{"log_level": "DEBUG"}, {"language": "en"}]
