@@ -19,8 +19,8 @@ def test_old_releases_apply_and_continue_a_compare_and_swap(
     with patch.object(publisher, "place_after", lambda *arguments: replace(place_after(*arguments), merged=(1,))):
         result = fleet.ann.read("push", "stt-worker", "language=en", "--expect-revision", before[0]["epoch"])
     assert (result["applied"], old_worker.settings["language"]) == (["stt-worker@attic"], "en")
-    old.type(fleet.ann, "push", "stt-worker", "log_level=DEBUG", "--expect-epoch", result["epoch"])
-    assert (old_worker.settings["language"], old_worker.settings["log_level"]) == ("en", "DEBUG")
+    old.type(fleet.ann, "push", "stt-worker", "audio.gain=7", "--expect-epoch", result["epoch"])
+    assert (old_worker.settings["language"], old_worker.settings["audio"]["gain"]) == ("en", 7)
     # 0.1.0 rewrites the delta without the new fields, and it is still one push.
     history = fleet.ann.read("history", "stt-worker")
-    assert [push["values"] for push in history[: -len(before)]] == [{"log_level": "DEBUG"}, {"language": "en"}]
+    assert [push["values"] for push in history[: -len(before)]] == [{"audio.gain": 7}, {"language": "en"}]

@@ -69,7 +69,7 @@ class PendingPush:
         self._client.signal.wait(lambda: self._is_message_too_large() or self._is_decided(), REPUBLISH_AFTER_S)
         if not (self._is_message_too_large() or (result := self.result()).is_stored) and result.conflicts:
             # The message may have replaced that of another host with this key. Do not wait for a repair (P1).
-            self._client.write(self._topic, self._client.peer.store.lines(self._topic))
+            self._client.write(self._topic, self._with_received(self._observer.store).lines(self._topic))
             self._client.signal.wait(lambda: self._is_message_too_large() or self.result().is_stored, REPUBLISH_AFTER_S)
         if self._is_message_too_large():
             self._merge_journals()
@@ -235,9 +235,16 @@ class PendingPush:
             self._received[payload] = store.parse_journals(self._topic, content or b"")
         if self._rivals[0] != (state := (store, len(self._received))):
             received = [journal for journals in self._received.values() for journal in journals]
-            push = self._scope, self._writer_id, self._delta
-            self._rivals = state, find_rivals(store, *push, received, self._known, is_conditional=self._is_conditional)
+            push = self._with_received(store), self._scope, self._writer_id, self._delta
+            self._rivals = state, find_rivals(*push, received, self._known, is_conditional=self._is_conditional)
         return self._rivals[1]
+
+    def _with_received(self, store: JournalStore) -> JournalStore:
+        """Return a copy of the store with the recorded messages, which the peer holds back during a catch-up (R6)."""
+        store = store.copy()
+        for payload in tuple(self._received):
+            store.add(self._topic, payload)
+        return store
 
     def _expired_early(self, worker_at: int) -> bool:
         """Return whether the TTL has expired by a worker's clock but not by this host's."""
