@@ -117,8 +117,10 @@ class Fleet:
         swap = Swap(host, scope, writer_id, delta)
         if (yield from self._write(host, scope, [delta])):
             self.world.log("stored:", delta)
-            self.swaps.append(swap.finish())
             on_stored(delta)
+        elif not swap.is_reliable or not (yield lambda: bool(host.peer and host.peer.is_stored(swap.topic))):
+            return  # Otherwise a repair has joined the journals of two hosts with this key.
+        self.swaps.append(swap.finish())
 
     def _write(self, host: Host, scope: str, deltas: Sequence[Delta], takeover: Takeover = NO_TAKEOVER) -> Answer:
         """Sign and publish a journal. Returns whether the broker has all of the deltas afterwards."""

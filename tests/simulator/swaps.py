@@ -17,6 +17,7 @@ class Swap:
     def __init__(self, host: Host, scope: str, writer_id: str, delta: Delta) -> None:
         assert host.peer
         self.host, self.scope, self.writer_id, self.delta = host, scope, writer_id, delta
+        self.topic = TOPICS.journal(scope, writer_id)
         self.known = host.peer.store.assignments([scope])
         self.start_s = self.end_s = host.world.now_s
         self.rivals = Rivals((), (), ())
@@ -27,13 +28,14 @@ class Swap:
     def finish(self) -> Self:
         """Find the rivals as the library does when the broker has stored the push."""
         assert self.host.peer
-        store, topic = self.host.peer.store, TOPICS.journal(self.scope, self.writer_id)
+        store, topic = self.host.peer.store, self.topic
         events = self.host.events[self._first_event :]
         payloads = [event.payload for event in events if isinstance(event, Received) and event.topic == topic]
         received = [j for it in payloads for j in store.parse_journals(topic, store.cipher.decrypt(topic, it) or b"")]
         push = self.scope, self.writer_id, self.delta
         self.rivals = find_rivals(store, *push, received, self.known, is_conditional=True)
         self.is_reliable &= not (self.host.world.is_stormy or any(isinstance(event, Connected) for event in events))
+        self.is_reliable &= any(self.delta in journal.deltas for journal in (*received, *store.journals(self.scope)))
         self.end_s = self.host.world.now_s
         return self
 

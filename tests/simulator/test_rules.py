@@ -456,6 +456,7 @@ RULES = [
     (
         "W1 huge epochs",
         a_program_numbers_its_pushes_by_the_time,
+        (fleet, "place_after", lambda _, delta: delta),
         (
             fleet,
             "next_epoch",
