@@ -11,7 +11,7 @@ from tars_settings.connection.client import Client
 from tars_settings.limits import MAX_STATUS_ITEMS
 from tars_settings.live.binding import Binding, log_error
 from tars_settings.live.local_inputs import list_local_inputs
-from tars_settings.mask import mask_value
+from tars_settings.mask import MASK, mask_value
 from tars_settings.protocol.epochs import order_of
 from tars_settings.protocol.events import Received
 from tars_settings.protocol.merge import Assignment
@@ -22,6 +22,7 @@ from tars_settings.schema.model import describe, parse_schema
 from tars_settings.settings.explain import FLEET, Explanation, explain
 from tars_settings.settings.fields import path_to
 from tars_settings.settings.model import Settings
+from tars_settings.settings.provenance import SECRETS_DIR
 from tars_settings.settings.redact import Redactor, secret_name, to_json_data
 from tars_settings.settings.validation.aliases import field_key
 from tars_settings.settings.validation.snapshot import Snapshot
@@ -138,21 +139,24 @@ def _explain_all(settings: Settings, keys: Iterable[str], *, with_hidden: bool) 
             explanation = explain(settings, own_key)
         except KeyError:  # The key belongs to another class.
             continue
-        name = secret_name(path_to(type(settings), own_key), own_key)
+        path = path_to(type(settings), own_key)
+        name, is_public = secret_name(path, own_key), path[-1].is_public
         in_use, *hidden = [
             mask_value(value if is_pushed else redactor.mask(value), key=name)
-            for value, is_pushed in _list_values(explanation)
+            for value, is_pushed in _list_values(explanation, is_public=is_public)
         ]
         hides = tuple(f"{json.dumps(value)} from {it}" for value, it in zip(hidden, explanation.hidden, strict=True))
         yield InUse(key, in_use, str(explanation.winner or "unknown"), hides if with_hidden else ())
 
 
-def _list_values(explanation: Explanation) -> Iterator[tuple[Any, bool]]:
+def _list_values(explanation: Explanation, *, is_public: bool) -> Iterator[tuple[Any, bool]]:
     """Yield the effective and the overridden values as JSON data, each with whether it may contain pushed data.
 
     Pushed strings must not be scanned for secrets: an operator could push guesses and see which one gets masked.
+    A value from a secrets directory is masked whatever its type and name, unless the setting *is_public*.
     """
     sources = [origin.source for origin in explanation.origins] or ["unknown"]
     values = [explanation.value, *(origin.value for origin in explanation.hidden)]
     for value, source in zip(map(to_json_data, values), sources, strict=True):
-        yield value, source == FLEET or (isinstance(value, dict) and FLEET in sources)
+        parts = sources if isinstance(value, dict) else [source]  # Dicts are merged across sources.
+        yield MASK if SECRETS_DIR in parts and not is_public else value, FLEET in parts

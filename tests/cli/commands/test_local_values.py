@@ -212,3 +212,22 @@ def test_a_local_entry_is_known_only_to_its_worker(ann: Person, api: Join) -> No
     assert ann.type("get", "api@one", "levels.db") == "ERROR\n"
     assert ann.read("get", "api@one", "audio") == {"audio.gain": 3, "audio.rate": 16_000}
     assert "levels is set locally on 1 worker" in ann.type("get", "api", "levels.db", exit_code=1)
+
+
+def test_a_value_from_a_secrets_directory_stays_on_the_worker(ann: Person, join: Join, tmp_path: Path) -> None:
+    directory = tmp_path / "mounted"
+    directory.mkdir()
+    for name, text in {"webhook": "hush", "extras": '{"a": "hush"}', "region": "eu-west"}.items():
+        (directory / name).write_text(text)
+
+    class Hooks(Settings, service="hooks", secrets_dir=directory):
+        webhook: str = ""
+        extras: dict[str, str] = {}
+        region: str = Field(default="", json_schema_extra={"secret": False})
+
+    join("one", Hooks)
+    wait_until(lambda: "eu-west" in ann.run("list", "hooks@one").stdout)
+    for line in ("list", "explain", "get {} webhook", "get {} extras", "explain {} webhook", "push {} webhook=new"):
+        output = ann.run(*(line if "{}" in line else line + " {}").format("hooks@one").split()).output
+        assert "***" in output
+        assert "hush" not in output
