@@ -8,6 +8,7 @@ from tars_settings.fleet.snapshot.settings import Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import MASK
 from tars_settings.protocol.names import ALL, KeySet, service_of
+from tars_settings.protocol.status import is_frozen
 from tars_settings.text import list_names, plural
 
 MAX_NAMES = 5
@@ -55,6 +56,15 @@ def unreported_warnings(settings: Sequence[Setting]) -> Iterator[str]:
     """Yield a warning if a default is shown although some workers do not report whether they use it."""
     if count := max((s.unreported for s in settings if not (s.assignment or s.source)), default=0):
         yield f"Local values are unknown for {plural(count, 'worker')} (an older version, or too many to report)."
+
+
+def disconnected_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:
+    """Yield a warning if frozen workers, or the offline worker that *scope* names, may not hold the printed values."""
+    workers = snapshot.workers(scope)
+    if frozen := [worker.name for worker in workers if is_frozen(worker.status)]:
+        yield f"Frozen by TARS_SETTINGS_FOLLOW, and may hold other values: {list_names(frozen, MAX_NAMES)}."
+    elif any(s.assignment for s in settings) and _is_worker(snapshot, scope) and not any(w.is_online for w in workers):
+        yield f"{scope} is offline, and may hold other values than those pushed to it."
 
 
 def value_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:

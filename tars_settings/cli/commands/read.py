@@ -26,6 +26,7 @@ from tars_settings.cli.output import Result, Table, format_time
 from tars_settings.cli.setting_text import (
     MAX_NAMES,
     default_warnings,
+    disconnected_warnings,
     format_set_by,
     format_setting,
     rejection_warnings,
@@ -112,6 +113,7 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
         [
             *rejection_warnings(service, simple),
             *unreported_warnings(simple),
+            *disconnected_warnings(snapshot, service, simple),
             *([f"Use --all to show {plural(hidden_count, 'advanced setting')}."] if hidden_count else []),
         ],
     )
@@ -170,6 +172,7 @@ def get(service: str, key: str, reveal: bool) -> Result:
     unconfirmed = [s for s in settings if s.info.key not in in_use or in_use[s.info.key].value != s.value]
     notes = [*value_warnings(snapshot, service, unconfirmed), *default_warnings(snapshot, service, unconfirmed)]
     notes += rejection_warnings(service, [s for s in settings if s not in unconfirmed])
+    notes += disconnected_warnings(snapshot, service, settings)
     for setting in settings:
         if is_at_or_above(setting.info.key, key):
             value = setting.value if setting.info.key == key else _get_entry(snapshot, service, setting, key, notes)
@@ -270,7 +273,11 @@ def explain(service: str, key: str, reveal: bool) -> Result:
             Table(("SCOPE", "KEY", "VALUE", "BY", "TIME", "REASON"), rows),
             notes_table("NOTE", notes),
         ],
-        [*rejection_warnings(service, settings), *unreported_warnings(settings)],
+        [
+            *rejection_warnings(service, settings),
+            *unreported_warnings(settings),
+            *disconnected_warnings(snapshot, service, settings),
+        ],
     )
 
 

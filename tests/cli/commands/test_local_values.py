@@ -231,3 +231,21 @@ def test_a_value_from_a_secrets_directory_stays_on_the_worker(ann: Person, join:
         output = ann.run(*(line if "{}" in line else line + " {}").format("hooks@one").split()).output
         assert "***" in output
         assert "hush" not in output
+
+
+def test_a_pushed_value_is_not_presented_as_that_of_a_frozen_worker(ann: Person, workers: Workers) -> None:
+    workers.join("two", Api, API_URL="http://db")
+    frozen = workers.start("one", Api, API_URL="http://db", TARS_SETTINGS_FOLLOW="no")
+    wait_until(lambda: "frozen" in ann.run("status").stdout)
+    ann.type("push", "api", "port=25")
+    assert frozen.current.port == 587
+    for command in ("get", "list", "explain"):
+        warned = ["other values: api@one" in ann.run(command, s, "port").stderr for s in ("api", "api@one", "api@two")]
+        assert warned == [True, True, False]
+
+
+def test_a_pushed_value_is_not_presented_as_that_of_an_offline_worker(ann: Person, workers: Workers) -> None:
+    workers.join("one", Api, API_URL="http://db").close()
+    wait_until(lambda: "offline" in ann.run("status").stdout)
+    ann.run("push", "api", "port=25")
+    assert "api@one is offline" in ann.run("get", "api@one", "port").stderr
