@@ -35,7 +35,7 @@ class Changes:
         """Return whether nothing suggests that the release rejects a value that the running class accepts."""
         name = f"field:{top_level_field(key)}"
         new, old = self.schema.find(key), self.before(key)
-        is_wider = any(_includes(part, other) for part in new for other in old)
+        is_wider = any(_includes(part, other) and self._decodes_alike(part, other) for part in new for other in old)
         return is_wider and not self.is_code_changed(name) and not self._are_inputs_changed(name, key)
 
     def accepts_any_string(self, key: str) -> bool:
@@ -66,8 +66,20 @@ class Changes:
 
     @property
     def are_files_changed(self) -> bool:
-        """Whether the release reads other dotenv files or secrets directories."""
-        return self.is_code_changed(FILES)
+        """Whether the release reads other dotenv files or secrets directories, or reads them in another encoding."""
+        encodings = {schema.env.file_encoding for schema in (self.schema, *self._running) if schema.env}
+        return self.is_code_changed(FILES) or (self.has_digests and len(encodings) > 1)
+
+    @property
+    def allowed_extra(self) -> bool:
+        """Whether the running classes are known to accept dotenv entries that they do not read."""
+        return self.has_digests and all(schema.additional_properties is not False for schema in self._running)
+
+    def forbids(self, key: str) -> bool:
+        """Return whether a key is in a nested model that neither defines it nor accepts extra fields."""
+        parent, _, name = key.rpartition(".")
+        owners = [option for part in self.schema.find(parent) for option in part.options] if parent else []
+        return any(owner.additional_properties is False and name not in owner.properties for owner in owners)
 
     def reads_same_variables(self, key: str) -> bool:
         """Return whether the release still reads every variable that sets a setting now, in the same way."""
@@ -87,6 +99,10 @@ class Changes:
         parent, _, name = key.rpartition(".")
         owners = self.before(parent) if parent else self._running
         return any(name in option.required for owner in owners for option in owner.options)
+
+    def _decodes_alike(self, new: Schema, old: Schema) -> bool:
+        """Return whether both definitions, or neither, decode a variable as JSON."""
+        return not self.has_digests or (new.parser == "text") == (old.parser == "text")
 
     def _are_inputs_changed(self, name: str, own_key: str = "") -> bool:
         reads = self.code[name].reads - {top_level_field(own_key)} if name in self.code else ()

@@ -154,6 +154,8 @@ def _as_on_worker(model: type[Settings], keyed: Sequence[tuple[str, LocalInput]]
     ]
     saved, environ = [dict(config) for config in configs], dict(os.environ)
     variables = [(key, it) for key, it in keyed if it.variable and not (key and it.value is UNSET)]
+    # The variable of a removed field still reaches the enclosing model, which may forbid it.
+    exported = [it for key, it in variables if (key or it.key) and it.source == ENVIRONMENT]
     with TemporaryDirectory() as directory:
         dotenv = Path(directory, ".env")
         entries = {
@@ -162,7 +164,7 @@ def _as_on_worker(model: type[Settings], keyed: Sequence[tuple[str, LocalInput]]
         dotenv.write_text("".join(f"{name}={_quote(str(value))}\n" for name, value in entries.items()), "utf-8")
         try:
             os.environ.clear()
-            os.environ.update({it.variable: str(it.value) for key, it in variables if key and it.source == ENVIRONMENT})
+            os.environ.update({it.variable: "unknown" if it.value is UNSET else str(it.value) for it in exported})
             for config in configs:
                 env_file = dotenv if config is model.model_config or config.get("env_file") else None
                 config.update(env_file=env_file, env_file_encoding="utf-8", secrets_dir=None, cli_parse_args=None)

@@ -14,7 +14,7 @@ from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment, effective
 from tars_settings.protocol.query import Answer, LocalInput
-from tars_settings.protocol.status import Refusal, Status
+from tars_settings.protocol.status import Refusal, Status, is_frozen
 from tars_settings.schema.model import Schema
 from tars_settings.settings.provenance import ASSIGNMENT
 
@@ -34,6 +34,8 @@ class Evidence(NamedTuple):
     """The keys that get their whole value from a push."""
     obstacle: str
     """Why the worker's variables are unknown. Empty if it has reported them."""
+    is_frozen: bool = False
+    """Whether the worker starts with its pinned values, which are unknown, instead of *assignments*."""
 
 
 def collect_evidence(fleet: Fleet, service: str, variables: Iterable[str]) -> dict[str, Evidence]:
@@ -77,7 +79,8 @@ def _evidence(
     knows_overrides = worker.is_online or all(schema.code is None for schema in schemas)
     from_fleet = frozenset(whole - set(status.hidden) if knows_overrides else ())
     obstacle = _find_obstacle(worker, answer, has_key)
-    return Evidence(schemas, pushed, status.refused, list(inputs.values()), has_all_keys, from_fleet, obstacle)
+    local = list(inputs.values())
+    return Evidence(schemas, pushed, status.refused, local, has_all_keys, from_fleet, obstacle, is_frozen(status))
 
 
 def _from_effective_values(answer: Answer, schemas: Sequence[Schema]) -> Iterator[LocalInput]:
@@ -90,6 +93,8 @@ def _from_effective_values(answer: Answer, schemas: Sequence[Schema]) -> Iterato
 
 
 def _find_obstacle(worker: Worker, answer: Answer | None, has_key: bool) -> str:
+    if is_frozen(worker.status):
+        return "the worker is frozen"
     if not worker.is_online:
         return "the worker is offline"
     if worker.status.local is None:

@@ -84,6 +84,7 @@ class Startup:
             yield from self._unchecked_on_this_host(self.run)
             yield from self._unchecked_validators(self.run)
             yield from self._unchecked_sources()
+            yield from self._unchecked_pins()
 
     def unused_pushes(self) -> set[str]:
         """Return the pushed keys that the class does not define, or never accepts from the fleet."""
@@ -193,6 +194,12 @@ class Startup:
                 kind = "unverified" if self.changes.is_validator_changed(name) else "assumed"
                 yield Finding(kind, "", f"the validator {name.partition(':')[2]}, which needs all required values")
 
+    def _unchecked_pins(self) -> Iterator[Finding]:
+        """Yield the newly required settings that rely on a push, which a frozen worker may never have received."""
+        for key in self.changes.schema.required if self._evidence.is_frozen else ():
+            if self._pushed.overlaps(key) and not self.changes.was_required(key):
+                yield Finding("unverified", key, f"whether {key}, which has no default, is set: the worker is frozen")
+
     def _unchecked_sources(self) -> Iterator[Finding]:
         if self.changes.are_files_changed:
             yield Finding("unverified", "", "the files in env_file or secrets_dir, because the release changes them")
@@ -202,8 +209,13 @@ class Startup:
             if key and not self.changes.reads_same_variables(key):
                 name = "".join(variables(self._model, key)[:1])
                 yield Finding("unverified", key, f"whether {name} still sets {key}: {obstacle}")
+        for key in (it.key for _, it in self.keyed if self.changes.forbids(it.key)):
+            yield Finding("unverified", key, f"the local value of {key}, which the release forbids: {obstacle}")
         config = self._model.model_config
         if config.get("env_file") and config.get("extra") == "forbid":
+            if self.changes.allowed_extra:
+                text = f"whether a dotenv file has other entries, which the release forbids: {obstacle}"
+                yield Finding("unverified", "", text)
             removed = [it.key for key, it in self.keyed if not key]
             for key in (*removed, *filter(self._may_be_local, self.changes.removed())):
                 text = f"whether a dotenv file still sets {key}, which the release forbids: {obstacle}"

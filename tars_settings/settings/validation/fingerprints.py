@@ -9,7 +9,7 @@ import hashlib
 import inspect
 import re
 import sys
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
 from tokenize import TokenError
@@ -26,6 +26,12 @@ MAX_HELPERS = 30
 """How many called functions a digest covers. Workers compute digests at startup."""
 _LIBRARIES = {"pydantic", "pydantic_core", "pydantic_settings", "tars_settings", *sys.stdlib_module_names}
 _READS_ALL = {"model_dump", "model_dump_json", "model_fields", "vars", "__dict__", "items", "values"}
+_BOUNDS = ("gt", "ge", "lt", "le")
+_UNPUBLISHED = ("multiple_of", "max_digits", "decimal_places", "allow_inf_nan", "tz_constraint", "now_op")
+_UNPUBLISHED_BY_TYPE = {"dict": ("min_length", "max_length")} | dict.fromkeys(
+    ("date", "time", "datetime", "timedelta"), _BOUNDS
+)
+_KEY_RULES = ("type", "expected", "members", "pattern", "min_length", "max_length", *_BOUNDS)
 _READS_ENVIRONMENT = re.compile(r"getenv|environ\b|\b(config|env)[(.]")
 
 
@@ -44,13 +50,14 @@ def digests(model: type[BaseModel]) -> dict[str, str]:
 def fingerprints(model: type[BaseModel]) -> dict[str, Fingerprint]:
     """Return a fingerprint for each part of a class that JSON Schema cannot describe.
 
-    The names are `field:NAME` for the validators of a top-level field, `model:NAME` for a model validator or
-    constructor, `default:NAME` for a default that is read from the environment, and `FILES`.
+    The names are `field:NAME` for the validators and unpublished constraints of a top-level field, `model:NAME` for a
+    model validator or constructor, `default:NAME` for a default that is read from the environment, and `FILES`.
     """
     found = {}
     for name, schema in _field_schemas(model.__pydantic_core_schema__).items():
-        if functions := list(_iter_validators(schema, _definitions(model), set())):
-            found[f"field:{name}"] = _fingerprint(model, functions)
+        parts = list(_iter_validators(schema, _definitions(model), set()))
+        if parts:
+            found[f"field:{name}"] = _fingerprint(model, parts)
     hooks = {name: it.func for name, it in model.__pydantic_decorators__.model_validators.items()}
     hooks |= {name: getattr(model, name) for name in ("__init__", "model_post_init")}
     for name, hook in hooks.items():
@@ -80,8 +87,8 @@ def _field_schemas(schema: Any) -> Mapping[str, Any]:
     return schema["fields"] if schema else {}
 
 
-def _iter_validators(schema: Any, definitions: Mapping[str, Any], seen: set[str]) -> Iterator[FunctionType]:
-    """Yield the application's functions in a core schema."""
+def _iter_validators(schema: Any, definitions: Mapping[str, Any], seen: set[str]) -> Iterator[FunctionType | str]:
+    """Yield the application's functions in a core schema, and the constraints that `Schema` has no keyword for."""
     if isinstance(schema, dict):
         if isinstance(reference := schema.get("schema_ref"), str) and reference not in seen:
             seen.add(reference)
@@ -89,6 +96,8 @@ def _iter_validators(schema: Any, definitions: Mapping[str, Any], seen: set[str]
         if schema.get("post_init") and _is_own(hook := _unwrap(getattr(schema.get("cls"), "model_post_init", None))):
             yield hook
         is_node = isinstance(schema.get("type"), str)
+        if is_node:
+            yield from _iter_constraints(schema)
         for name, inner in schema.items():
             if not (is_node and name in ("metadata", "serialization", "default", "config", "computed_fields")):
                 yield from _iter_validators(inner, definitions, seen)
@@ -97,6 +106,16 @@ def _iter_validators(schema: Any, definitions: Mapping[str, Any], seen: set[str]
             yield from _iter_validators(inner, definitions, seen)
     elif callable(schema) and _is_own(function := _unwrap(schema)):
         yield function
+
+
+def _iter_constraints(node: Mapping[str, Any]) -> Iterator[str]:
+    for name in (*_UNPUBLISHED, *_UNPUBLISHED_BY_TYPE.get(node["type"], ())):
+        if node.get(name) is not None:
+            yield f"{name}={node[name]}"
+    if node["type"] == "dict" and (keys := node.get("keys_schema", {})).get("type") not in (None, "any"):
+        rules = [f"{name}={keys[name]}" for name in _KEY_RULES if name in keys]
+        if rules != ["type=str"]:
+            yield f"keys {rules}"
 
 
 def _unwrap(value: Any) -> Any:
@@ -112,8 +131,9 @@ def _is_own(value: Any) -> bool:
     return isinstance(value, FunctionType) and (value.__module__ or "").partition(".")[0] not in _LIBRARIES
 
 
-def _fingerprint(model: type[BaseModel], functions: Iterable[FunctionType]) -> Fingerprint:
-    queue, texts, mentioned = list(dict.fromkeys(functions)), [], set[str]()
+def _fingerprint(model: type[BaseModel], parts: Sequence[FunctionType | str]) -> Fingerprint:
+    queue = [part for part in dict.fromkeys(parts) if not isinstance(part, str)]
+    texts, mentioned = [part for part in parts if isinstance(part, str)], set[str]()
     limit = len(queue) + MAX_HELPERS
     for function in queue:  # The list grows during the loop.
         names = sorted(_iter_names(function.__code__))

@@ -23,7 +23,7 @@ import os
 from pydantic import BaseModel, Field, FilePath, SecretStr, field_validator, model_validator
 from tars_settings import Settings, fetch, join
 
-class Database(BaseModel):
+class Database(BaseModel, extra="ignore"):
     password: SecretStr
     pool: int = 1
 
@@ -38,6 +38,7 @@ class App(Settings, service="app", env_prefix="APP_", env_file=".env", env_neste
     database: Database
     certificate: FilePath = "host.pem"
     plugin: str = "host.pem"
+    keys: dict[str, SecretStr] = {}
 
     @field_validator("plugin")
     @classmethod
@@ -66,6 +67,7 @@ ENVIRONMENT = {
     "APP_TOKEN": "tok-hunter2",
     "APP_DATABASE__PASSWORD": "sesame",
     "APP_DATABASE__POOL": "20",
+    "APP_KEYS": '{"a": "sesame", "b": "sesame"}',
     "APP_PREPARED": "swordfish",
 }
 RULE = """@model_validator(mode="after")
@@ -79,6 +81,8 @@ NO_DEFAULT = ("retries: int = 3", "retries: int")
 NEW_SETTING = ("# more", "url: str")
 NEW_PREFIX = ('"APP_"', '"NEW_"')
 NO_REGION = ('region: str = "eu"', "")
+NO_PASSWORD = ('"ignore"):\n    password: SecretStr', '"forbid"):')
+KEYS = "dict[str, SecretStr] = {}"
 
 
 class Site:
@@ -95,9 +99,9 @@ class Site:
         )
 
     @contextmanager
-    def worker(self) -> Iterator[None]:
+    def worker(self, program: str = RUNNING) -> Iterator[None]:
         command = [sys.executable, "app.py"]
-        (self._host / "app.py").write_text(RUNNING + "with join(settings):\n    open(0).read()\n")
+        (self._host / "app.py").write_text(program + "with join(settings):\n    open(0).read()\n")
         with subprocess.Popen(command, cwd=self._host, env=self._environment, stdin=subprocess.PIPE):
             self._workers.wait_for("one", "app")
             wait_until(lambda: self._state() == "ready")
@@ -139,6 +143,10 @@ def site(ann: Person, workers: Workers, tmp_path: Path, monkeypatch: pytest.Monk
         (4, True, [("threads: int = 1", 'threads: int = Field(1, alias="THREADS")')]),
         (5, False, [("token: SecretStr", "token: SecretStr = Field(min_length=20)"), ('"tok-"', '"key-"')]),
         (5, False, [("# more", "prepared: int"), ('FilePath = "host.pem"', 'FilePath = "other.pem"')]),
+        (1, False, [NO_PASSWORD]),
+        (5, False, [(KEYS, "dict[str, SecretStr] = Field({}, max_length=1)"), (KEYS, "dict[int, SecretStr] = {}")]),
+        (5, False, [('"APP_", ', '"APP_", enable_decoding=False, ')]),
+        (5, False, [('".env", ', '".env", env_file_encoding="utf-16", ')]),
     ],
 )
 def test_the_verdict_matches_a_real_startup(site: Site, exit_code: int, starts: bool, edits: list[Edit]) -> None:
@@ -152,7 +160,7 @@ def test_what_was_not_checked_is_named(site: Site) -> None:
     with site.worker():
         _, report = site.check(SAME)
     keys = {it["key"] for it in report["not_checked"]}
-    assert keys == {"token", "database.password", "certificate", "plugin", ""}
+    assert keys == {"token", "database.password", "certificate", "plugin", "keys", ""}
     assert report["not_set"] == ["database.password", "token"]
 
 
@@ -174,6 +182,14 @@ def test_an_offline_worker_fails_only_a_changed_release(site: Site) -> None:
     assert [site.check(edit)[0] for edit in edits] == [5, 5, 5, 5, 1]
 
 
+def test_without_a_writer_key_forbidding_unknown_values_fails(site: Site, tmp_path: Path) -> None:
+    reader = Person("reader", tmp_path, site.ci.fleet)
+    with site.worker():
+        assert site.check(NO_PASSWORD, reader)[0] == 5
+    with site.worker(RUNNING.replace('service="app"', 'service="app", extra="ignore"')):
+        assert site.check(SAME, reader)[0] == 5
+
+
 class Mixed(Settings, service="app"):
     url: str = ""
     api_key: str = ""
@@ -181,6 +197,21 @@ class Mixed(Settings, service="app"):
     note: str = ""
     rate: int = 1
     port: int = 1
+
+
+@pytest.mark.in_memory
+def test_a_push_does_not_supply_a_required_value_to_a_frozen_worker(
+    ann: Person, workers: Workers, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    workers.join("two", Mixed)
+    workers.start("one", Mixed, TARS_SETTINGS_FOLLOW="no")
+    wait_until(lambda: "frozen" in ann.run("status").stdout)
+    ann.run("push", "app", "region=eu", "--force")
+    source = "import tars_settings\nclass App(tars_settings.Settings, service='app'):\n    region: str"
+    Path("release.py").write_text(source)
+    report = json.loads(ann.run("check", "release:App", "--json").stdout)
+    assert [(it["worker"], it["key"]) for it in report["unverified"]] == [("app@one", "region")]
 
 
 @pytest.mark.in_memory
