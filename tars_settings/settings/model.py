@@ -22,6 +22,7 @@ from tars_settings.settings.provenance import LocalValues, Provenance
 from tars_settings.settings.redact import Redactor
 from tars_settings.settings.state.object_tree import detached
 from tars_settings.settings.testing_state import objects, overrides
+from tars_settings.settings.validation.fingerprints import record_source_code
 from tars_settings.text import printable
 
 if TYPE_CHECKING:
@@ -142,6 +143,7 @@ class Settings(BaseSettings, _SourceValues):
         declare_restart(cls, kwargs.pop("restart", None))
         super().__pydantic_init_subclass__(**kwargs)
         record_local_files(cls)
+        record_source_code(cls)
         if service is not None:
             cls.model_config["service"] = service
         name = cls.model_config.get("service")

@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 from pydantic import BaseModel
 
 from tars_settings.settings.fields import fields_of
+from tars_settings.settings.validation.source_code import function_source, module_source
 
 FILES = "files"
 """The name of the entry for the options that select dotenv files and secrets directories."""
@@ -40,6 +41,15 @@ class Fingerprint(NamedTuple):
 
     digest: str
     reads: frozenset[str] = frozenset()
+
+
+def record_source_code(model: type[BaseModel]) -> None:
+    """Read the modules of a new class and its validators now, before a deployment can replace the files."""
+    schema = model.__pydantic_core_schema__ if model.__pydantic_complete__ else {}
+    functions = (it for it in _iter_validators(schema, {}, set()) if not isinstance(it, str))
+    for module in {base.__module__ for base in model.__mro__} | {it.__module__ or "" for it in functions}:
+        if module.partition(".")[0] not in _LIBRARIES:
+            module_source(module)
 
 
 def digests(model: type[BaseModel]) -> dict[str, str]:
@@ -139,7 +149,7 @@ def _fingerprint(model: type[BaseModel], parts: Sequence[FunctionType | str]) ->
         names = sorted(_iter_names(function.__code__))
         mentioned.update(names)
         try:
-            texts.append(inspect.getsource(function))
+            texts.append(function_source(function))
         except (OSError, SyntaxError, TokenError):
             texts.append(repr(names))
         lines, statements = _parse(function.__module__)
@@ -174,16 +184,17 @@ def _iter_names(code: CodeType) -> Iterator[str]:
             yield from (item for item in items if isinstance(item, str))
 
 
-@lru_cache(maxsize=16)
 def _parse(module: str) -> tuple[list[str], dict[str, list[ast.AST]]]:
     """Return the lines of one of the application's modules, and its top-level statements by the name they define."""
+    return _parse_source("" if module.partition(".")[0] in _LIBRARIES else module_source(module))
+
+
+@lru_cache(maxsize=16)
+def _parse_source(source: str) -> tuple[list[str], dict[str, list[ast.AST]]]:
     statements: dict[str, list[ast.AST]] = {}
-    if module.partition(".")[0] in _LIBRARIES:
-        return [], statements
     try:
-        source = inspect.getsource(sys.modules[module])
         body = ast.parse(source).body
-    except (KeyError, OSError, TypeError, SyntaxError):  # Some applications are deployed without their source.
+    except (SyntaxError, ValueError):
         return [], statements
     for node in body:
         for name in _names_in(node):

@@ -190,6 +190,13 @@ def test_without_a_writer_key_forbidding_unknown_values_fails(site: Site, tmp_pa
         assert site.check(SAME, reader)[0] == 5
 
 
+def test_a_release_that_is_already_on_disk_does_not_count_as_running(site: Site) -> None:
+    edit = ('"tok-"', '"key-"')
+    with site.worker(RUNNING + f"open(__file__, 'w').write({RUNNING.replace(*edit)!r})\n"):
+        assert [site.check(it)[0] for it in (SAME, edit)] == [0, 5]
+    assert not site.starts(edit)
+
+
 class Mixed(Settings, service="app"):
     url: str = ""
     api_key: str = ""

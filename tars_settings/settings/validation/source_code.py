@@ -1,0 +1,29 @@
+"""The application's source code as it was when first read. A deployment can replace the files of a running process."""
+
+import inspect
+import sys
+from types import FunctionType
+
+_sources: dict[str, tuple[object, str]] = {}
+"""The source of each module with its spec, which `importlib.reload` replaces."""
+
+
+def module_source(name: str) -> str:
+    """Return the source of an imported module. Empty if the application is deployed without it."""
+    module = sys.modules.get(name)
+    spec = getattr(module, "__spec__", None) or module
+    if name not in _sources or _sources[name][0] is not spec:
+        try:
+            source = inspect.getsource(module) if module else ""
+        except Exception:  # Loaders can raise anything, and the class must still be defined.
+            source = ""
+        _sources[name] = spec, source
+    return _sources[name][1]
+
+
+def function_source(function: FunctionType) -> str:
+    """Return the source of a function. Raises OSError, SyntaxError or TokenError if it is unavailable."""
+    code = function.__code__
+    is_in_module = code.co_filename == getattr(sys.modules.get(function.__module__), "__file__", None)
+    lines = module_source(function.__module__).split("\n")[code.co_firstlineno - 1 :] if is_in_module else []
+    return "".join(inspect.getblock([f"{line}\n" for line in lines])) if any(lines) else inspect.getsource(function)
