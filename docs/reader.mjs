@@ -92,19 +92,20 @@ const keysAbove = key => key.split('.').map((_, i, parts) => parts.slice(0, i + 
 
 // Return the names in a key. Those of "_entry.quotas._living_2Droom" are "quotas" and "living-room" (K1).
 function namesIn(key) {
-  const [start, field, ...codes] = key.split('.')
-  const toSign = (_, code) => String.fromCharCode(parseInt(code, 16))
-  const decode = code => Buffer.from(code.slice(1).replace(/_([0-9A-F]{2})/g, toSign), 'latin1').toString()
-  const names = [field, ...codes.map(code => (code[0] === '_' ? decode(code) : code))]
-  return start === '_entry' && encodeNames(names) === key ? names : key.split('.')
+  if (!/^_entry\.[^.]+(\.([A-Za-z]\w*|_([0-9A-Za-z]|_[0-9A-F]{2})*))+$/.test(key)) return key.split('.')
+  const [, field, ...codes] = key.split('.')
+  const decode = code => (code[0] === '_' ? decodeURIComponent(code.slice(1).replaceAll('_', '%')) : code)
+  try {
+    return [field, ...codes.map(decode)]
+  } catch { // The bytes are not UTF-8.
+    return key.split('.')
+  }
 }
 
-function encodeNames([field, ...names]) {
-  const encode = name => '_' + [...Buffer.from(name)].map(byte => String.fromCharCode(byte))
-    .map(sign => (/\w/.test(sign) && sign !== '_' ? sign : `_${sign.charCodeAt().toString(16).toUpperCase().padStart(2, '0')}`)).join('')
-  if (names.every(name => /^(?!\p{Nd})[\p{L}\p{N}_]+$/u.test(name))) return [field, ...names].join('.')
-  return ['_entry', field, ...names.map(name => (/^[a-z]\w*$/i.test(name) ? name : encode(name)))].join('.')
-}
+// Return whether a key exists only for older versions (K2). The others are the keys of the same delta.
+const pathOf = key => JSON.stringify(namesIn(key))
+const isMarker = (key, value, others) => /^_entry\.[^.]+(\.[A-Za-z]\w*)*$/.test(key) || (value === undefined &&
+  key.startsWith('_entry.') && others.some(other => !other.startsWith('_entry.') && pathOf(other) === pathOf(key)))
 
 function assignmentsOf(source, knownAt) {
   const isWellFormed = isUtf8(toBytes(source)) && hasForm(source, DELTA, ['epoch', 'at'])
@@ -112,10 +113,12 @@ function assignmentsOf(source, knownAt) {
   const changes = [...Object.entries(set), ...unset.map(key => [key])]
   const keys = changes.map(([key]) => key)
   const isValid = epoch > 0 && isFinite(set) && new Set(keys).size === keys.length && keys.every(isKey)
-  if (!isValid) return [{ key: source, epoch: 0 }] // Only itself covers it.
-  changes.sort(([a], [b]) => a.length - b.length) // "audio" is applied before "audio.gain".
-  const [hasEnded, isVoid] = [for_s && Math.min(at, knownAt) + for_s <= now, isCut(source)]
-  return changes.map(([key, value]) => ({ key, value, epoch, for_s, hasEnded, isVoid, keys }))
+  const applied = isValid ? changes.filter(([key, value]) => !isMarker(key, value, keys)).map(([key]) => key) : []
+  if (!isValid || new Set(applied.map(pathOf)).size < applied.length) return [{ key: source, epoch: 0 }] // Only itself covers it.
+  changes.sort(([a], [b]) => namesIn(a).length - namesIn(b).length) // "audio" is applied before "audio.gain".
+  const hasEnded = for_s && Math.min(at, knownAt) + for_s <= now
+  const isVoid = key => isCut(source) || !applied.includes(key)
+  return changes.map(([key, value]) => ({ key, value, epoch, for_s, hasEnded, isVoid: isVoid(key), keys: applied }))
 }
 
 const maySet = (grants, scope, key) => grants.includes('*') || [scope, scope.split('@')[0]].some(granted =>
@@ -158,26 +161,12 @@ function settingsOf(scope, messages, knownAt) {
     while (sideBySide.length > 1 && !fit(sideBySide)) sideBySide.shift()
     return sideBySide.sort(byId).flatMap(a => a.all).filter(({ keys, isVoid }) => !isVoid && keys?.every(name => maySet(grants, scope, name)))
   }).sort((a, b) => a.epoch - b.epoch) // This keeps the order of writers, journals and positions.
-  const all = assignments.filter((a, i) => !assignments.slice(i + 1).some(b => replaces(b, a)))
-    .map(a => ({ ...a, names: namesIn(a.key) }))
-  const permanent = all.filter(a => !a.for_s)
-  const isRepeatedAfter = (entry, a) => { // An operator before 0.4.0 has replaced the dict without knowing the entry (S1).
-    const above = permanent.slice(permanent.indexOf(entry) + 1).filter(b => isAbove(b, entry))
-    return entry.names.join('.') !== entry.key && above.at(-1) === a && !above.some(b => contains(b, entry.names))
-  }
-  const ordered = all.flatMap(a => [a, ...permanent.filter(entry => isRepeatedAfter(entry, a))])
+  const ordered = assignments.map(a => ({ ...a, names: namesIn(a.key) }))
   return ordered.filter((a, i) => !a.hasEnded && !ordered.slice(i + 1).some(b => isAbove(b, a) && (a.for_s || !b.for_s)))
     .reduce((tree, { names, value }) => assign(tree, names, value), {})
 }
 
 const isAbove = (a, b) => a.names.every((name, i) => name === b.names[i])
-
-// Return whether an assignment of an object has a value for an entry below it.
-function contains({ names, value }, entry) {
-  const below = entry.slice(names.length)
-  return below.length > 0 && names.every((name, i) => name === entry[i]) &&
-    below.every(name => isObject(value) && Object.hasOwn(value, name) && ((value = value[name]), true))
-}
 
 // Return the writers that a trust document lists. It is given in Base64, as all messages are.
 export function readWriters(fleet, trust) {

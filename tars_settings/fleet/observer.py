@@ -111,7 +111,7 @@ class Observer(ClientHandler):
         with self.client.signal.lock:
             clock_problem = describe_clock_skew(self._clock_skews_s)
         problems = (self._is_full and full, clock_problem, *self.snapshot().pushes.order_problems)
-        return [problem for problem in problems if problem]
+        return [problem for problem in problems if problem] + self.snapshot().pushes.lost_entries
 
     # The client calls the following methods on its thread.
 

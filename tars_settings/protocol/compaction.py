@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from tars_settings.protocol.journal import Delta, encode_delta, parse_epoch
 from tars_settings.protocol.last_write import LastWriteIndex
-from tars_settings.protocol.names import KeySet, to_journal_key
+from tars_settings.protocol.names import KeySet
 
 EpochAndKey = tuple[int, str]
 
@@ -55,7 +55,7 @@ def prune(
     workers still use.
     """
     number_old = max(0, len(entries) - number_complete)
-    everything, accepted = LastWriteIndex(to_journal_key), LastWriteIndex(to_journal_key)
+    everything, accepted = LastWriteIndex(), LastWriteIndex()
     for position, (_, delta) in enumerate(entries[:number_old]):
         if delta is None:
             continue
@@ -76,7 +76,9 @@ def prune(
             superseded = {key for key in entry.delta.keys if is_replaced(entry.delta, key, position)}
             is_complete = is_complete and not superseded
             last_epoch = entry.delta.epoch
-            entry = _without_keys(entry, superseded) if superseded else entry
+            if not entry.delta.for_s:  # Version 0.4.0 needs the tombstones that accompany a temporary dict (K2).
+                superseded.update(set(entry.delta.keys).difference(entry.delta.essential_keys))
+            entry = without_keys(entry, superseded) if superseded else entry
         if entry.delta is None or entry.delta.keys:
             kept.append(entry)
     return [*kept, *entries[number_old:]], complete_since if is_complete else max(complete_since, last_epoch)
@@ -101,7 +103,8 @@ def _without_reason(entry: Entry) -> Entry:
     return _replace(entry, replace(entry.delta, reason="")) if entry.delta else entry
 
 
-def _without_keys(entry: Entry, superseded: Container[str]) -> Entry:
+def without_keys(entry: Entry, superseded: Container[str]) -> Entry:
+    """Return a delta without the assignments to these keys."""
     assert entry.delta
     values = {key: value for key, value in entry.delta.values.items() if key not in superseded}
     removed = tuple(key for key in entry.delta.removed if key not in superseded)

@@ -1,70 +1,148 @@
-"""Dict entries whose names are not identifiers, such as `quotas.living-room` (PROTOCOL rules K1 and S1).
+"""Dict entries such as `quotas.living-room` in a fleet with older versions (PROTOCOL rules K1 and K2).
 
-Journals store them under a separate prefix, so that versions before 0.4.0 preserve but ignore them. This module hides
-that encoding: higher layers see an ordinary key below the dict.
+An entry is an ordinary key below its dict. Older versions see only its encoding, `_entry.quotas._living_2Droom`, which
+`quotas` does not supersede. This module writes what makes them agree, and predicts where they still do not.
 """
 
-from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from operator import itemgetter
 from typing import Any
 
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from tars_settings.protocol.merge import Assignment, effective, look_up
-from tars_settings.protocol.names import is_entry, keys_above, to_journal_key
+from tars_settings.protocol.compaction import Entry
+from tars_settings.protocol.journal import Delta, Journal, as_stored, encode_delta, stored_keys
+from tars_settings.protocol.last_write import LastWriteIndex
+from tars_settings.protocol.lines import MARK, encode_over
+from tars_settings.protocol.merge import Assignment, Period, effective, look_up, put
+from tars_settings.protocol.names import (
+    ENTRY,
+    from_journal_key,
+    is_at_or_above,
+    is_entry,
+    keys_above,
+    to_journal_key,
+    to_marker,
+)
+from tars_settings.protocol.trust import Writer
 
 
-def as_ordinary_keys(assignments: Sequence[Assignment]) -> Sequence[Assignment]:
-    """Normalize one scope's assignments so that prefixed entries behave like ordinary keys.
-
-    The tombstones that accompany a dict are dropped. Entries that the dict's writer had not seen are repeated after it.
-    """
-    if not any(is_entry(assignment.key) for assignment in assignments):
-        return assignments
-    by_push: dict[object, dict[str, Any]] = defaultdict(dict)
-    for assignment in assignments:
-        by_push[assignment.push][assignment.key] = assignment.value
-    unknown = _unknown_entries(assignments)
-    return [
-        kept
-        for assignment in assignments
-        if not (assignment.is_unset and _is_lacking(by_push[assignment.push], assignment.key))
-        for kept in (assignment, *unknown.get(id(assignment), ()))
-    ]
-
-
-def tombstones(values: Mapping[str, Any], removed: Iterable[str], stored: Sequence[Assignment]) -> list[str]:
-    """Return the entries that a push must unset because it replaces their dict with one that omits them.
-
-    *stored* lists all of the scope's assignments as the journals store them, including expired ones.
-    """
-    changes = dict.fromkeys(removed) | dict(values)
-    entries = {a.key for a in effective(stored, to_journal_key) if not a.is_unset}
-    return sorted(key for key in entries - changes.keys() if _is_lacking(changes, key))
-
-
-def _unknown_entries(assignments: Sequence[Assignment]) -> dict[int, list[Assignment]]:
-    """Return copies of the entries that outlive a later dict, keyed by the `id` of the assignment that they follow."""
-    permanent = effective((assignment for assignment in assignments if not assignment.for_s), to_journal_key)
-    later: dict[str, tuple[int, Assignment]] = {a.key: (n, a) for n, a in enumerate(permanent) if not is_entry(a.key)}
-    result, repeated = defaultdict[int, list[Assignment]](list), set[str]()
-    for position, entry in enumerate(permanent):
-        above = [later[key] for key in keys_above(entry.key)[1:] if key in later] if is_entry(entry.key) else []
-        dicts = [assignment for place, assignment in above if place > position]  # The innermost is the latest.
-        if not dicts or any(_contains(other.key, other.value, entry.key) for other in dicts):
-            continue
-        if not entry.is_unset or not repeated.isdisjoint(keys_above(entry.key)):
-            repeated.add(entry.key)
-            result[id(dicts[0])].append(replace(dicts[0], key=entry.key, value=entry.value, is_unset=entry.is_unset))
+def add_markers(kept: Sequence[Entry], journals: Iterable[Journal]) -> list[Entry]:
+    """Return the deltas with a marker for each key that replaces older entries, or older markers, in *journals*."""
+    first_epochs: dict[str, int] = {}
+    for delta, key in _prefixed_keys(journals):
+        for upper in keys_above(key):
+            first_epochs[upper] = min(delta.epoch, first_epochs.get(upper, delta.epoch))
+    result = []
+    for text, parsed in kept:
+        if parsed and first_epochs:
+            plain = [key for key in parsed.keys if not is_entry(key)]
+            needed = {key for key in plain if first_epochs.get(to_marker(key), parsed.epoch + 1) <= parsed.epoch}
+            # 0.4.0 applies keys alphabetically, so a marker for `QUOTAS` would remove the entries of its own delta.
+            own = {upper for key in parsed.keys if key < ENTRY and is_entry(key) for upper in keys_above(key)}
+            if early := needed & own:
+                result.append(_tombstones_at(parsed, map(to_marker, early)))
+            stored = as_stored(text, parsed)
+            if missing := set(map(to_marker, needed - early)).difference(stored.keys):
+                text = encode_over(replace(stored, removed=(*stored.removed, *sorted(missing))), text)
+        result.append(Entry(text, parsed))
     return result
 
 
-def _is_lacking(changes: Mapping[str, Any], key: str) -> bool:
-    """Return whether *key* is an entry whose parent *changes* replaces with a value that omits the entry."""
-    around = [upper for upper in keys_above(key)[1:] if upper in changes] if is_entry(key) else []
-    return bool(around) and not _contains(around[0], changes[around[0]], key)
+def keep_covering(kept: Sequence[Entry], replaced: Iterable[Journal]) -> list[Entry]:
+    """Return the deltas, plus a tombstone for each entry or marker without which they would not cover *replaced* (J4).
+
+    This mainly concerns writers whose grants do not allow markers.
+    """
+    prefixed = list(_prefixed_keys(replaced))
+    index = LastWriteIndex()
+    for text, parsed in kept if prefixed else ():
+        if parsed:
+            for key in stored_keys(text, parsed):
+                index.add(key, parsed.epoch, parsed.for_s > 0)
+    missing: dict[int, tuple[Delta, list[str]]] = {}
+    for delta, key in sorted(prefixed, key=lambda item: -item[0].epoch):
+        if not index.is_replaced(key, delta.epoch, delta.for_s > 0):
+            index.add(key, delta.epoch, delta.for_s > 0)
+            missing.setdefault(id(delta), (delta, []))[1].append(key)
+    added = [_tombstones_at(delta, keys) for delta, keys in missing.values()]
+    return sorted([*added, *kept], key=lambda entry: entry.epoch)
 
 
-def _contains(upper: str, value: Any, key: str) -> bool:
-    return look_up(value, key.removeprefix(f"{upper}.")) is not UNSET
+def _prefixed_keys(journals: Iterable[Journal]) -> Iterator[tuple[Delta, str]]:
+    for journal in journals:
+        for text, delta in journal.deltas_by_text.items() if journal.has_entries else ():
+            if delta and MARK not in text:
+                yield from ((delta, key) for key in stored_keys(text, delta) if key.startswith(ENTRY))
+
+
+def _tombstones_at(delta: Delta, journal_keys: Iterable[str]) -> Entry:
+    unset = replace(delta, reason="", values={}, removed=tuple(sorted(journal_keys)), secret=())
+    return Entry(encode_delta(unset), unset)
+
+
+def tombstones(push: Delta, assignments: Iterable[Assignment]) -> list[str]:
+    """Return the entries in effect that a push removes. Version 0.4.0 needs them listed where a marker cannot help."""
+    entries = {a.key for a in effective(assignments) if is_entry(a.key) and not a.is_unset}
+    return sorted(key for key in entries.difference(push.keys) if push.omits(key))
+
+
+def values_of_old_worker(
+    scope: str,
+    journals: Iterable[Journal],
+    writers: Mapping[str, Writer],
+    ended: Container[Period],
+    *,
+    reads_entries: bool,
+) -> dict[str, Any]:
+    """Return the tree that an older version computes for one scope: 0.4.0 if it *reads_entries*, else any before it."""
+    pushes = [
+        (delta.epoch, journal.writer_id, _as_read(as_stored(text, delta)) if reads_entries else as_stored(text, delta))
+        for journal in sorted(journals, key=lambda journal: journal.id)
+        for text, delta in journal.deltas_by_text.items()
+        if delta and journal.is_used and MARK not in text
+    ]
+    pushes = [push for push in pushes if writers[push[1]].may_set(scope, *push[2].keys)]
+    pushes.sort(key=itemgetter(0, 1))
+    later, plain, entries = LastWriteIndex(), list[tuple[str, Any]](), list[tuple[str, Any]]()
+    newer: dict[str, Any] = {}
+    for _, _, delta in reversed(pushes):
+        is_temporary = delta.for_s > 0
+        is_ended = is_temporary and Period(scope, delta.at, delta.for_s) in ended
+        for key in reversed(delta.keys):
+            value = delta.values.get(key, UNSET)
+            if not (is_ended or key.startswith(ENTRY) or later.is_replaced(to_journal_key(key), 0, is_temporary)):
+                if not is_entry(key):
+                    plain.append((key, value))
+                    newer[key] = value
+                elif all(look_up(newer.get(upper), key[len(upper) + 1 :]) is UNSET for upper in keys_above(key)[1:]):
+                    entries.append((key, value))
+            later.add(to_journal_key(key), 0, is_temporary)
+    tree: dict[str, Any] = {}
+    for key, value in (*reversed(plain), *reversed(entries)):
+        put(tree, key, value)
+    return tree
+
+
+def _as_read(stored: Delta) -> Delta:
+    """Decode keys as 0.4.0 does, which accepts only the encoding that it would write."""
+    keys = {key: decoded for key in stored.keys if to_journal_key(decoded := from_journal_key(key)) == key}
+    values = {keys.get(key, key): value for key, value in stored.values.items()}
+    return replace(stored, values=values, removed=tuple(keys.get(key, key) for key in stored.removed))
+
+
+def may_predate_entries(journal: Journal) -> bool:
+    """Return whether a version before 0.4.0 may have signed a journal. Such an operator cannot see entries."""
+    return not (journal.knows_entries or any(delta.after for delta in journal.deltas[-1:]))
+
+
+def has_pushed_entries_as_dict(journal: Journal, key: str) -> bool:
+    """Return whether a journal sets the dict at *key* as a whole, with names that would be entries."""
+    return any(
+        isinstance(inner, dict) and any(is_entry(f"{key}.{name}") for name in inner)
+        for delta in journal.deltas
+        for upper, value in delta.values.items()
+        if is_at_or_above(upper, key)
+        for inner in [value if upper == key else look_up(value, key[len(upper) + 1 :])]
+    )

@@ -20,11 +20,21 @@ from tars_settings.protocol.lines import (
     parse_json,
     replace_marks,
 )
-from tars_settings.protocol.names import ENTRY, from_journal_key, is_entry, is_key, to_journal_key
+from tars_settings.protocol.names import (
+    ENTRY,
+    from_journal_key,
+    is_entry,
+    is_key,
+    is_marker,
+    keys_above,
+    names_in,
+    to_journal_key,
+)
 from tars_settings.protocol.trust import Writer
 
 Count = Annotated[int, Meta(ge=0, le=MAX_INTEGER)]
 Epoch = Annotated[int, Meta(ge=1, le=MAX_INTEGER)]
+_PREFIX = ENTRY.encode()
 
 
 class Delta(Struct, frozen=True, omit_defaults=True, dict=True):
@@ -60,6 +70,28 @@ class Delta(Struct, frozen=True, omit_defaults=True, dict=True):
         """The keys of all assignments in alphabetical order, so `audio` is applied before `audio.gain`."""
         return tuple(sorted((*self.values, *self.removed)))
 
+    @cached_property
+    def essential_keys(self) -> tuple[str, ...]:
+        """`keys` without the tombstones that an assignment to an ancestor in this delta makes redundant."""
+        redundant = set(filter(self.omits, self.removed))
+        return tuple(key for key in self.keys if key not in redundant) if redundant else self.keys
+
+    def omits(self, key: str) -> bool:
+        """Return whether the delta replaces an ancestor of *key* with something that does not contain the key."""
+        for upper in keys_above(key)[1:]:
+            if upper in self._key_set:
+                value = self.values.get(upper)
+                for name in names_in(key[len(upper) + 1 :]):
+                    if not (isinstance(value, dict) and name in value):
+                        return True
+                    value = value[name]
+                break
+        return False
+
+    @cached_property
+    def _key_set(self) -> frozenset[str]:
+        return frozenset(self.keys)
+
 
 Deltas = Mapping[bytes, Delta | None]
 """Deltas keyed by their JSON. The value is None if this version cannot interpret the delta (J2)."""
@@ -77,13 +109,15 @@ class _FutureDelta(_EpochOnly):
     for_s: dict[str, Raw]
 
 
-class JournalBody(Struct, frozen=True):
+class JournalBody(Struct, frozen=True, omit_defaults=True):
     """The signed part of a journal."""
 
     scope: str
     trust: Count
     complete_since: Count
     deltas: tuple[Raw, ...]
+    entries: Any = False
+    """True if the signer can see dict entries (K3). Older versions accept any value here, so this one must too."""
 
 
 class Journal(Struct, frozen=True, dict=True):
@@ -97,6 +131,8 @@ class Journal(Struct, frozen=True, dict=True):
     """All deltas, in journal order."""
     has_lone_surrogate: bool = False
     """Whether a string contains a lone surrogate, which makes version 0.1.0 skip the whole journal."""
+    knows_entries: bool = False
+    """See `JournalBody.entries`."""
 
     @property
     def id(self) -> str:
@@ -118,6 +154,11 @@ class Journal(Struct, frozen=True, dict=True):
     @cached_property
     def _parsed_deltas(self) -> tuple[Delta, ...]:
         return tuple(filter(None, self.deltas_by_text.values()))
+
+    @cached_property
+    def has_entries(self) -> bool:
+        """Whether the journal may contain encoded entries or markers."""
+        return any(_PREFIX in text for text in self.deltas_by_text)
 
     @cached_property
     def skipped_epochs(self) -> tuple[int, ...]:
@@ -144,25 +185,30 @@ class Journal(Struct, frozen=True, dict=True):
         return sealed_size(self.line.text)
 
     def covers(self, other: "Journal") -> bool:
-        """Return whether this journal contains or supersedes every assignment in *other* (J4)."""
+        """Return whether this journal contains or supersedes every assignment in *other* (J4).
+
+        Keys are compared as they are stored, so that peers of all versions keep the same journals.
+        """
         if self.line.version > other.line.version or self.has_lone_surrogate > other.has_lone_surrogate:
             return False  # Some versions that can read `other` cannot read this journal.
         missing = other.deltas_by_text.keys() - self.deltas_by_text.keys()
-        return all(self._replaces(other.deltas_by_text[text]) for text in missing)
+        return all(self._replaces(text, other.deltas_by_text[text]) for text in missing)
 
-    def _replaces(self, delta: Delta | None) -> bool:
+    def _replaces(self, text: bytes, delta: Delta | None) -> bool:
         if delta is None:  # A newer version may be able to interpret it.
             return False
+        keys = stored_keys(text, delta)
         if delta.epoch > self.last_epoch:
-            return not delta.keys
-        return all(self._last_writes.is_replaced(key, delta.epoch, delta.for_s > 0) for key in delta.keys)
+            return not keys
+        return all(self._last_writes.is_replaced(key, delta.epoch, delta.for_s > 0) for key in keys)
 
     @cached_property
     def _last_writes(self) -> LastWriteIndex:
         """The highest epoch of each key."""
-        index = LastWriteIndex(to_journal_key)
-        for delta in sorted(self._parsed_deltas, key=attrgetter("epoch")):
-            for key in delta.keys:
+        index = LastWriteIndex()
+        parsed = ((text, delta) for text, delta in self.deltas_by_text.items() if delta)
+        for text, delta in sorted(parsed, key=lambda item: item[1].epoch):
+            for key in stored_keys(text, delta):
                 index.add(key, delta.epoch, delta.for_s > 0)
         return index
 
@@ -186,7 +232,7 @@ def parse_journal(
     deltas: dict[bytes, Delta | None] = {}
     for text in map(bytes, body.deltas):  # The last of several identical deltas counts (J3).
         deltas[text] = deltas.pop(text, None) or known.get(text) or parse_delta(text)
-    return Journal(signed, writer.id, body.trust, body.complete_since, deltas, has_lone_surrogate)
+    return Journal(signed, writer.id, body.trust, body.complete_since, deltas, has_lone_surrogate, body.entries is True)
 
 
 def parse_epoch(text: bytes) -> int:
@@ -208,13 +254,37 @@ def parse_delta(data: bytes | Raw) -> Delta | None:
     keys = delta.keys if delta else ()
     if delta is None or len(set(keys)) != len(keys) or not all(map(is_key, keys)):
         return None
-    return _with_keys(delta, from_journal_key) if ENTRY.encode() in bytes(data) else delta
+    if _PREFIX not in bytes(data):
+        return delta
+    markers = set(_markers_in(delta))
+    values = {key: value for key, value in delta.values.items() if key not in markers}
+    removed = tuple(key for key in delta.removed if key not in markers)
+    decoded = _with_keys(replace(delta, values=values, removed=removed), from_journal_key)
+    return decoded if len(set(decoded.keys)) == len(keys) - len(markers) else None
 
 
 def encode_delta(delta: Delta, previous: bytes = b"{}") -> bytes:
     """Encode a delta as JSON, preserving the unknown fields of its *previous* encoding."""
     has_entries = any(map(is_entry, (*delta.keys, *delta.secret)))
     return encode_over(_with_keys(delta, to_journal_key) if has_entries else delta, previous)
+
+
+def as_stored(text: bytes, delta: Delta) -> Delta:
+    """Return a delta with its keys in their wire format, including its markers. *text* is the delta's JSON."""
+    return (parse_json(text, Delta) if _PREFIX in text else None) or delta
+
+
+def stored_keys(text: bytes, delta: Delta) -> list[str]:
+    """Return the keys by which J4 compares a delta: encoded, and including its markers."""
+    return list(map(to_journal_key, as_stored(text, delta).keys))
+
+
+def _markers_in(stored: Delta) -> list[str]:
+    """Return the keys of a delta in wire format that exist only for older versions (K2)."""
+    # The marker of a key such as `a.küche` has an escaped name. It is recognised by the key that it accompanies.
+    plain = {key for key in stored.keys if not key.startswith(ENTRY)}
+    twins = {key for key in stored.removed if key.startswith(ENTRY) and from_journal_key(key) in plain}
+    return [key for key in stored.keys if is_marker(key) or key in twins]
 
 
 def _with_keys(delta: Delta, convert: Callable[[str], str]) -> Delta:

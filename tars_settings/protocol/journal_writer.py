@@ -1,5 +1,6 @@
 """Building and signing a writer's journal (PROTOCOL section 8)."""
 
+from collections import Counter
 from collections.abc import Collection, Iterable
 from operator import attrgetter
 
@@ -10,6 +11,7 @@ from tars_settings.errors import PushError
 from tars_settings.limits import MAX_CONTENT_BYTES, MAX_INTEGER, MAX_JOURNAL_BYTES
 from tars_settings.protocol.compaction import Entry, EpochAndKey, compact
 from tars_settings.protocol.crypto import Signer, sealed_size
+from tars_settings.protocol.entries import add_markers, keep_covering
 from tars_settings.protocol.journal import (
     Delta,
     Deltas,
@@ -20,7 +22,7 @@ from tars_settings.protocol.journal import (
     parse_delta,
 )
 from tars_settings.protocol.lines import Line, is_nested_too_deeply, sign_line
-from tars_settings.protocol.names import is_key, is_plain, to_journal_key
+from tars_settings.protocol.names import ENTRY, is_key, is_plain, to_journal_key
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.takeover import NO_TAKEOVER, Takeover
 from tars_settings.protocol.trust import Writer
@@ -71,12 +73,14 @@ def sign_journal(
 
     ungranted = _ungranted_assignments(writer, scope, deltas)
     for kept, since in compact(entries, COMPLETE_DELTAS, complete_since, ungranted, refusals):
-        line = _sign(store, scope, signer, kept, since)
+        # Older versions ignore a whole delta if its writer may not set a marker.
+        marked = add_markers(kept, store.journals(scope)) if writer.may_set(scope, ENTRY) else kept
+        line = _sign(store, scope, signer, keep_covering(marked, own_journals), since)
         if sealed_size(line.text) <= max_bytes and len(line.text) <= MAX_CONTENT_BYTES:
             return line
     raise PushError(
         f"the values that you set in {scope} are too large for one MQTT message of {max_bytes} bytes; "
-        f"the largest are {', '.join(_largest_keys(kept))}. Unset what you do not need, or keep large values in files."
+        f"{_describe_largest(kept)}"
     )
 
 
@@ -104,9 +108,10 @@ def _ungranted_assignments(writer: Writer, scope: str, deltas: Deltas) -> set[Ep
     return {(delta.epoch, key) for delta in without_effect for key in delta.keys}
 
 
-def _sign(store: JournalStore, scope: str, signer: Signer, entries: Iterable[Entry], complete_since: int) -> Line:
+def _sign(store: JournalStore, scope: str, signer: Signer, entries: Collection[Entry], complete_since: int) -> Line:
     deltas = tuple(Raw(entry.text) for entry in entries)
-    body = msgspec.json.encode(JournalBody(scope, store.trust.version, complete_since, deltas))
+    has_dict = any(isinstance(value, dict) for _, delta in entries if delta for value in delta.values.values())
+    body = msgspec.json.encode(JournalBody(scope, store.trust.version, complete_since, deltas, has_dict))
     return sign_line("journal", store.trust.fleet_id, body, [signer])
 
 
@@ -123,7 +128,15 @@ def _check_readable(delta: Delta) -> None:
         )
 
 
-def _largest_keys(entries: Iterable[Entry]) -> list[str]:
-    values = [item for entry in entries if entry.delta for item in entry.delta.values.items()]
-    sizes = {key: len(msgspec.json.encode(value)) for key, value in values}
-    return sorted(sizes, key=lambda key: -sizes[key])[:3]
+def _describe_largest(entries: Iterable[Entry]) -> str:
+    """Return what takes the most space in a journal, and how to free it."""
+    deltas = [entry.delta for entry in entries if entry.delta]
+    sizes = {key: len(msgspec.json.encode(value)) for delta in deltas for key, value in delta.values.items()}
+    removed = Counter[str]()
+    for key in (key for delta in deltas for key in delta.removed if "." in key):
+        removed[key.partition(".")[0]] += len(key)
+    if removed.total() > sum(sizes.values()):
+        field = max(removed, key=removed.__getitem__)
+        return f"removed entries of {field} take the most space. To free it, push or unset {field} as a whole."
+    largest = ", ".join(sorted(sizes, key=lambda key: -sizes[key])[:3])
+    return f"the largest are {largest}. Unset what you do not need, or keep large values in files."

@@ -1,7 +1,5 @@
 """The last-writer-wins rule: when a later assignment supersedes an earlier one (PROTOCOL rule J3)."""
 
-from collections.abc import Callable
-
 from tars_settings.protocol.names import keys_above
 
 
@@ -9,24 +7,21 @@ class LastWriteIndex:
     """Tracks when each key was last assigned. Time is any increasing number, such as an epoch or a position.
 
     An assignment supersedes earlier ones at and below its key, but a temporary one never supersedes a permanent one.
-    *normalize* converts keys before comparison: rules that operate on journals pass `to_journal_key`.
     """
 
-    def __init__(self, normalize: Callable[[str], str] = str) -> None:
-        self._normalize = normalize
+    def __init__(self) -> None:
         self._last: dict[str, int] = {}
         self._last_permanent: dict[str, int] = {}
 
     def add(self, key: str, time: int, is_temporary: bool) -> None:
         """Record an assignment. Calls must be in chronological order."""
-        key = self._normalize(key)
         self._last[key] = time
         if not is_temporary:
             self._last_permanent[key] = time
 
     def is_replaced(self, key: str, since: int, is_temporary: bool) -> bool:
         """Return whether an assignment made at or after *since* supersedes an older one at this key."""
-        key, last = self._normalize(key), self._last if is_temporary else self._last_permanent
+        last = self._last if is_temporary else self._last_permanent
         if last.get(key, -1) >= since:  # Fast path: a malicious writer can make peers compare millions of keys.
             return True
         return "." in key and any(last.get(upper, -1) >= since for upper in keys_above(key))

@@ -6,7 +6,6 @@ from msgspec.structs import replace
 
 from tars_settings.limits import MAX_STATUS_ITEMS
 from tars_settings.protocol.crypto import Cipher, FleetKey
-from tars_settings.protocol.entries import as_ordinary_keys
 from tars_settings.protocol.journal import Journal, drop_covered, parse_journal
 from tars_settings.protocol.lines import Line, join_lines, parse_lines
 from tars_settings.protocol.merge import Assignment, Period, effective, find_assignments
@@ -180,11 +179,8 @@ class JournalStore:
 
         See `find_assignments` for *ended*.
         """
-        return [a for scope in scopes for a in as_ordinary_keys(self.stored_assignments(scope, ended))]
-
-    def stored_assignments(self, scope: str, ended: Container[Period] | None = ()) -> list[Assignment]:
-        """Return one scope's assignments exactly as stored, for code that writes journals."""
-        return find_assignments(scope, self.journals(scope), self.trust.writers, ended)
+        writers = self.trust.writers
+        return [a for scope in scopes for a in find_assignments(scope, self.journals(scope), writers, ended)]
 
     def _add_trust(self, lines: Collection[Line]) -> frozenset[str]:
         trust = self.trust.with_lines([line for line in lines if not line.is_in(self.trust.lines)])

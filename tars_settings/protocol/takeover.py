@@ -1,16 +1,17 @@
 """Takeover: re-signing a writer's values, so that removing the writer changes no setting (PROTOCOL rule X1)."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from tars_settings.protocol.compaction import Entry, without_keys
 from tars_settings.protocol.epochs import MAX_EPOCH_GAP, next_epoch
 from tars_settings.protocol.journal import Delta, Deltas, collect_deltas, encode_delta, is_future_delta
 from tars_settings.protocol.merge import Assignment, effective, split_assignments
-from tars_settings.protocol.names import KeySet, keys_above, service_of, to_journal_key
+from tars_settings.protocol.names import KeySet, keys_above, service_of
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import Writer
 
@@ -45,14 +46,15 @@ def take_over(
         unknown = {text: None for text, delta in all_texts.items() if delta is None and is_future_delta(text)}
     if not (lost or unknown):
         return NO_TAKEOVER
-    assignments = store.stored_assignments(scope)
+    assignments = store.assignments([scope], ended=())
     other_epochs = {assignment.epoch for assignment in assignments if assignment.writer_id != writer.id}
     other_epochs.update(delta.epoch for text, delta in own.items() if text not in lost)
     first_epoch = next_epoch(others, now_unix_s=now_unix_s, trust=store.trust.document)
     if all(delta.epoch not in other_epochs and delta.epoch < first_epoch + MAX_EPOCH_GAP for delta in lost.values()):
+        lost, since = _without_dead_tombstones(lost, assignments)
         taken = [(text, replace(delta, signers=(*delta.signers, writer.name))) for text, delta in lost.items()]
         by_text = {encode_delta(delta, text): delta for text, delta in taken}
-        return Takeover({**by_text, **unknown}, max(journal.complete_since for journal in journals))
+        return Takeover({**by_text, **unknown}, max(since, *(journal.complete_since for journal in journals)))
     pushes = _repush(assignments, writer.id, taker_id, store.secret_keys(service_of(scope)))
     again = [
         replace(delta, epoch=max(epoch, next_epoch(others, taker_id, delta.keys)))
@@ -62,13 +64,37 @@ def take_over(
     return Takeover({**by_text, **unknown}, first_epoch + len(again) - 1)
 
 
+def _without_dead_tombstones(
+    deltas: Mapping[bytes, Delta], assignments: Iterable[Assignment]
+) -> tuple[dict[bytes, Delta], int]:
+    """Drop the tombstones whose dict any writer has since replaced, and the values that they had removed.
+
+    Also returns the epoch up to which this leaves the history incomplete (W3).
+    """
+    replaced_at = {assignment.key: assignment.epoch for assignment in assignments if not assignment.for_s}
+    removed_at: dict[str, int] = {}
+    since = 0
+    for delta in deltas.values():
+        for key in delta.removed:
+            epoch = max((replaced_at.get(upper, 0) for upper in keys_above(key)[1:]), default=0)
+            if epoch > delta.epoch:
+                removed_at[key], since = max(delta.epoch, removed_at.get(key, 0)), max(since, epoch)
+    result = {}
+    for text, delta in deltas.items():
+        dead = {key for key in delta.keys if any(removed_at.get(upper, 0) >= delta.epoch for upper in keys_above(key))}
+        kept = without_keys(Entry(text, delta), dead) if dead else Entry(text, delta)
+        if kept.delta and (kept.delta.keys or not dead):
+            result[kept.text] = kept.delta
+    return result, since
+
+
 def _repush(
     assignments: Sequence[Assignment], writer_id: str, taker_id: str, secret_keys: Iterable[str]
 ) -> Iterator[Delta]:
     """Yield, in order, a writer's effective pushes and all later pushes that repeating them would supersede."""
     again: list[Assignment] = []
     keys: set[str] = set()
-    for assignment in effective(assignments, to_journal_key):
+    for assignment in effective(assignments):
         if assignment.writer_id == writer_id or not keys.isdisjoint(keys_above(assignment.key)):
             again.append(assignment)
             keys.add(assignment.key)

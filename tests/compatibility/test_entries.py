@@ -1,6 +1,7 @@
 """Entries with any name, such as `quotas.living-room`, beside earlier releases. Before 0.4.0, dicts were atomic."""
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -8,10 +9,15 @@ from tars_settings import Live
 from tests.compatibility.released_fleet import FOLDERS, ReleasedFleet
 from tests.compatibility.settings import ShopSettings
 from tests.compatibility.test_mixed_fleet import each_release
+from tests.support.command_line import Person
 from tests.support.old_release import OldRelease, OldWorker
+from tests.support.waiting import wait_until
 
 each_release_before_entries = pytest.mark.parametrize(
     ("old", "fleet"), [(folder.name, folder) for folder in FOLDERS[:3]], indirect=True, ids=["0.1.0", "0.2.0", "0.3.0"]
+)
+on_first_release_with_entries = pytest.mark.parametrize(
+    ("old", "fleet"), [(FOLDERS[3].name, FOLDERS[3])], indirect=True, ids=["0.4.0"]
 )
 
 
@@ -54,15 +60,60 @@ def test_default_entries_are_not_lost(
 
 
 @each_release_before_entries
-def test_earlier_operators_lose_no_entry(old: OldRelease, fleet: ReleasedFleet, new_worker: Live[ShopSettings]) -> None:
+def test_an_entry_stays_visible_to_an_earlier_operator_who_maintains_its_dict(
+    old: OldRelease, fleet: ReleasedFleet, new_worker: Live[ShopSettings]
+) -> None:
+    fleet.ann.type("keys", "add", "carl", _new_key(carl := Person("carl", fleet.directory, fleet.variables)), "shop")
+    old.type(carl, "push", "shop", 'quotas={"living-room":1,"guest-room":1}')
+    for value in (2, 3):
+        fleet.ann.type("push", "shop", f"quotas.living-room={value}")
+        assert old.read(carl, "get", "shop", "quotas") == {"living-room": value, "guest-room": 1}
+
+
+@each_release_before_entries
+@pytest.mark.parametrize("remedy", ["quotas.living-room=1", 'quotas={"kitchen":3}'])
+def test_an_earlier_operator_who_overwrites_an_entry_is_named(
+    old: OldRelease, fleet: ReleasedFleet, new_worker: Live[ShopSettings], remedy: str
+) -> None:
     fleet.ann.type("push", "shop", "quotas.living-room=1", "quotas.kitchen=2")
     old.type(fleet.ann, "push", "shop", 'quotas={"kitchen":3,"dining-room":4}')
-    assert new_worker.current.quotas == {"living-room": 1, "kitchen": 3, "dining-room": 4}
-    old.type(fleet.ann, "push", "shop", 'quotas={"living-room":5}')
-    assert new_worker.current.quotas == {"living-room": 5}
-    fleet.ann.type("push", "shop", "quotas.living-room=6")
-    fleet.ann.type("push", "shop", 'quotas={"kitchen":7}')
-    assert new_worker.current.quotas == {"kitchen": 7}
+    assert new_worker.current.quotas == {"kitchen": 3, "dining-room": 4}
+    (problem,) = fleet.ann.read("status", "shop", exit_code=1)["problems"]
+    assert "runs an older version that cannot see quotas.living-room" in problem
+    fleet.ann.type("push", "shop", remedy)
+    fleet.ann.type("status", "shop")
+
+
+@on_first_release_with_entries
+def test_a_dict_replaces_entries_on_0_4_0_too(
+    old: OldRelease, fleet: ReleasedFleet, old_worker: OldWorker, new_worker: Live[ShopSettings]
+) -> None:
+    for operator, change, quotas in [
+        (Person, ("push", "shop", "quotas.living-room=1", "quotas.a-b=2"), {"living-room": 1, "a-b": 2}),
+        (Person, ("push", "shop", 'quotas={"a-b":3}'), {"a-b": 3}),
+        (old, ("rollback", "shop"), {"living-room": 1, "a-b": 2}),
+        (old, ("push", "shop", "quotas.c-d=4"), {"living-room": 1, "a-b": 2, "c-d": 4}),
+        (Person, ("push", "shop", 'quotas={"hall":5}', "--for", "1h"), {"hall": 5}),
+        (Person, ("rollback", "shop"), {"living-room": 1, "a-b": 2, "c-d": 4}),
+        (Person, ("unset", "shop", "quotas"), {}),
+        (Person, ("rollback", "shop"), {"living-room": 1, "a-b": 2, "c-d": 4}),
+    ]:
+        operator.type(fleet.ann, *change)
+        assert new_worker.current.quotas == old_worker.settings["quotas"] == quotas, change
+        assert fleet.ann.read("status", "shop")["problems"] == []
+
+
+@on_first_release_with_entries
+def test_a_worker_on_0_4_0_that_keeps_a_replaced_entry_is_named(
+    fleet: ReleasedFleet, old_worker: OldWorker, new_worker: Live[ShopSettings], tmp_path: Path
+) -> None:
+    fleet.ann.type("push", "shop", "quotas.living-room=1")
+    OldRelease(tmp_path, "3abfe96").type(fleet.ann, "push", "shop", 'quotas={"hall":2}')
+    assert (new_worker.current.quotas, old_worker.settings["quotas"]) == ({"hall": 2}, {"hall": 2, "living-room": 1})
+    assert "computes a different quotas, because it runs version 0.4.0" in fleet.ann.type("status", "shop", exit_code=1)
+    fleet.ann.type("push", "shop", 'quotas={"hall":3}')
+    assert new_worker.current.quotas == old_worker.settings["quotas"] == {"hall": 3}
+    fleet.ann.type("status", "shop")
 
 
 @each_release_before_entries
@@ -74,6 +125,22 @@ def test_an_earlier_worker_without_an_entry_is_named(
     with old.start_worker(ShopSettings, fleet.workers.environment("attic")) as old_worker:
         fleet.workers.wait_for("attic", "shop")
         assert old_worker.settings["quotas"] == {}
+        problems = {it["worker"]: it["problems"] for it in fleet.ann.read("status", "shop", exit_code=1)["workers"]}
+        assert not problems["shop@cellar"]
+        assert "computes a different quotas" in problems["shop@attic"][0]
         fleet.ann.type("push", "shop", "quotas.kitchen=2")
         fleet.ann.type("push", "shop", "quotas.living-room=3")
         assert new_worker.current.quotas == old_worker.settings["quotas"] == {"living-room": 3, "kitchen": 2}
+        fleet.ann.type("status", "shop")
+
+
+@each_release_before_entries
+def test_an_earlier_worker_is_not_counted_as_applying_an_entry(
+    old: OldRelease, fleet: ReleasedFleet, new_worker: Live[ShopSettings]
+) -> None:
+    epoch = fleet.ann.read("push", "shop", "quotas.living-room=1")["epoch"]
+    with old.start_worker(ShopSettings, fleet.workers.environment("attic")), fleet.ann.fleet() as operator:
+        fleet.workers.wait_for("attic", "shop")
+        wait_until(lambda: operator.follow_push("shop", epoch).refused)
+        result = operator.follow_push("shop", epoch)
+    assert (result.applied, [it.worker for it in result.refused]) == (("shop@cellar",), ["shop@attic"])

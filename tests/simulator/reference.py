@@ -28,25 +28,20 @@ class Assignment(NamedTuple):
         return path_of(self.key)
 
     @property
-    def is_entry(self) -> bool:
-        return self.key.startswith("_entry.")
-
-    @property
     def is_permanent(self) -> bool:
         return self.ends_unix_s == math.inf
 
     def is_above(self, other: "Assignment") -> bool:
         return other.path[: len(self.path)] == self.path
 
-    def replaces(self, other: "Assignment") -> bool:
-        is_later = self.order > other.order and is_at_or_above(self.key, other.key)
-        return is_later and (self.is_permanent or not other.is_permanent)
-
 
 def path_of(key: str) -> list[str]:
+    """Return the names in a key. A marker for older versions has none."""
     if not key.startswith("_entry."):
         return key.split(".")
     _, field, *names = key.split(".")
+    if not any(name[0] == "_" for name in names):
+        return []
     return [field, *(unquote(name[1:].replace("_", "%")) if name[0] == "_" else name for name in names)]
 
 
@@ -77,13 +72,13 @@ def assignments(
         for body in _signed_bodies(content or b"", fleet_id, writer.key):
             journal_id = hashlib.sha512(body).hexdigest()[:32]
             for position, delta in enumerate(json.loads(body)["deltas"]):
-                keys = [*delta.get("set", {}), *delta.get("unset", [])]
+                keys = list(filter(path_of, [*delta.get("set", {}), *delta.get("unset", [])]))
                 if all(is_granted(writer.grants, scope, key) for key in keys):
                     order = (delta["epoch"], writer.id, journal_id, position)
                     values, ends_unix_s = delta.get("set", {}), delta["at"] + (delta.get("for_s") or math.inf)
                     result += [
                         Assignment(order, key, key in values, values.get(key), ends_unix_s)
-                        for key in sorted(keys, key=lambda key: (key.count("."), key))
+                        for key in sorted(keys, key=path_of)
                     ]
     return sorted(result, key=lambda assignment: assignment.order)
 
@@ -112,30 +107,12 @@ def settings(
     for scope in scopes:
         present = assignments(messages, cipher, fleet_id, document, scope)
         tree: dict[str, Any] = {}
-        current = [a for a in present if not any(b.replaces(a) for b in present)]
-        permanent = [a for a in current if a.is_permanent]
-        ordered = []
-        for a in present:
-            ordered.append(a)
-            for entry in (entry for entry in permanent if entry.is_entry):
-                above = [b for b in permanent if b.order > entry.order and b.is_above(entry)]
-                if above and above[-1] is a and not any(_has(b, entry.path) for b in above):
-                    ordered.append(entry)
-        for position, a in enumerate(ordered):
-            later = [b for b in ordered[position + 1 :] if b.is_permanent or not a.is_permanent]
+        for position, a in enumerate(present):
+            later = [b for b in present[position + 1 :] if b.is_permanent or not a.is_permanent]
             if a.ends_unix_s > unix_s and not any(b.is_above(a) for b in later):
                 _apply(tree, a.path, a)
         result = _overlay(result, tree)
     return result
-
-
-def _has(assignment: Assignment, path: list[str]) -> bool:
-    value, length = assignment.value, len(assignment.path)
-    for name in path[length:]:
-        if not isinstance(value, dict) or name not in value:
-            return False
-        value = value[name]
-    return length < len(path) and path[:length] == assignment.path
 
 
 def _apply(tree: dict[str, Any], path: list[str], assignment: Assignment) -> None:

@@ -9,8 +9,9 @@ from typing import Any, cast
 
 from tars_settings.protocol import events
 from tars_settings.protocol.crypto import Signer
+from tars_settings.protocol.entries import values_of_old_worker
 from tars_settings.protocol.events import Effect, Event, Now
-from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.merge import Assignment, Period
 from tars_settings.protocol.peer import Peer
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import TrustDocument
@@ -18,6 +19,7 @@ from tests.simulator.fleet import FLEET_KEY, Fleet
 from tests.simulator.world import TOPICS, Host, Task
 
 ROOT = Path(__file__).parents[2]
+BEFORE_ENTRIES = ("73ce17e", "bf01797", "3abfe96")
 
 
 class Release:
@@ -39,6 +41,11 @@ class Release:
         self.fleet = import_module(f"{name}.tests.simulator.fleet")
         self.peer = import_module(f"{name}.tars_settings.protocol.peer")
         self.events = import_module(f"{name}.tars_settings.protocol.events")
+        self._merge = import_module(f"{name}.tars_settings.protocol.merge").merge
+
+    def merge(self, assignments: Iterable[Any]) -> dict[str, Any]:
+        """Return the settings that a worker of this release computes. No settings class has the field `_entry`."""
+        return {key: value for key, value in self._merge(assignments).items() if key != "_entry"}
 
 
 class FormerPeer:
@@ -56,6 +63,27 @@ class FormerPeer:
         return [translate(effect, events) for effect in self.former.handle(translate(event, self.release.events), now)]
 
     def assignments(self, scopes: Iterable[str]) -> list[Assignment]:
+        """Return the peer's assignments.
+
+        With dict entries, an earlier release can compute other values. Operators must then predict them exactly, and
+        the storm goes on with today's reading of the peer's journals.
+        """
+        result = []
+        for scope in scopes:
+            own = self._assignments([scope])
+            journals = self.former.store.journals(scope)
+            if any(b"_entry." in journal.line.text for journal in journals):
+                store, reads = self.store, self.release.commit not in BEFORE_ENTRIES
+                # 0.1.0 identifies an expired value by its push. Later releases use a `Period`, as today's does.
+                ended = {Period(scope, a.at, a.for_s) for a in own if a.is_ended} | self.former._temporary.ended
+                known, writers = store.journals(scope), store.trust.writers
+                tree = values_of_old_worker(scope, known, writers, ended, reads_entries=reads)
+                assert tree == self.release.merge(own), f"{self.release.commit} does not compute {tree}"
+                own = store.assignments([scope], ended)
+            result += own
+        return result
+
+    def _assignments(self, scopes: Iterable[str]) -> list[Assignment]:
         store, ended = self.former.store, self.former._temporary.ended
         if hasattr(store, "scope_assignments"):  # 0.1.0
             return [assignment for scope in scopes for assignment in store.scope_assignments(scope, ended)]

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.lines import join_lines, sign_line
 from tars_settings.protocol.merge import merge
-from tars_settings.protocol.names import JournalTopic, KeySet, is_entry, scopes_above, to_journal_key
+from tars_settings.protocol.names import JournalTopic, KeySet, scopes_above, to_journal_key
 from tars_settings.protocol.peer import Peer
 from tars_settings.protocol.trust import Trust, TrustDocument, Writer
 from tests.simulator import reference
@@ -32,7 +32,8 @@ from tests.simulator.fleet import (
 )
 from tests.simulator.world import SERVICE, START_UNIX_S, TOPICS, Broker, Host, World, break_bridge, build_bridge
 
-KEYS = ("a", "b", "b.c", "b.d", "b.x-y", "e")
+KEYS = ("a", "b", "b.c", "b.d", "b.x-y", "b.0%2E1", "b.x-y.c", "b.c.x-y", "e")
+DICTS = ("b", "b.x-y")
 STORM_S = 120.0
 AWAY_S = 650.0
 """The time in which two brokers agree again, also if all processes at one of them are away."""
@@ -151,11 +152,9 @@ class Storm:
         self.number_of_pushes += 1
         number, host = self.number_of_pushes, host or self.random.choice(self.operators)
         place = JournalTopic(self.random.choice(self.scopes), self.fleet.operators[host].key_id)
-        # Operators do not write entries with any name if a worker has an earlier release.
-        known = [key for key in KEYS if not (is_entry(key) and self.fleet.earlier_releases)]
-        keys = self.random.sample(known, self.random.randint(1, 2))
+        keys = self.random.sample(KEYS, self.random.randint(1, 2))
         removed = tuple(key for key in keys if self.random.random() < 0.2)
-        values = {key: {"c": number} if key == "b" and number % 2 else number for key in keys if key not in removed}
+        values = {key: {"c": number} if key in DICTS and number % 2 else number for key in keys if key not in removed}
         change = {"by": f"p{number}", "values": values, "removed": removed, "for_s": self.random.choice((0, 0, 9, 60))}
         if is_permanent:
             change["for_s"] = 0
@@ -359,7 +358,7 @@ class Storm:
         present = reference.assignments(retained, CIPHER, FLEET_KEY.fleet_id, document, push.place.scope)
         newer = [a for a in present if a.order[0] >= push.delta.epoch and (push.delta.for_s or a.is_permanent)]
         for key in map(to_journal_key, push.delta.keys):
-            if not any(reference.is_at_or_above(a.key, key) for a in newer):
+            if not any(a.path == reference.path_of(key)[: len(a.path)] for a in newer):
                 raise BrokenPromiseError(f"{push.delta.by} was reported as stored, and {key} is lost")
 
     def check_that_a_writer_can_leave(self) -> None:

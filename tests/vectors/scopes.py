@@ -122,14 +122,47 @@ ENTRIES: list[Case] = [
         {"a": {"x-y": {"c": 2}}},
     ),
     (
-        "a later object replaces only the entries that it has",
+        "a later object replaces all older entries",
         one(push(1, {"_entry.a._x_2Dy": 1, "_entry.a._y_2Dz": 1}), push(2, {"a": {"x-y": 2, "b": 2}})),
-        {"a": {"x-y": 2, "b": 2, "y-z": 1}},
+        {"a": {"x-y": 2, "b": 2}},
     ),
     (
-        "an object that was replaced does not replace an entry",
-        one(push(1, {"_entry.a._x_2Dy": 1}), push(2, {"a": {"x-y": 2}}), push(3, {"a": {"b": 3}})),
-        {"a": {"b": 3, "x-y": 1}},
+        "a later object replaces the entries of another writer, and a later entry extends it",
+        [
+            ("ops-1", journal(push(1, {"_entry.a._x_2Dy": 1}), push(3, {"_entry.a._y_2Dz": 3}))),
+            ("ops-2", journal(push(2, {"a": {"b": 2}}))),
+        ],
+        {"a": {"b": 2, "y-z": 3}},
+    ),
+    (
+        "unsetting an object removes its entries",
+        one(push(1, {"_entry.a._x_2Dy": 1, "b": 1}), push(2, None, ["a"])),
+        {"b": 1},
+    ),
+    (
+        "a marker has no effect, even alone or with a value",
+        one(push(1, {"a": {"b": {"c": 1}}}, ["_entry.a"]), push(2, {"_entry.a": 2}, ["_entry.a.b"])),
+        {"a": {"b": {"c": 1}}},
+    ),
+    (
+        "a marker with an escaped name accompanies its key",
+        one(push(1, {"a.kü": {"b": 1}}, ["_entry.a._k_C3_BC"])),
+        {"a": {"kü": {"b": 1}}},
+    ),
+    (
+        "a marker needs no grant",
+        [("audio-team", journal(push(1, {"audio": {"b": 1}}, ["_entry.audio"])))],
+        {"audio": {"b": 1}},
+    ),
+    (
+        "every well-formed entry is decoded: a needless escape, an emoji, and a letter of Unicode 15",
+        one(push(1, {"_entry.a._b": 1, "_entry.a.__F0_9F_98_80": 2, "_entry.a.__F0_B1_8D_90": 3})),
+        {"a": {"b": 1, "\U0001f600": 2, "\U00031350": 3}},
+    ),
+    (
+        "two values for one entry make a delta void",
+        one(push(1, {"b": 1}), push(2, {"a.b": 1, "_entry.a._b": 2})),
+        {"b": 1},
     ),
     (
         "a grant for a dict includes its entries",
@@ -137,9 +170,9 @@ ENTRIES: list[Case] = [
         {"audio": {"x-y": 1}},
     ),
     (
-        "another form is an ordinary key",
-        one(push(1, {"_entry.a._b": 1, "_entry.a._x_2dy": 2, "_entry.a._x_FF": 3})),
-        {"_entry": {"a": {"_b": 1, "_x_2dy": 2, "_x_FF": 3}}},
+        "a malformed entry is an ordinary key",
+        one(push(1, {"_entry.a._x_2dy": 2, "_entry.a._x_FF": 3})),
+        {"_entry": {"a": {"_x_2dy": 2, "_x_FF": 3}}},
     ),
 ]
 

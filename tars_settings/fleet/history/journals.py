@@ -7,6 +7,7 @@ from typing import NamedTuple
 from tars_settings.fleet.history.archive import JournalArchive
 from tars_settings.fleet.history.inversions import find_order_problems
 from tars_settings.fleet.history.log import PastPush, add_revoked, find_gaps, list_pushes
+from tars_settings.fleet.history.lost_entries import find_lost_entries
 from tars_settings.fleet.history.roster import Roster
 from tars_settings.protocol.epochs import last_epoch
 from tars_settings.protocol.journal import Journal
@@ -68,6 +69,11 @@ class Journals:
     def past_journals(self, scope: str, store: JournalStore) -> list[Journal]:
         """Return the journals that hold earlier pushes to a scope by the writers that *store* trusts."""
         return [*self._followed.journals(scope), *self._local.log.journals(store, scope)]
+
+    @cached_property
+    def lost_entries(self) -> list[str]:
+        """A message for each push by an older version that has overwritten dict entries that it could not see."""
+        return find_lost_entries(self.store)
 
     @cached_property
     def _with_removed(self) -> JournalStore:

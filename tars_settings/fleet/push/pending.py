@@ -12,6 +12,7 @@ from tars_settings.fleet.observer import Observer
 from tars_settings.fleet.push.result import PushResult, classify_acks
 from tars_settings.fleet.push.signing import write_journal
 from tars_settings.fleet.snapshot.notes import Note
+from tars_settings.fleet.snapshot.old_versions import OldVersions
 from tars_settings.fleet.snapshot.workers import has_received
 from tars_settings.limits import MAX_JOURNAL_BYTES
 from tars_settings.protocol.crypto import Signer
@@ -176,6 +177,8 @@ class PendingPush:
             for worker in answered
             if self._expired_early(worker.status.at)
         ]
+        old = OldVersions(store, snapshot.pushes.ended)
+        late += [note for it in answered for note in old.rejections(it, snapshot.report(it.service), self._keys)]
         absent = offline - left - names
         return PushResult(
             self._scope,

@@ -1,8 +1,8 @@
 """Turning requested changes into a delta that every worker of the scope can read.
 
 A dict entry whose name is not a valid field name, such as `quotas.living-room`, is normally pushed as its own key.
-Versions before 0.4.0 know only the whole dict: their workers ignore such an entry, and their operators do not replace
-it. Where single entries are unsupported, the push contains the whole dict instead.
+Versions before 0.4.0 know only the whole dict: their workers ignore such an entry, and their operators overwrite it
+unknowingly. Where single entries are unsupported, the push contains the whole dict instead.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -14,11 +14,12 @@ from msgspec import UNSET
 from tars_settings.errors import PushError
 from tars_settings.fleet.credentials import login_name
 from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.snapshot.old_versions import is_on_first_entry_version
 from tars_settings.fleet.snapshot.settings import Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.limits import MAX_REASON_LENGTH
-from tars_settings.protocol.entries import tombstones
+from tars_settings.protocol.entries import has_pushed_entries_as_dict, may_predate_entries, tombstones
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment, look_up, merge, put
 from tars_settings.protocol.names import ENTRY, is_at_or_above, is_entry, is_key, join_names, names_in, to_journal_key
@@ -40,9 +41,11 @@ def prepare_delta(
         if len(text) > MAX_REASON_LENGTH:
             raise PushError(f"the {name} has {len(text)} characters: the limit is {MAX_REASON_LENGTH}")
     values = {key: encode_value(key, value) for key, value in values.items()}
-    removed = tuple(
-        dict.fromkeys((*unset, *tombstones(values, unset, snapshot.pushes.store.stored_assignments(scope))))
-    )
+    removed = tuple(dict.fromkeys(unset))
+    # Workers on 0.4.0 normally learn from a marker that a dict replaces its entries (K2).
+    is_marker_enough = not changes.for_s and (writer is None or writer.may_set(scope, ENTRY))
+    if not is_marker_enough and any(map(is_on_first_entry_version, snapshot.workers(scope))):
+        removed += tuple(tombstones(Delta(0, 0, values=values, removed=removed), snapshot.pushes.assignments([scope])))
     schema = snapshot.report(scope)
     schema.check_masks(values)
     # A cancellation is dated 0, so that it has expired on arrival whatever a worker's clock says.
@@ -57,10 +60,26 @@ def make_compatible(
     """Return *values* and *unset* in a form that every known worker of the scope can read. Raises PushError."""
     unset = list(unset)
     obstacle = why_entries_unsupported(scope, (*values, *unset), snapshot.workers(scope), writer)
-    if not obstacle:
+    if not (obstacle or _is_edited_by_old_operator(snapshot, scope, (*values, *unset), writer)):
         return values, unset
     own, settings = snapshot.assignments(scope), snapshot.settings(scope)
-    return collapse_entries(values, unset, own, snapshot.values(scope), settings, obstacle)
+    try:
+        return collapse_entries(values, unset, own, snapshot.values(scope), settings, obstacle)
+    except PushError:
+        if obstacle:
+            raise
+        return values, unset  # Every worker can read the entries, and `status` reports it if they are overwritten.
+
+
+def _is_edited_by_old_operator(snapshot: FleetSnapshot, scope: str, keys: Iterable[str], writer: Writer | None) -> bool:
+    """Return whether another operator, which may be unable to see entries, maintains the dict of one of *keys* (K3)."""
+    dicts = {_enclosing_dict(key) for key in keys if is_entry(key)}
+    return any(
+        may_predate_entries(journal) and has_pushed_entries_as_dict(journal, key)
+        for key in dicts
+        for journal in snapshot.pushes.store.journals(scope)
+        if writer is None or journal.writer_id != writer.id
+    )
 
 
 def why_entries_unsupported(scope: str, keys: Iterable[str], workers: Iterable[Worker], writer: Writer | None) -> str:

@@ -26,6 +26,7 @@ PROBLEMS = {
     "reported": "{message}",
     "new": "needs a value for {key}, which is new and has no default",
     "old key": "has an old fleet key: set TARS_SETTINGS_FLEET_KEY to the new one, and restart it",
+    "old version": "computes a different {key}, because it runs version {message}: upgrade it",
     "catching up": "is still syncing with the broker",
     "late": "has not received the latest revision yet",
     "left": "went offline before acknowledging the push",

@@ -16,11 +16,11 @@ from tars_settings.fleet.history.log import Changes, PastPush, is_complete_at, l
 from tars_settings.fleet.history.rollback import RollbackPlanner
 from tars_settings.fleet.snapshot.index import WorkerIndex
 from tars_settings.fleet.snapshot.notes import Note, describe_problems, find_notes, with_source
+from tars_settings.fleet.snapshot.old_versions import OldVersions
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.settings import Setting, build_settings
 from tars_settings.fleet.snapshot.usage import add_usage
 from tars_settings.fleet.snapshot.workers import Worker, has_received
-from tars_settings.protocol.entries import as_ordinary_keys
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment, effective, merge
 from tars_settings.protocol.names import ALL, KeySet, scopes_above, service_of
@@ -43,6 +43,7 @@ class FleetSnapshot:
         self.reports = reports
         self._scope_schemas: dict[str, ScopeSchema] = {}
         self._secrets: dict[str, set[str]] = {}
+        self._old_versions = OldVersions(pushes.store, pushes.ended)
 
     # Scopes
 
@@ -170,7 +171,7 @@ class FleetSnapshot:
         """Return the changes that `Fleet.roll_back` would push. Raises PushError if there is nothing to roll back."""
         store = self.pushes.store
         past = self.pushes.past_journals(scope, store)
-        assignments = as_ordinary_keys(list_assignments(store, scope, past))
+        assignments = list_assignments(store, scope, past)
         aliases = self.report(service_of(scope)).find_aliases({assignment.key for assignment in assignments})
         is_complete = partial(is_complete_at, store, scope, past)
         history, now = self.pushes.history(scope), self.pushes.now()
@@ -198,7 +199,8 @@ class FleetSnapshot:
         itself. A graceful shutdown is not a problem. A push has a grace period of ten seconds to reach each worker.
         """
         report, notes = self.report(worker.service), find_notes(worker, self.pushes.store, self.pushes.now())
-        return [with_source(note, worker, report) if note.kind == "hidden" else note for note in notes]
+        old = self._old_versions.notes(worker, report)
+        return [*old, *(with_source(note, worker, report) if note.kind == "hidden" else note for note in notes)]
 
     def find_problems(self, worker: Worker) -> list[str]:
         """Return one message for each distinct problem in `notes`. Empty if the worker is healthy."""

@@ -90,6 +90,20 @@ def test_a_key_has_its_names_in_a_form_for_people_and_in_one_for_journals(names:
     assert is_key(to_journal_key(key)) or len(to_journal_key(key)) > MAX_KEY_LENGTH
 
 
+@pytest.mark.parametrize(
+    ("key", "stored"),
+    [
+        ("limits.küche", "limits.küche"),
+        ("limits.\U00030000", "limits.\U00030000"),  # A letter since Unicode 13.
+        ("limits.\U00031350", "_entry.limits.__F0_B1_8D_90"),  # A letter since Unicode 15.
+        ("limits.€", "_entry.limits.__E2_82_AC"),
+        ("limits.\u0663x", "_entry.limits.__D9_A3x"),  # An Arabic digit.
+    ],
+)
+def test_every_python_encodes_a_name_in_the_same_way(key: str, stored: str) -> None:
+    assert (to_journal_key(key), from_journal_key(stored)) == (stored, key)
+
+
 @given(names=st.lists(NAMES, min_size=1, max_size=4, unique=True))
 @settings(max_examples=6, phases=[Phase.generate], suppress_health_check=[HealthCheck.function_scoped_fixture])
 def test_each_way_to_set_and_show_an_entry_takes_any_name(
@@ -134,13 +148,11 @@ def test_a_name_can_have_a_dot_an_at_sign_and_more_than_a_journal_has_space_for(
     assert worker.current.limits["ann"] == 4
 
 
-def test_a_new_dict_ends_its_entries_once(fleet: InMemoryFleet, worker: Live[AppSettings]) -> None:
+def test_a_new_dict_replaces_its_entries_without_tombstones(fleet: InMemoryFleet, worker: Live[AppSettings]) -> None:
     fleet.push("app", {"limits": {}})
     fleet.push("app", {"limits.a-b": 1})
     assert fleet.push("app", {"limits": {"c": 1}}).is_ok
     assert worker.current.limits == {"c": 1}
-    assert fleet.history("app")[0].unset == ("limits.a-b",)
-    fleet.push("app", {"limits": {"c": 2}})
     assert fleet.history("app")[0].unset == ()
 
 

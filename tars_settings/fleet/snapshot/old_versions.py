@@ -1,0 +1,71 @@
+"""Where workers on older versions cannot follow the rules for dict entries (PROTOCOL rule K2)."""
+
+from collections.abc import Container, Iterator
+from functools import reduce
+from typing import Any
+
+from msgspec import UNSET
+
+from tars_settings.fleet.snapshot.notes import Note
+from tars_settings.fleet.snapshot.schemas import ScopeSchema
+from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.entries import values_of_old_worker
+from tars_settings.protocol.merge import Period, merge, overlay
+from tars_settings.protocol.names import KeySet, quote_name
+from tars_settings.protocol.store import JournalStore
+
+
+def is_on_first_entry_version(worker: Worker) -> bool:
+    """Return whether a worker runs 0.4.0, which reads entries but does not let a dict replace them."""
+    return worker.status.entries and worker.status.release.startswith("0.4.")
+
+
+class OldVersions:
+    """Predicts which values the workers on older versions compute differently from the same journals."""
+
+    def __init__(self, store: JournalStore, ended: Container[Period]) -> None:
+        self._store = store
+        self._ended = ended
+        self._keys: dict[object, list[str]] = {}
+
+    def notes(self, worker: Worker, report: ScopeSchema) -> list[Note]:
+        """Return a problem for each setting of an online worker that differs. It names no entries."""
+        fields = dict.fromkeys(key.partition(".")[0] for key in self._differing_keys(worker) if worker.is_online)
+        schemas, release = worker.status.schemas, worker.status.release
+        known = [field for field in fields if not (schemas and report.schemas) or report.defines(schemas, field)]
+        return [Note(worker.name, "old version", field, release) for field in known]
+
+    def rejections(self, worker: Worker, report: ScopeSchema, pushed: KeySet) -> list[Note]:
+        """Return the part of `notes` that concerns the keys of a push, as rejections of that push."""
+        fields = {key.partition(".")[0] for key in pushed.overlapping(self._differing_keys(worker))}
+        message = f"version {worker.status.release} computes different dict entries: upgrade the worker"
+        return [Note(worker.name, "refused", n.key, message) for n in self.notes(worker, report) if n.key in fields]
+
+    def _differing_keys(self, worker: Worker) -> list[str]:
+        if worker.status.entries and not is_on_first_entry_version(worker):
+            return []
+        scopes = tuple(filter(self._store.journals, worker.scopes))
+        kind = scopes, worker.status.entries  # Most workers of a large fleet are alike.
+        if kind not in self._keys:
+            self._keys[kind] = self._compare(scopes, reads_entries=worker.status.entries)
+        return self._keys[kind]
+
+    def _compare(self, scopes: tuple[str, ...], *, reads_entries: bool) -> list[str]:
+        store, ended = self._store, self._ended
+        if not any(journal.has_entries for scope in scopes for journal in store.journals(scope)):
+            return []
+        trees = (
+            values_of_old_worker(scope, store.journals(scope), store.trust.writers, ended, reads_entries=reads_entries)
+            for scope in scopes
+        )
+        return sorted(_differences(reduce(overlay, trees), merge(store.assignments(scopes, ended)), ""))
+
+
+def _differences(old: dict[str, Any], new: dict[str, Any], prefix: str) -> Iterator[str]:
+    for name in old.keys() | new.keys():
+        key, values = prefix + quote_name(name), (old.get(name, UNSET), new.get(name, UNSET))
+        trees = [{} if value is UNSET else value for value in values]
+        if all(isinstance(tree, dict) for tree in trees) and any(trees):
+            yield from _differences(trees[0], trees[1], f"{key}.")
+        elif values[0] != values[1]:
+            yield key
