@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tars_settings import Live
+from tars_settings import Fleet, Live
 from tests.compatibility.released_fleet import FOLDERS, ReleasedFleet
 from tests.compatibility.settings import ShopSettings
 from tests.compatibility.test_mixed_fleet import each_release
@@ -63,7 +63,8 @@ def test_default_entries_are_not_lost(
 def test_an_entry_stays_visible_to_an_earlier_operator_who_maintains_its_dict(
     old: OldRelease, fleet: ReleasedFleet, new_worker: Live[ShopSettings]
 ) -> None:
-    fleet.ann.type("keys", "add", "carl", _new_key(carl := Person("carl", fleet.directory, fleet.variables)), "shop")
+    carl = Person("carl", fleet.directory, fleet.variables)
+    fleet.ann.type("keys", "add", "carl", carl.read("keys", "new")["public_key"], "shop")
     old.type(carl, "push", "shop", 'quotas={"living-room":1,"guest-room":1}')
     for value in (2, 3):
         fleet.ann.type("push", "shop", f"quotas.living-room={value}")
@@ -136,10 +137,12 @@ def test_an_earlier_worker_without_an_entry_is_named(
 
 @each_release_before_entries
 def test_an_earlier_worker_is_not_counted_as_applying_an_entry(
-    old: OldRelease, fleet: ReleasedFleet, new_worker: Live[ShopSettings]
+    old: OldRelease, fleet: ReleasedFleet, new_worker: Live[ShopSettings], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     epoch = fleet.ann.read("push", "shop", "quotas.living-room=1")["epoch"]
-    with old.start_worker(ShopSettings, fleet.workers.environment("attic")), fleet.ann.fleet() as operator:
+    for name, value in fleet.ann.environment.items():
+        monkeypatch.setenv(name, value)
+    with old.start_worker(ShopSettings, fleet.workers.environment("attic")), Fleet() as operator:
         fleet.workers.wait_for("attic", "shop")
         wait_until(lambda: operator.follow_push("shop", epoch).refused)
         result = operator.follow_push("shop", epoch)
