@@ -7,6 +7,7 @@ from base64 import b64encode
 from typing import Any
 from unittest.mock import patch
 
+from tars_settings.protocol.names import is_entry
 from tests.simulator import storm
 from tests.simulator.__main__ import KINDS
 from tests.simulator.fleet import FLEET_KEY, shortcuts
@@ -32,7 +33,7 @@ for worker in fleet["workers"]:
 print(json.dumps(results))
 """
 STORMS = 40
-PLAIN_KEYS = [key for key in storm.KEYS if "-" not in key]
+PLAIN_KEYS = tuple(key for key in storm.KEYS if not is_entry(key))
 """Those that the first release knows: operators write no others while it has workers."""
 
 

@@ -64,7 +64,7 @@ class OldVersions:
 def _differences(old: dict[str, Any], new: dict[str, Any], prefix: str) -> Iterator[str]:
     for name in old.keys() | new.keys():
         key, values = prefix + quote_name(name), (old.get(name, UNSET), new.get(name, UNSET))
-        trees = [{} if value is UNSET else value for value in values]
+        trees: list[Any] = [{} if value is UNSET else value for value in values]
         if all(isinstance(tree, dict) for tree in trees) and any(trees):
             yield from _differences(trees[0], trees[1], f"{key}.")
         elif values[0] != values[1]:
