@@ -11,8 +11,8 @@ import pytest
 PACKAGE = Path(__file__).parents[1] / "tars_settings"
 
 PURE = re.compile(
-    r"(base64|binascii|collections|dataclasses|enum|functools|hashlib|hmac|itertools|math|operator|re|typing|urllib\.parse|zlib"
-    r"|msgspec|nacl\.(bindings|exceptions|signing)|random\.Random|tars_settings)(\..+)?"
+    r"(base64|binascii|bisect|collections|dataclasses|enum|functools|hashlib|hmac|itertools|math|operator|re|typing"
+    r"|urllib\.parse|zlib|msgspec|nacl\.(bindings|exceptions|signing)|random\.Random|tars_settings)(\..+)?"
 )
 """Modules without I/O, clock, threads or logging. Callers pass random generators, so their class is allowed."""
 IMPURE_BUILTINS = {"__import__", "eval", "exec", "input", "open", "print"}
