@@ -9,7 +9,6 @@ from msgspec import UNSET
 from tars_settings.errors import ConflictError
 from tars_settings.fleet.history.journals import Journals
 from tars_settings.fleet.history.log import list_assignments
-from tars_settings.protocol.entries import as_ordinary_keys
 from tars_settings.protocol.journal import Delta, Journal
 from tars_settings.protocol.lines import Line
 from tars_settings.protocol.merge import Assignment, effective
@@ -80,7 +79,7 @@ def find_rivals(
     # The push needs a place in the order even if the store has already discarded it.
     received = [Journal(Line("", b"", {}), writer_id, deltas_by_text={b"": push}), *received]
     own = push.epoch, writer_id, Twins(journals, received).number(writer_id, push)
-    assignments = as_ordinary_keys(list_assignments(store, scope, received))
+    assignments = list_assignments(store, scope, received)
     earlier = [a for a in assignments if (a.epoch, a.writer_id, a.twin) < own]
     later = [a for a in assignments if (a.epoch, a.writer_id, a.twin) > own]
     seen = set(map(_identity, known))
