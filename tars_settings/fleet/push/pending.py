@@ -207,7 +207,7 @@ class PendingPush:
             if self._expired_early(worker.status.at)
         ]
         old = OldVersions(store, snapshot.pushes.ended)
-        late += [note for it in answered for note in old.rejections(it, snapshot.report(it.service), self._keys)]
+        late += [note for it in answered for note in old.rejections(it, snapshot.report(it.service), self.keys)]
         absent = offline - left - names
         acks = classify_acks(answered, self._scope, self._delta, late)
         if rivals.replaced:  # An acknowledgement proves only that the worker holds the journal.
