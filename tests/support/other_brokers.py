@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -19,7 +20,7 @@ from tests.support.brokers import free_port
 from tests.support.waiting import wait_until
 
 START_TIMEOUT_S = 90.0
-PAGE = Path(__file__).parents[2] / "docs" / "run/other-brokers.rst"
+PAGE = Path(__file__).parents[2] / "docs" / "run/high-availability.rst"
 
 
 def read_example(name: str) -> str:
@@ -88,9 +89,28 @@ class Server:
 
     def kill(self) -> None:
         """End the broker and all of its processes with kill -9."""
+        self._end(signal.SIGKILL)
+
+    def stop(self) -> None:
+        """Shut the broker down gracefully."""
+        self._end(signal.SIGTERM)
+
+    def pause(self) -> None:
+        """Let the broker hang: connections stay open, but nothing is answered."""
+        self._signal(signal.SIGSTOP)
+
+    def resume(self) -> None:
+        """Continue after `pause()`."""
+        self._signal(signal.SIGCONT)
+
+    def _signal(self, number: signal.Signals) -> None:
+        assert self._process, "the broker is not running"
+        os.killpg(self._process.pid, number)
+
+    def _end(self, number: signal.Signals) -> None:
         if self._process:
-            os.killpg(self._process.pid, 9)
-            self._process.wait(timeout=10)
+            self._signal(number)
+            self._process.wait(timeout=START_TIMEOUT_S)
             self._process = None
 
     def forget_everything(self) -> None:
@@ -113,7 +133,7 @@ class Nats(Server):
         if len(self.nodes) == 1:
             config = config.partition("cluster")[0].replace(", stream_replicas: 3", "")
         replacements = {
-            "server_name: nats-1": f"server_name: nats-{self.host}",
+            "server_name: nats-1": f"server_name: nats-{self.port}",
             "/var/lib/nats": str(self.directory / "data"),
             "port: 1883": f"listen: {self.host}:{self.port}",
             "port: 6222": f"listen: {self.route}",

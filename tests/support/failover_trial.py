@@ -1,0 +1,186 @@
+"""A fleet on a cluster whose nodes fail, with every answer compared to what the worker processes hold.
+
+Each push sets a field of its own, called a mark, and nothing unsets one. A lost push is therefore a missing mark, and
+no later push can hide the loss. Pushes go to the workers' service, to a new group scope, and to a service without
+workers, whose values no worker can restore.
+"""
+
+import itertools
+import json
+import os
+import threading
+import time
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any, Self
+
+from pydantic import create_model
+
+from tars_settings import Settings
+from tests.simulator.fleet import DAY_S
+from tests.support.clusters import Cluster
+from tests.support.command_line import Person
+from tests.support.fleets import BrokerFleet, WorkerProcess
+
+SERVICE, IDLE_SERVICE = "robot", "idle"
+GROUPS = 40
+RECOVERY_TIMEOUT_S = 90.0
+POLL_INTERVAL_S = 0.05
+UNAVAILABLE = 3
+"""The exit code of a command that cannot use the broker."""
+
+
+class _RobotSettings(Settings, service=SERVICE):
+    pass
+
+
+RobotSettings = create_model("RobotSettings", __base__=_RobotSettings, **{f"mark_{n}": (int, 0) for n in range(150)})
+
+
+class Trial:
+    """Worker processes, two operators with a workstation each, and any number of hosts without local state."""
+
+    def __init__(self, cluster: Cluster, directory: Path, workers: int) -> None:
+        self.cluster = cluster
+        self.exit_codes: Counter[tuple[str, int]] = Counter()
+        self._fleet = BrokerFleet(cluster, directory, writers=2, age_s=DAY_S)
+        self._groups = {f"pi-{n}": [f"group-{g}" for g in range(n, GROUPS, workers)] for n in range(workers)}
+        self._pipes = threading.Lock()
+        self._workers: dict[str, WorkerProcess] = {}
+        self._confirmed: dict[str, set[str]] = defaultdict(set)
+        self._marks, self._hosts, self._new_groups, self._turns = (itertools.count() for _ in range(4))
+
+    def __enter__(self) -> Self:
+        for name, groups in self._groups.items():
+            variables = self._fleet.environment(name) | {"TARS_SETTINGS_GROUPS": ",".join(groups)}
+            self._workers[name] = WorkerProcess(self._fleet, RobotSettings, variables)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for worker in self._workers.values():
+            worker.kill()
+
+    def measure_failover(self, fault: Callable[[], None]) -> float:
+        """Cause a fault, push from a workstation, and return the seconds until every worker holds that push."""
+        mark, operator = self._new_mark(), self._workstation()
+        start_s = time.monotonic()
+        fault()
+
+        def watch() -> float:
+            _poll(lambda: all(mark in self._held(name) for name in self._workers), f"all workers hold {mark}")
+            return time.monotonic() - start_s
+
+        with ThreadPoolExecutor(1) as pool:
+            elapsed = pool.submit(watch)
+            _poll(lambda: self._push(operator, SERVICE, mark), f"{mark} is stored")
+            return elapsed.result()
+
+    def use_new_hosts(self, first: int = 0) -> None:
+        """Read, push and read again, each time from a new host. Errors are allowed, but must pass."""
+        self.read(first)
+        for scope in (f"{SERVICE}@group-{next(self._new_groups)}", IDLE_SERVICE):
+            mark = self._new_mark()
+            _poll(lambda: self._push(self._new_host(first), scope, mark), f"{mark} is stored")  # noqa: B023
+        self.read(first)
+
+    def read(self, first: int = 0) -> None:
+        """Check what hosts without local state read, starting with the server at this index."""
+        name = f"pi-{next(self._turns) % len(self._workers)}"
+        held = self._held(name) | self._expected(name)
+        if (values := self._run(self._new_host(first), "get", f"{SERVICE}@{name}")) is not None:
+            assert held <= _marks(values), f"get omits {held - _marks(values)} of {name}"
+            _poll(lambda: _marks(values) <= self._held(name), f"{name} holds what get returned")
+        if (
+            self._confirmed[IDLE_SERVICE]
+            and (values := self._run(self._new_host(first), "get", IDLE_SERVICE)) is not None
+        ):
+            assert self._confirmed[IDLE_SERVICE] <= _marks(values), f"get omits a confirmed push: {values}"
+        self._is_status_ok(first)
+
+    def wait_until_settled(self, first: int = 0) -> None:
+        """Wait until the workers hold every confirmed push, and `status` says so."""
+        _poll(lambda: all(self._expected(n) <= self._held(n) for n in self._workers), "workers hold all pushes")
+        _poll(lambda: self._is_status_ok(first), "status reports no problem")
+
+    def wait_until_redundant(self) -> None:
+        """Wait until `doctor` passes, as the page advises before the next node goes down."""
+        _poll(lambda: self._run(self._workstation(), "doctor") is not None, "doctor passes")
+
+    def assert_nothing_is_lost(self, first: int = 0) -> None:
+        """Check that a host without local state gets every confirmed push of every scope."""
+        for scope, marks in self._confirmed.items():
+            values = _poll(lambda: self._run(self._new_host(first), "get", scope), f"get {scope} succeeds")  # noqa: B023
+            assert marks <= _marks(values), f"{scope} has lost {marks - _marks(values)}"
+
+    def _push(self, operator: Person, scope: str, mark: str) -> bool:
+        """Push a mark and check the report. Return whether the push is confirmed."""
+        force = ["--force"] if scope == IDLE_SERVICE else []
+        report = self._run(operator, "push", scope, f"{mark}=1", *force, accept=(0, 1))
+        if not report or not report.get("is_stored"):
+            return False
+        self._confirmed[scope].add(mark)
+        applied, offline = ({name.partition("@")[2] for name in report[kind]} for kind in ("applied", "offline"))
+        assert all(mark in self._held(name) for name in applied), f"a false 'applied': {report}"
+        if report["is_ok"]:
+            targets = {name for name in self._workers if scope in self._scopes(name)}
+            assert applied | offline == targets, f"the report omits workers: {report}"
+        return True
+
+    def _is_status_ok(self, first: int) -> bool:
+        report = self._run(self._new_host(first), "status")
+        if report is None or not any(self._confirmed.values()):
+            return report is not None and len(report["workers"]) == len(self._workers)
+        assert len(report["workers"]) == len(self._workers), f"status omits workers: {report}"
+        for name in self._workers:
+            assert self._expected(name) <= self._held(name), f"status passes although {name} is behind"
+        return True
+
+    def _run(self, operator: Person, *arguments: str, accept: tuple[int, ...] = (0,)) -> Any:
+        """Run a command. Return its JSON output, or None if it reports an error."""
+        result = operator.run(*arguments, "--json")
+        assert result.exit_code in (0, 1, UNAVAILABLE), result.output
+        self.exit_codes[arguments[0], result.exit_code] += 1
+        if os.environ.get("TRIAL_LOG"):
+            with Path(os.environ["TRIAL_LOG"]).open("a") as log:
+                print(time.strftime("%X"), operator.name, *arguments, "->", result.exit_code, result.output, file=log)
+        return json.loads(result.stdout.splitlines()[-1]) if result.exit_code in accept and result.stdout else None
+
+    def _workstation(self) -> Person:
+        writer = next(self._hosts) % 2
+        return self._host(f"workstation-{writer}", writer, self.cluster.url)
+
+    def _new_host(self, first: int) -> Person:
+        number = next(self._hosts)
+        return self._host(f"ci-{number}", number % 2, self.cluster.url_from(first))
+
+    def _host(self, name: str, writer: int, url: str) -> Person:
+        keys = {"BROKER": url, "FLEET_KEY": self._fleet.key, "WRITER_KEY": self._fleet.writers[writer]}
+        return Person(name, self._fleet.directory, {f"TARS_SETTINGS_{key}": str(value) for key, value in keys.items()})
+
+    def _new_mark(self) -> str:
+        return f"mark_{next(self._marks)}"
+
+    def _scopes(self, name: str) -> list[str]:
+        return [SERVICE, *(f"{SERVICE}@{group}" for group in self._groups[name])]
+
+    def _expected(self, name: str) -> set[str]:
+        return {mark for scope in self._scopes(name) for mark in self._confirmed.get(scope, ())}
+
+    def _held(self, name: str) -> set[str]:
+        with self._pipes:
+            return _marks(self._workers[name].state.settings)
+
+
+def _marks(values: Mapping[str, Any]) -> set[str]:
+    return {key for key, value in values.items() if value}
+
+
+def _poll(condition: Callable[[], Any], what: str) -> Any:
+    """Return the first true result. Polls less often than `wait_until`, whose load would distort the times."""
+    end_s = time.monotonic() + RECOVERY_TIMEOUT_S
+    while not (result := condition()):
+        assert time.monotonic() < end_s, f"still not true after {RECOVERY_TIMEOUT_S:g} s: {what}"
+        time.sleep(POLL_INTERVAL_S)
+    return result
