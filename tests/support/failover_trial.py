@@ -13,6 +13,7 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
@@ -89,14 +90,11 @@ class Trial:
         """Check what hosts without local state read, starting with the server at this index."""
         name = f"pi-{next(self._turns) % len(self._workers)}"
         held = self._held(name) | self._expected(name)
-        if (values := self._run(self._new_host(first), "get", f"{SERVICE}@{name}")) is not None:
-            assert held <= _marks(values), f"get omits {held - _marks(values)} of {name}"
-            _poll(lambda: _marks(values) <= self._held(name), f"{name} holds what get returned")
-        if (
-            self._confirmed[IDLE_SERVICE]
-            and (values := self._run(self._new_host(first), "get", IDLE_SERVICE)) is not None
-        ):
-            assert self._confirmed[IDLE_SERVICE] <= _marks(values), f"get omits a confirmed push: {values}"
+        if (listed := self._list(f"{SERVICE}@{name}", first)) is not None:
+            assert held <= listed, f"list omits {held - listed} of {name}"
+            _poll(lambda: listed <= self._held(name), f"{name} holds what list returned")
+        if (confirmed := self._confirmed.get(IDLE_SERVICE)) and (idle := self._list(IDLE_SERVICE, first)) is not None:
+            assert confirmed <= idle, f"list omits the confirmed pushes {confirmed - idle}"
         self._is_status_ok(first)
 
     def wait_until_settled(self, first: int = 0) -> None:
@@ -111,8 +109,13 @@ class Trial:
     def assert_nothing_is_lost(self, first: int = 0) -> None:
         """Check that a host without local state gets every confirmed push of every scope."""
         for scope, marks in self._confirmed.items():
-            values = _poll(lambda: self._run(self._new_host(first), "get", scope), f"get {scope} succeeds")  # noqa: B023
-            assert marks <= _marks(values), f"{scope} has lost {marks - _marks(values)}"
+            listed = _poll(partial(self._list, scope, first), f"{scope} has values")
+            assert marks <= listed, f"{scope} has lost {marks - listed}"
+
+    def _list(self, scope: str, first: int) -> set[str] | None:
+        """Return the marks that a new host reads, or None if it reports an error."""
+        settings = self._run(self._new_host(first), "list", scope)
+        return None if settings is None else _marks({setting["key"]: setting["value"] for setting in settings})
 
     def _push(self, operator: Person, scope: str, mark: str) -> bool:
         """Push a mark and check the report. Return whether the push is confirmed."""
@@ -130,7 +133,7 @@ class Trial:
 
     def _is_status_ok(self, first: int) -> bool:
         report = self._run(self._new_host(first), "status")
-        if report is None or not any(self._confirmed.values()):
+        if report is None or not self._confirmed:  # Before the first push, workers may still be starting.
             return report is not None and len(report["workers"]) == len(self._workers)
         assert len(report["workers"]) == len(self._workers), f"status omits workers: {report}"
         for name in self._workers:
@@ -144,7 +147,16 @@ class Trial:
         self.exit_codes[arguments[0], result.exit_code] += 1
         if os.environ.get("TRIAL_LOG"):
             with Path(os.environ["TRIAL_LOG"]).open("a") as log:
-                print(time.strftime("%X"), operator.name, *arguments, "->", result.exit_code, result.output, file=log)
+                print(
+                    time.strftime("%X"),
+                    operator.name,
+                    *arguments,
+                    "->",
+                    result.exit_code,
+                    result.output[:3000],
+                    result.stderr,
+                    file=log,
+                )
         return json.loads(result.stdout.splitlines()[-1]) if result.exit_code in accept and result.stdout else None
 
     def _workstation(self) -> Person:
