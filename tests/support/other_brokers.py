@@ -133,7 +133,7 @@ class Nats(Server):
         if len(self.nodes) == 1:
             config = config.partition("cluster")[0].replace(", stream_replicas: 3", "")
         replacements = {
-            "server_name: nats-1": f"server_name: nats-{self.port}",
+            "server_name: nats-1": f"server_name: nats-{self.host}-{self.port}",
             "/var/lib/nats": str(self.directory / "data"),
             "port: 1883": f"listen: {self.host}:{self.port}",
             "port: 6222": f"listen: {self.route}",
