@@ -7,6 +7,7 @@ workers, whose values no worker can restore.
 
 import itertools
 import json
+import logging
 import os
 import threading
 import time
@@ -14,12 +15,14 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from logging.handlers import BufferingHandler
 from pathlib import Path
 from typing import Any, Self
+from unittest.mock import patch
 
 from pydantic import create_model
 
-from tars_settings import Settings
+from tars_settings import Settings, fetch
 from tests.simulator.fleet import DAY_S
 from tests.support.clusters import Cluster
 from tests.support.command_line import Person
@@ -54,9 +57,8 @@ class Trial:
         self._marks, self._hosts, self._new_groups, self._turns = (itertools.count() for _ in range(4))
 
     def __enter__(self) -> Self:
-        for name, groups in self._groups.items():
-            variables = self._fleet.environment(name) | {"TARS_SETTINGS_GROUPS": ",".join(groups)}
-            self._workers[name] = WorkerProcess(self._fleet, RobotSettings, variables)
+        for name in self._groups:
+            self._workers[name] = WorkerProcess(self._fleet, RobotSettings, self._worker_variables(name, name))
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -93,6 +95,8 @@ class Trial:
         if (listed := self._list(f"{SERVICE}@{name}", first)) is not None:
             assert held <= listed, f"list omits {held - listed} of {name}"
             _poll(lambda: listed <= self._held(name), f"{name} holds what list returned")
+        if (fetched := self._fetch(name, first)) is not None:
+            assert held <= fetched, f"fetch omits {held - fetched} of {name}"
         if (confirmed := self._confirmed.get(IDLE_SERVICE)) and (idle := self._list(IDLE_SERVICE, first)) is not None:
             assert confirmed <= idle, f"list omits the confirmed pushes {confirmed - idle}"
         self._is_status_ok(first)
@@ -116,6 +120,20 @@ class Trial:
         """Return the marks that a new host reads, or None if it reports an error."""
         settings = self._run(self._new_host(first), "list", scope)
         return None if settings is None else _marks({setting["key"]: setting["value"] for setting in settings})
+
+    def _fetch(self, name: str, first: int) -> set[str] | None:
+        """Return the marks that `fetch` returns on a new host in a worker's groups, or None if it logs a warning."""
+        variables = self._worker_variables(name, f"script-{next(self._hosts)}")
+        variables["TARS_SETTINGS_BROKER"] = self.cluster.url_from(first)
+        logger, warnings = logging.getLogger("tars_settings"), BufferingHandler(capacity=1000)
+        warnings.setLevel(logging.WARNING)
+        with patch.dict(os.environ, variables), patch.object(logger, "handlers", [*logger.handlers, warnings]):
+            settings = fetch(RobotSettings)
+        self.exit_codes["fetch", UNAVAILABLE if warnings.buffer else 0] += 1
+        return None if warnings.buffer else _marks(settings.model_dump())
+
+    def _worker_variables(self, name: str, host: str) -> dict[str, str]:
+        return self._fleet.environment(host) | {"TARS_SETTINGS_GROUPS": ",".join(self._groups[name])}
 
     def _push(self, operator: Person, scope: str, mark: str) -> bool:
         """Push a mark and check the report. Return whether the push is confirmed."""
