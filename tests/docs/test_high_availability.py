@@ -14,7 +14,7 @@ def test_a_fleet_on_two_bridged_mosquittos_survives_the_loss_of_either(tmp_path:
         trial.wait_until_settled()
         for node in cluster.nodes:
             trial.wait_until_redundant()
-            trial.measure_failover(node.kill)
+            assert trial.measure_failover(node.kill) is not None
             trial.wait_until_settled()
             trial.use_new_hosts()
             trial.assert_nothing_is_lost()

@@ -4,37 +4,42 @@ It prints the failover times. If TRIAL_LOG names a file, every command and its o
 """
 
 import os
-from collections.abc import Iterator
+import time
 from pathlib import Path
 
 import pytest
 
-from tests.support.clusters import Cluster, bridged_mosquittos, nats_cluster
+from tests.support.clusters import bridged_mosquittos, nats_cluster
 from tests.support.failover_trial import Trial
 
 FAULTS = {"kill": "start", "pause": "resume", "stop": "start"}
 """The method of a node that causes each fault, and the method that ends it."""
-
-
-@pytest.fixture(params=["mosquitto", "nats"])
-def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster]:
-    with bridged_mosquittos(tmp_path) if request.param == "mosquitto" else nats_cluster() as running:
-        yield running
+FAILOVER_TIMEOUT_S = 45.0
+LONG_OUTAGE_S = 130.0
+"""Longer than NATS caches retained messages, and than the bridge's keepalive."""
 
 
 @pytest.mark.timeout(3600)
-def test_answers_are_true_and_no_push_is_lost_while_each_node_fails(cluster: Cluster, tmp_path: Path) -> None:
-    indexes = range(len(cluster.nodes))
-    with Trial(cluster, tmp_path, workers=10) as trial:
+@pytest.mark.parametrize("setup", ["mosquitto", "nats"])
+def test_answers_are_true_and_no_push_is_lost_while_each_node_fails(setup: str, tmp_path: Path) -> None:
+    may_fail = setup == "nats"  # All surviving nodes can be stale, and then every command must fail.
+    with (
+        nats_cluster() if setup == "nats" else bridged_mosquittos(tmp_path) as cluster,
+        Trial(cluster, tmp_path, workers=10) as trial,
+    ):
+        indexes = range(len(cluster.nodes))
 
         def fail(index: int, fault: str) -> None:
             trial.wait_until_redundant()
-            seconds = trial.measure_failover(getattr(cluster.nodes[index], fault))
-            print(f"{fault} node {index + 1}: {seconds:.1f} s, load average {os.getloadavg()[0]:.1f}", flush=True)
-            for survivor in (other for other in indexes if other != index):
-                trial.use_new_hosts(survivor)
-            trial.read(index)
-            trial.wait_until_settled()
+            seconds = trial.measure_failover(getattr(cluster.nodes[index], fault), FAILOVER_TIMEOUT_S)
+            outcome = "no failover" if seconds is None else f"{seconds:.1f} s"
+            print(f"{fault} node {index + 1}: {outcome}, load average {os.getloadavg()[0]:.1f}", flush=True)
+            assert seconds is not None or may_fail
+            # Commands skip the failed node and use the next one, so only the other survivors need a turn of their own.
+            for first in [index] if seconds is None else set(indexes) - {(index + 1) % len(indexes)}:
+                trial.use_new_hosts(first, may_fail=may_fail)
+            if not may_fail:
+                trial.wait_until_settled()
 
         trial.wait_until_settled()
         trial.use_new_hosts()
@@ -44,7 +49,18 @@ def test_answers_are_true_and_no_push_is_lost_while_each_node_fails(cluster: Clu
                 getattr(cluster.nodes[index], remedy)()
                 trial.use_new_hosts(index)
                 trial.wait_until_settled(index)
+
         fail(0, "kill")
-        for index in indexes[1:]:
+        down_until_s = time.monotonic() + LONG_OUTAGE_S
+        while time.monotonic() < down_until_s:
+            trial.read()
+        trial.use_new_hosts(may_fail=may_fail)
+        if not may_fail:
+            trial.assert_nothing_is_lost()
+
+        cluster.nodes[0].start()
+        trial.wait_until_redundant()
+        trial.wait_until_settled()
+        for index in indexes:
             trial.assert_nothing_is_lost(index)
         print("exit codes:", dict(sorted(trial.exit_codes.items())))

@@ -29,7 +29,7 @@ from tests.support.command_line import Person
 from tests.support.fleets import BrokerFleet, WorkerProcess
 
 SERVICE, IDLE_SERVICE = "robot", "idle"
-GROUPS = 40
+GROUPS = 50
 RECOVERY_TIMEOUT_S = 90.0
 POLL_INTERVAL_S = 0.05
 UNAVAILABLE = 3
@@ -65,27 +65,31 @@ class Trial:
         for worker in self._workers.values():
             worker.kill()
 
-    def measure_failover(self, fault: Callable[[], None]) -> float:
-        """Cause a fault, push from a workstation, and return the seconds until every worker holds that push."""
+    def measure_failover(self, fault: Callable[[], None], timeout_s: float = RECOVERY_TIMEOUT_S) -> float | None:
+        """Cause a fault and push from a workstation. Return the seconds until all workers hold the push, or None."""
         mark, operator = self._new_mark(), self._workstation()
         start_s = time.monotonic()
         fault()
 
-        def watch() -> float:
-            _poll(lambda: all(mark in self._held(name) for name in self._workers), f"all workers hold {mark}")
-            return time.monotonic() - start_s
+        def watch() -> float | None:
+            is_held = _poll(lambda: all(mark in self._held(name) for name in self._workers), timeout_s)
+            return time.monotonic() - start_s if is_held else None
 
         with ThreadPoolExecutor(1) as pool:
             elapsed = pool.submit(watch)
-            _poll(lambda: self._push(operator, SERVICE, mark), f"{mark} is stored")
+            _poll(partial(self._push, operator, SERVICE, mark), timeout_s)
             return elapsed.result()
 
-    def use_new_hosts(self, first: int = 0) -> None:
-        """Read, push and read again, each time from a new host. Errors are allowed, but must pass."""
+    def use_new_hosts(self, first: int = 0, *, may_fail: bool = False) -> None:
+        """Push to a new scope and to the idle service, each from a new host, and check reads before and after.
+
+        A push is repeated until it is confirmed, unless it *may_fail*.
+        """
         self.read(first)
         for scope in (f"{SERVICE}@group-{next(self._new_groups)}", IDLE_SERVICE):
-            mark = self._new_mark()
-            _poll(lambda: self._push(self._new_host(first), scope, mark), f"{mark} is stored")  # noqa: B023
+            push = partial(self._push, self._new_host(first), scope, self._new_mark())
+            if not push() and not may_fail:
+                assert _poll(push), f"no push to {scope} is confirmed"
         self.read(first)
 
     def read(self, first: int = 0) -> None:
@@ -94,7 +98,7 @@ class Trial:
         held = self._held(name) | self._expected(name)
         if (listed := self._list(f"{SERVICE}@{name}", first)) is not None:
             assert held <= listed, f"list omits {held - listed} of {name}"
-            _poll(lambda: listed <= self._held(name), f"{name} holds what list returned")
+            assert _poll(lambda: listed <= self._held(name)), f"{name} does not hold what list returned"
         if (fetched := self._fetch(name, first)) is not None:
             assert held <= fetched, f"fetch omits {held - fetched} of {name}"
         if (confirmed := self._confirmed.get(IDLE_SERVICE)) and (idle := self._list(IDLE_SERVICE, first)) is not None:
@@ -103,17 +107,17 @@ class Trial:
 
     def wait_until_settled(self, first: int = 0) -> None:
         """Wait until the workers hold every confirmed push, and `status` says so."""
-        _poll(lambda: all(self._expected(n) <= self._held(n) for n in self._workers), "workers hold all pushes")
-        _poll(lambda: self._is_status_ok(first), "status reports no problem")
+        assert _poll(lambda: all(self._expected(n) <= self._held(n) for n in self._workers)), "a worker stays behind"
+        assert _poll(lambda: self._is_status_ok(first)), self._new_host(first).run("status").output
 
     def wait_until_redundant(self) -> None:
         """Wait until `doctor` passes, as the page advises before the next node goes down."""
-        _poll(lambda: self._run(self._workstation(), "doctor") is not None, "doctor passes")
+        assert _poll(lambda: self._run(self._workstation(), "doctor")), self._workstation().run("doctor").output
 
     def assert_nothing_is_lost(self, first: int = 0) -> None:
         """Check that a host without local state gets every confirmed push of every scope."""
         for scope, marks in self._confirmed.items():
-            listed = _poll(partial(self._list, scope, first), f"{scope} has values")
+            listed = _poll(partial(self._list, scope, first)) or set()
             assert marks <= listed, f"{scope} has lost {marks - listed}"
 
     def _list(self, scope: str, first: int) -> set[str] | None:
@@ -207,10 +211,9 @@ def _marks(values: Mapping[str, Any]) -> set[str]:
     return {key for key, value in values.items() if value}
 
 
-def _poll(condition: Callable[[], Any], what: str) -> Any:
-    """Return the first true result. Polls less often than `wait_until`, whose load would distort the times."""
-    end_s = time.monotonic() + RECOVERY_TIMEOUT_S
-    while not (result := condition()):
-        assert time.monotonic() < end_s, f"still not true after {RECOVERY_TIMEOUT_S:g} s: {what}"
+def _poll(condition: Callable[[], Any], timeout_s: float = RECOVERY_TIMEOUT_S) -> Any:
+    """Return the first true result, or else the last one. `wait_until` polls so often that it would distort times."""
+    end_s = time.monotonic() + timeout_s
+    while not (result := condition()) and time.monotonic() < end_s:
         time.sleep(POLL_INTERVAL_S)
     return result
