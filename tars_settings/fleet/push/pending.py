@@ -20,6 +20,7 @@ from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.epochs import next_epoch
 from tars_settings.protocol.journal import Delta, Journal
 from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import undo_marker
 from tars_settings.protocol.status import is_frozen
 from tars_settings.protocol.store import JournalStore
@@ -207,7 +208,8 @@ class PendingPush:
             if self._expired_early(worker.status.at)
         ]
         old = OldVersions(store, snapshot.pushes.ended)
-        late += [note for it in answered for note in old.rejections(it, snapshot.report(it.service), self.keys)]
+        pushed = KeySet(self.keys)
+        late += [note for it in answered for note in old.rejections(it, snapshot.report(it.service), pushed)]
         absent = offline - left - names
         acks = classify_acks(answered, self._scope, self._delta, late)
         if rivals.replaced:  # An acknowledgement proves only that the worker holds the journal.
