@@ -1,9 +1,10 @@
 """Broker URLs and their TLS configuration."""
 
+import re
 import socket
 import ssl
 from dataclasses import dataclass, field, replace
-from typing import Self
+from typing import Any, Self
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 from tars_settings.errors import BrokerError, ConfigurationError
@@ -12,6 +13,8 @@ DEFAULT_PORTS = {"mqtt": 1883, "mqtts": 8883, "ws": 80, "wss": 443, "mqtt+unix":
 AWS_PORT = 443
 AWS_DOMAINS = (".amazonaws.com", ".amazonaws.com.cn")
 """On port 443, AWS uses ALPN to recognize MQTT clients. Traefik rejects its protocol names, hence this check."""
+MIN_KEEPALIVE_S = 2
+MAX_KEEPALIVE_S = 65535
 extra_schemes: set[str] = set()
 """Schemes added by `register_scheme`. `tars_settings.testing` adds `memory`."""
 
@@ -33,6 +36,24 @@ class BrokerAddress:
     ca: str | None = None
     cert: str | None = None
     key: str | None = None
+    keepalive_s: int | None = None
+    """The MQTT keepalive interval, if the URL sets one."""
+    others: tuple[tuple[str, int], ...] = ()
+    """The further hosts and ports of a server list. They share all other fields."""
+    endpoint: tuple[str, int] | None = None
+    """The IP address and port to connect to, once the host is resolved. TLS and WebSocket still use *host*."""
+    is_one_of_several: bool = False
+    """Whether this is one server of a broker that has several."""
+    shows_endpoint: bool = False
+    """Whether `str()` includes the IP address, because other servers have the same host name."""
+
+    @property
+    def hosts(self) -> list[Self]:
+        """One address for each listed host."""
+        if not self.others:
+            return [self]
+        hosts = ((self.host, self.port), *self.others)
+        return [replace(self, host=host, port=port, others=(), is_one_of_several=True) for host, port in hosts]
 
     @property
     def is_websocket(self) -> bool:
@@ -46,15 +67,23 @@ class BrokerAddress:
 
     @classmethod
     def parse(cls, url: str) -> Self:
-        """Parse a URL such as `mqtts://user:password@broker.example:8883?ca=/etc/ca.pem`.
+        """Parse a URL such as `mqtts://user:password@one:8883,two:8883?ca=/etc/ca.pem`.
 
         Raises ConfigurationError if it is invalid. The message omits the URL, which may contain a password.
         """
+        if re.search(r",\s*(mqtts?|wss?|mqtt\+unix)://", url, re.IGNORECASE):  # Other clients accept a list of URLs.
+            raise _invalid("write the scheme and credentials once, and commas between the hosts: mqtt://one,two")
         try:
-            parts = urlsplit(url.strip())
-            if "," in parts.netloc.rpartition("@")[2]:  # Some other clients accept a list of hosts.
-                raise _invalid("specify one broker, or one DNS name for the cluster")
-            port = parts.port or DEFAULT_PORTS.get(parts.scheme, 0)
+            # `urlsplit` accepts only one host, so it gets the first.
+            first, rest = url.strip(), ""
+            if match := re.fullmatch(r"([^/?#]*//(?:[^/?#]*@)?+[^/?#,]*)(,[^/?#]*)(.*)", first):
+                first, rest = match[1].rstrip() + match[3], match[2]
+            parts = urlsplit(first)
+            (host, port), *others = dict.fromkeys(
+                # RFC 6874 encodes the zone of a link-local address as [fe80::1%25eth0].
+                ((it.hostname or "").replace("%25", "%"), it.port or DEFAULT_PORTS.get(parts.scheme, 0))
+                for it in (parts, *(urlsplit(f"//{text.strip()}") for text in rest.split(",")[1:]))
+            )
         except ValueError:
             raise _invalid(
                 "cannot parse the host or port. Encode / @ # ? [ % in a password as %2F %40 %23 %3F %5B %25"
@@ -63,8 +92,7 @@ class BrokerAddress:
         is_unix = parts.scheme == "mqtt+unix"
         address = cls(
             scheme=parts.scheme,
-            # RFC 6874 encodes the zone of a link-local address as [fe80::1%25eth0].
-            host=unquote(parts.path) if is_unix else (parts.hostname or "").replace("%25", "%"),
+            host=unquote(parts.path) if is_unix else host,
             port=port,
             username=None if parts.username is None else unquote(parts.username),
             password=None if parts.password is None else unquote(parts.password),
@@ -72,18 +100,21 @@ class BrokerAddress:
             ca=options.pop("ca", None),
             cert=options.pop("cert", None),
             key=options.pop("key", None),
+            keepalive_s=_parse_keepalive(options.pop("keepalive", None)),
+            others=tuple(others),
         )
         files = [file for file in (address.ca, address.cert, address.key) if file is not None]
         problems = {
             f"it must start with one of {', '.join(DEFAULT_PORTS)} and ://": (
                 parts.scheme not in DEFAULT_PORTS and parts.scheme not in extra_schemes
             ),
-            "use three slashes before a socket path": is_unix and (parts.hostname or len(address.host) < 2),
+            "use three slashes before a socket path": is_unix and (parts.hostname or rest or len(address.host) < 2),
             "Python has no Unix sockets on this system. Use mqtt://": is_unix and not hasattr(socket, "AF_UNIX"),
-            "the host is missing": not address.host,
+            "the host is missing": not all(it.host for it in address.hosts),
             "only WebSocket URLs can have a path": address.path not in ("", "/") and not address.is_websocket,
             "write # as %23": parts.fragment,
-            "only ca=FILE, cert=FILE and key=FILE can follow the question mark": options or "" in files,
+            "only ca=FILE, cert=FILE, key=FILE and keepalive=SECONDS can follow the question mark": options
+            or "" in files,
             "certificates need mqtts:// or wss://": files and not address.is_encrypted,
             "key= needs cert=": address.key and not address.cert,
         }
@@ -95,13 +126,48 @@ class BrokerAddress:
     def __str__(self) -> str:
         if self.scheme == "mqtt+unix":
             return f"mqtt+unix://{self.host}"
-        host = f"[{self.host}]" if ":" in self.host else self.host
-        return f"{self.scheme}://{host}:{self.port}{self.path}"
+        hosts = ",".join(format_host(it.host, it.port) for it in self.hosts)
+        endpoint = f" ({format_host(*self.endpoint)})" if self.endpoint and self.shows_endpoint else ""
+        return f"{self.scheme}://{hosts}{self.path}{endpoint}"
+
+
+def format_host(host: str, port: int) -> str:
+    """Return `host:port`, with an IPv6 address in brackets."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def _parse_keepalive(text: str | None) -> int | None:
+    if text is None:
+        return None
+    if not (re.fullmatch("[0-9]{1,5}", text) and MIN_KEEPALIVE_S <= int(text) <= MAX_KEEPALIVE_S):
+        raise _invalid(f"keepalive= must be a number of seconds from {MIN_KEEPALIVE_S} to {MAX_KEEPALIVE_S}")
+    return int(text)
 
 
 def _invalid(problem: str) -> ConfigurationError:
     example = "mqtt://user:password@localhost:1883"
     return ConfigurationError(f"invalid broker URL: {problem}. Example: {example}")
+
+
+class HostContext:
+    """Wraps a TLS context to verify a fixed host name. paho would verify the IP address that it connects to."""
+
+    check_hostname = True
+
+    def __init__(self, context: ssl.SSLContext, host: str) -> None:
+        self._context, self._host = context, host
+
+    def wrap_socket(self, sock: socket.socket, **options: Any) -> ssl.SSLSocket:
+        """Return a TLS socket that sends and verifies the host name."""
+        return self._context.wrap_socket(sock, **options | {"server_hostname": self._host})
+
+
+def websocket_headers(address: BrokerAddress, headers: dict[str, str]) -> dict[str, str]:
+    """Return paho's handshake *headers* with the host name in place of the IP address."""
+    host = format_host(address.host, address.port)
+    if address.port == DEFAULT_PORTS[address.scheme]:
+        host = host.rpartition(":")[0]
+    return headers | {"Host": host, "Origin": f"{'https' if address.is_encrypted else 'http'}://{host}"}
 
 
 def tls_context(address: BrokerAddress) -> ssl.SSLContext:

@@ -18,11 +18,18 @@ class Backoff:
 
     def __init__(self) -> None:
         self._delay_s = FIRST_DELAY_S
+        self._has_switched = False
 
-    def next_delay_s(self, session_s: float | None, *, is_unreachable: bool) -> float:
-        """Return how long to wait after a failure. *session_s* is how long the session lasted, if there was one."""
+    def next_delay_s(self, session_s: float | None, *, is_unreachable: bool, can_switch: bool = False) -> float:
+        """Return how long to wait after a failure. *session_s* is how long the session lasted, if there was one.
+
+        With *can_switch*, another server is tried immediately, but not twice in a row: all may be dropping sessions.
+        """
         if session_s is not None and session_s > STABLE_SESSION_S:
-            self._delay_s = FIRST_DELAY_S
+            self._delay_s, self._has_switched = FIRST_DELAY_S, False
+        self._has_switched = can_switch and not self._has_switched
+        if self._has_switched:
+            return 0.0
         cap_s = MAX_RECONNECT_DELAY_S if is_unreachable else MAX_UNSTABLE_DELAY_S
         delay_s = min(self._delay_s, cap_s) * (0.5 + _random.random() / 2)
         self._delay_s = max(self._delay_s, min(2 * self._delay_s, cap_s))

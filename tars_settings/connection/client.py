@@ -18,6 +18,7 @@ from tars_settings.connection.handler import ClientHandler, Subscriptions
 from tars_settings.connection.notifier import Notifier
 from tars_settings.connection.problems import INCOMPLETE_READ, NO_THREAD
 from tars_settings.connection.runtime import Runtime
+from tars_settings.connection.servers import mark_failed
 from tars_settings.connection.transport import Transport
 from tars_settings.errors import BrokerError, LoginRefusedError, StorageError
 from tars_settings.limits import MAX_PACKET_BYTES
@@ -135,6 +136,11 @@ class Client:
         return session.connection if session else None
 
     @property
+    def server(self) -> BrokerAddress:
+        """The server of the current session, or else the whole broker. See its `is_one_of_several`."""
+        return transport.server if (transport := self.transport) else self.address
+
+    @property
     def _is_connecting(self) -> bool:
         return self._session is not None and not self.peer.is_connected
 
@@ -169,6 +175,12 @@ class Client:
             self._inbox += events
         self.wake()
 
+    def fail_over(self, reason: str) -> None:
+        """Drop the current server as failed, and block until it is dropped. `catch_up` then reads from the next."""
+        if session := self._session:
+            self.send(Disconnected(reason))
+            self.signal.wait(lambda: self._session is not session and not self._inbox, CONNECT_TIMEOUT_S)
+
     def catch_up(self, timeout_s: float, *topics: str, max_duration_s: float = MAX_DURATION_S) -> float:
         """Block until the retained messages of *topics*, or of all topics, are read. Return the elapsed seconds.
 
@@ -189,7 +201,7 @@ class Client:
                     lambda: self.peer.completed_catch_ups > completed or self._connect_problem, end_s - time.monotonic()
                 )
             if self.peer.completed_catch_ups == completed or self.peer.is_truncated:
-                raise BrokerError(self._connect_problem or f"{self.address} is not responding: {INCOMPLETE_READ}")
+                raise BrokerError(self._connect_problem or f"{self.server} is not responding: {INCOMPLETE_READ}")
         return time.monotonic() - start_s
 
     def add_scopes(self, scopes: Iterable[str]) -> None:
@@ -325,16 +337,19 @@ class Client:
         except (BrokerError, OSError) as error:
             self._disconnect(error, is_unreachable=not isinstance(error, LoginRefusedError))
 
-    def _disconnect(self, error: Exception, *, is_unreachable: bool) -> None:
+    def _disconnect(self, error: Exception, *, is_unreachable: bool, can_switch: bool = False) -> None:
         """Drop the connection and schedule a reconnect."""
         session, self._session = self._session, None
         if session:
             self._session_drops.update({*self._handler.optional_topics()}.intersection(session.connection.unanswered))
             session.connection.abandon()
-        self._connect_problem = str(error)
+        self._connect_problem = "" if can_switch else str(error)  # Waiters go on with the next server.
+        if can_switch:
+            _log.warning("%s", error)
         self.disconnected_at = self.disconnected_at or self.runtime.clock.time()
         session_s = time.monotonic() - session.started_s if session else None
-        self._next_attempt_s = time.monotonic() + self._backoff.next_delay_s(session_s, is_unreachable=is_unreachable)
+        delay_s = self._backoff.next_delay_s(session_s, is_unreachable=is_unreachable, can_switch=can_switch)
+        self._next_attempt_s = time.monotonic() + delay_s
 
     def _wait_for_events(self) -> list[Event]:
         """Block for the next events: queued ones first, then those from the broker, or else `TimerElapsed`."""
@@ -360,8 +375,9 @@ class Client:
             case Subscribed() if self._session:
                 self._session.receive(event)
             case Disconnected(reason) if self._session:
-                error = BrokerError(f"the connection to {self.address} was closed, reconnecting: {reason}")
-                self._disconnect(error, is_unreachable=False)
+                mark_failed(server := self.server)
+                error = BrokerError(f"the connection to {server} was closed, reconnecting: {reason}")
+                self._disconnect(error, is_unreachable=False, can_switch=server.is_one_of_several)
         with self.signal.lock:
             effects = self.peer.handle(event, self.runtime.now())
             self._handler.observe(event)

@@ -4,10 +4,10 @@ import contextlib
 import encodings.idna  # noqa: F401  # Preloaded, because a lazy import on connect could race with a fork.
 import selectors
 import socket
-import ssl
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from paho.mqtt.client import Client, MQTTMessage, MQTTv5, MQTTv311
@@ -15,9 +15,9 @@ from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 from paho.mqtt.subscribeoptions import SubscribeOptions
 
-from tars_settings.connection.address import BrokerAddress, tls_context
+from tars_settings.connection.address import BrokerAddress, HostContext, tls_context, websocket_headers
 from tars_settings.connection.paho_compat import LegacyClient, create_client
-from tars_settings.connection.problems import explain
+from tars_settings.connection.servers import SlowServerError, connect_to_any, not_reached
 from tars_settings.errors import BrokerError, LoginRefusedError
 from tars_settings.limits import MAX_PACKET_BYTES
 from tars_settings.protocol.events import Connected, Disconnected, Event, Publish, PublishDenied, Received, Subscribed
@@ -29,6 +29,8 @@ if TYPE_CHECKING:  # paho-mqtt 1.6 lacks these names.
 KEEPALIVE_S = 30
 FIRST_TIMEOUT_S = 0.25
 """The initial connect timeout for each of the host's IP addresses."""
+FIRST_ANSWER_S = 0.5
+"""The initial wait for a CONNACK from one of several servers."""
 FIRST_FAILURE = 0x80
 QUOTA_EXCEEDED = 0x97
 LIMITS_EXCEEDED = (0x93, 0x95, 0x96, QUOTA_EXCEEDED)
@@ -59,10 +61,14 @@ class Connection:
     """The limits that the broker announced in its CONNACK."""
 
     def __init__(self, address: BrokerAddress, client_id: str, will: Publish | None = None) -> None:
-        self._address = address
+        self._broker = address
+        self.server = address
+        """The server of this session, or the one that is being tried."""
+        self.switched_s = 0.0
+        """The monotonic time at which `open()` last turned to a server that it had not tried."""
         self._client_id = client_id
         self._will = will
-        self._tls: ssl.SSLContext | None
+        self._tls: dict[str, Any] = {}
         self._version: int
         self._client: Client
         self._socket: Any = None  # A socket, or paho's WebSocket wrapper.
@@ -82,20 +88,11 @@ class Connection:
     def open(self, timeout_s: float) -> None:
         """Connect, and block until the broker accepts the session. The first `poll()` then returns `Connected`.
 
-        *timeout_s* applies to each of the host's IP addresses, and again to the broker's response. The DNS lookup has
-        no timeout. Raises BrokerError on failure.
+        Tries each server of the address. *timeout_s* applies to each connection, and again to the server's response.
+        DNS lookups have no timeout. Raises BrokerError on failure.
         """
         try:
-            self._tls = tls_context(self._address) if self._address.is_encrypted else None
-            if self._address not in _mqtt_3_brokers:
-                try:
-                    return self._connect(MQTTv5, timeout_s)
-                except _NoAnswerError:
-                    self._socket.close()
-            # If this fails too, the next connection tries MQTT 5 again: the broker may only have been busy.
-            _mqtt_3_brokers.discard(self._address)
-            self._connect(MQTTv311, timeout_s)
-            _mqtt_3_brokers.add(self._address)
+            connect_to_any(self._broker, partial(self._open_server, timeout_s))
         except BaseException:
             self.abandon()
             raise
@@ -181,44 +178,71 @@ class Connection:
             packet_id = self._client.publish(message.topic, message.payload, qos=1, retain=True).mid
             self._inflight[packet_id] = message.topic
 
-    def _connect(self, version: int, timeout_s: float) -> None:
+    def _open_server(self, timeout_s: float, server: BrokerAddress, is_first_round: bool) -> None:  # noqa: FBT001
+        self.server = server
+        if server.is_encrypted and server.host not in self._tls:
+            self._tls[server.host] = HostContext(tls_context(server), server.host)
+        if is_first_round and server.is_one_of_several:
+            self.switched_s = time.monotonic()
+        if server not in _mqtt_3_brokers:
+            with contextlib.suppress(_NoAnswerError):
+                return self._connect(MQTTv5, timeout_s, is_first_round=is_first_round)
+        try:
+            self._connect(MQTTv311, timeout_s, is_first_round=is_first_round)
+        except _NoAnswerError:
+            _mqtt_3_brokers.discard(server)  # The next connection tries MQTT 5 again: it may only have been busy.
+            raise
+        _mqtt_3_brokers.add(server)
+
+    def _connect(self, version: int, timeout_s: float, *, is_first_round: bool) -> None:
         self._events, self._answer = [], None
         self._version = version
-        steps = 1 + self._address.is_encrypted + self._address.is_websocket  # paho applies the timeout per step.
-        error = self._start_session(min(FIRST_TIMEOUT_S * steps, timeout_s / steps))
-        if error and not isinstance(error, socket.gaierror | ssl.SSLError):
-            error = self._start_session(timeout_s / steps)  # Retry with the full timeout.
-        if error:
-            raise BrokerError(f"cannot connect to {self._address}: {explain(error)}") from error
+        steps = 1 + self.server.is_encrypted + self.server.is_websocket  # paho applies the timeout per step.
+        if error := self._start_session(
+            min(FIRST_TIMEOUT_S * steps if is_first_round else timeout_s, timeout_s / steps)
+        ):
+            if is_first_round and _is_timeout(error):
+                raise SlowServerError(str(not_reached(self.server, error)))
+            raise not_reached(self.server, error)
         # MQTT 5 brokers respond quickly, while older ones may never respond to an MQTT 5 CONNECT.
-        end_s = time.monotonic() + (timeout_s / 2 if version == MQTTv5 else timeout_s)
+        wait_s = timeout_s / 2 if version == MQTTv5 else timeout_s
+        is_hurried = is_first_round and self.server.is_one_of_several
+        end_s = time.monotonic() + (min(wait_s, FIRST_ANSWER_S) if is_hurried else wait_s)
         while self._is_open and self._answer is None and (left_s := end_s - time.monotonic()) > 0:
             self._process(left_s)
-        self._check_connack()
+        try:
+            if is_hurried and self._is_open and self._answer is None:
+                raise SlowServerError(f"cannot connect to {self.server}: the server is not responding")
+            self._check_connack()
+        except BrokerError:
+            self._run(self._client.disconnect)  # Otherwise a paused server publishes the will when it resumes.
+            self._end("")
+            raise
 
     def _start_session(self, step_timeout_s: float) -> Exception | None:
-        """Connect to the first of the host's IP addresses that responds in time. Return the error on failure."""
+        """Connect to the server and send the CONNECT. Return the error on failure."""
         client = self._client = self._new_client()
         client.connect_timeout = step_timeout_s
         properties = None
         if self._version == MQTTv5:
             properties = Properties(PacketTypes.CONNECT)  # type: ignore[no-untyped-call]
             properties.MaximumPacketSize = MAX_PACKET_BYTES
+        host, port = self.server.endpoint or (self.server.host, self.server.port or 1)
         try:
-            client.connect(self._address.host, self._address.port or 1, KEEPALIVE_S, properties=properties)
+            client.connect(host, port, self.server.keepalive_s or KEEPALIVE_S, properties=properties)
         except Exception as error:  # paho raises many exception types for a malformed response.
             return error.with_traceback(None)  # The traceback would keep paho's socket open.
         return None
 
     def _check_connack(self) -> None:
         """Raise BrokerError unless the broker accepted the session and supports retained messages and QoS 1."""
-        prefix = f"cannot connect to {self._address}"
+        prefix = f"cannot connect to {self.server}"
         if self._answer is None and self._is_open:
             raise _NoAnswerError(
                 f"{prefix}: the server is not responding. Check that it is an MQTT broker, and check its log"
             )
         if self._answer is None:
-            need = "a client certificate (?cert=FILE&key=FILE)" if self._address.is_encrypted else "mqtts:// or ws://"
+            need = "a client certificate (?cert=FILE&key=FILE)" if self.server.is_encrypted else "mqtts:// or ws://"
             raise _NoAnswerError(
                 f"{prefix}: the server closed the connection immediately. If it is a proxy, the broker behind it "
                 f"may be down. Otherwise it has too many connections, or needs {need}"
@@ -232,13 +256,13 @@ class Connection:
             raise BrokerError(f"{prefix}: the broker has retained messages or QoS 1 disabled. Enable them")
 
     def _new_client(self) -> Client:
-        address = self._address
+        address = self.server
         transport = "unix" if address.scheme == "mqtt+unix" else "websockets" if address.is_websocket else "tcp"
         client = create_client(self._client_id, self._version, transport)
         client.username_pw_set(address.username, address.password)
-        client.ws_set_options(address.path)
-        if self._tls:
-            client.tls_set_context(self._tls)
+        client.ws_set_options(address.path, partial(websocket_headers, address))
+        if address.is_encrypted:
+            client.tls_set_context(self._tls[address.host])
         if self._will:
             client.will_set(self._will.topic, self._will.payload, qos=1, retain=True)
         client.on_socket_open = self._on_socket_open
@@ -368,6 +392,10 @@ class Connection:
 
 class _NoAnswerError(BrokerError):
     """The broker rejected or ignored the CONNECT, so it may not support this MQTT version."""
+
+
+def _is_timeout(error: Exception) -> bool:
+    return isinstance(getattr(error, "socket_err", error), TimeoutError)  # PySocks wraps the error.
 
 
 def _enable_quickack(connection: Any) -> None:

@@ -3,11 +3,17 @@
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
+from tars_settings.connection.address import BrokerAddress
 from tars_settings.protocol.events import Event
 
 
 class Transport(Protocol):
     """One session with a broker. Only `wake` is thread-safe."""
+
+    server: BrokerAddress
+    """The server of this session, or the one that is being tried."""
+    switched_s: float
+    """The monotonic time at which `open` last turned to one of several servers that it had not tried, or 0."""
 
     @property
     def denied(self) -> Mapping[str, str]:

@@ -63,6 +63,7 @@ class InMemoryConnection:
     unanswered: Sequence[str] = ()
 
     def __init__(self, address: BrokerAddress, client_id: str, will: Publish | None = None) -> None:
+        self.server, self.switched_s = address, 0.0
         if address.host not in _brokers:
             raise BrokerError(f"{address} no longer exists: the test that created it has ended")
         self.events: list[Event] = []

@@ -1,0 +1,144 @@
+"""The servers behind a broker URL, and the order in which they are tried.
+
+A server is one DNS record of one listed host, represented by a `BrokerAddress` that a `Connection` accepts. It counts
+as reached only after a successful CONNACK, and the server that failed last in this process is tried last.
+"""
+
+import socket
+import sys
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+
+from tars_settings.connection.address import DEFAULT_PORTS, BrokerAddress
+from tars_settings.connection.problems import explain
+from tars_settings.errors import BrokerError, LoginRefusedError
+
+_failed_s: dict[tuple[str, int, tuple[str, int] | None], float] = {}
+"""When each host, and each of its DNS records, last failed."""
+
+
+class SlowServerError(BrokerError):
+    """A server did not respond within the short timeout of the first round."""
+
+
+def resolve_servers(address: BrokerAddress) -> list[BrokerAddress]:
+    """Return every server of a broker, in the URL's order. Blocks for DNS, and keeps hosts that it cannot resolve."""
+    servers = []
+    for host in address.hosts:
+        try:
+            servers += _resolve(host)
+        except OSError:
+            servers.append(host)
+    return servers
+
+
+def has_several_servers(address: BrokerAddress) -> bool:
+    """Return whether a broker has several servers. Blocks for DNS, unless the URL lists several hosts.
+
+    One IPv4 and one IPv6 record, as for `localhost`, count as one server.
+    """
+    return bool(address.others) or any(server.is_one_of_several for server in resolve_servers(address))
+
+
+def mark_failed(server: BrokerAddress) -> None:
+    """Make all connections of this process try a server last."""
+    # A coarse clock, as on Windows, must not make two failures simultaneous.
+    now_s = max(time.monotonic(), max(_failed_s.copy().values(), default=0) + 1e-6)
+    _failed_s[server.host, server.port, None] = _failed_s[server.host, server.port, server.endpoint] = now_s
+
+
+def connect_to_any(address: BrokerAddress, connect: Callable[[BrokerAddress, bool], None]) -> None:
+    """Call `connect(server, is_first_round)` for each server until it succeeds. Raises BrokerError if none does.
+
+    The first round uses short timeouts, so that a hung server does not delay a healthy one. Servers that were too slow
+    for it get a second round.
+    """
+    errors: dict[BrokerAddress, BaseException] = {}
+
+    def succeeds(server: BrokerAddress, *, is_first_round: bool) -> bool:
+        try:
+            connect(server, is_first_round)
+        except BrokerError as error:
+            errors[server] = error
+            mark_failed(server)
+            return False
+        return True
+
+    if any(succeeds(server, is_first_round=True) for server in _in_order(address, errors)):
+        return
+    for error in errors.values():
+        if isinstance(error, LoginRefusedError):  # All servers share the credentials, so waiting would not help.
+            raise error
+    slow = [server for server, error in errors.items() if isinstance(error, SlowServerError)]
+    if not any(succeeds(server, is_first_round=False) for server in slow):
+        raise _combine(errors)
+
+
+def _in_order(address: BrokerAddress, errors: dict[BrokerAddress, BaseException]) -> Iterator[BrokerAddress]:
+    """Yield the servers, and add unknown hosts to *errors*. Lookups are lazy: a dead host's name may resolve slowly."""
+    for host in sorted(address.hosts, key=_last_failure_s):
+        try:
+            yield from sorted(_resolve(host), key=_last_failure_s)
+        except OSError as error:
+            errors[host] = not_reached(host, error)
+            mark_failed(host)
+
+
+def not_reached(server: BrokerAddress, cause: Exception) -> BrokerError:
+    """Return the error for a failure that precedes the MQTT handshake."""
+    error = BrokerError(f"cannot connect to {server}: {explain(cause)}")
+    error.__cause__ = cause
+    return error
+
+
+def _last_failure_s(server: BrokerAddress) -> float:
+    return _failed_s.get((server.host, server.port, server.endpoint), 0.0)
+
+
+def _combine(errors: dict[BrokerAddress, BaseException]) -> BaseException:
+    """Return one error for all servers."""
+    if not any(server.is_one_of_several for server in errors):
+        return min(errors.values(), key=_is_unreachable)  # Many servers listen on only one of IPv4 and IPv6.
+    # Sorted, so that every attempt gives the same message, which is then logged only once.
+    kind = LoginRefusedError if any(isinstance(it, LoginRefusedError) for it in errors.values()) else BrokerError
+    return kind("; ".join(sorted(set(map(str, errors.values())))))
+
+
+def _is_unreachable(error: BaseException) -> bool:
+    cause = error.__cause__
+    return type(cause) in (OSError, ConnectionRefusedError, TimeoutError)
+
+
+def _resolve(host: BrokerAddress) -> Sequence[BrokerAddress]:
+    """Return a server for each DNS record of a host. Raises OSError if the lookup fails."""
+    if host.endpoint or not DEFAULT_PORTS.get(host.scheme) or _has_proxy():
+        return [host]
+    try:
+        records = socket.getaddrinfo(host.host, host.port, 0, socket.SOCK_STREAM)
+    except ValueError:  # An invalid name. Connecting reports it.
+        return [host]
+    families = {_endpoint(record[4]): record[0] for record in records}
+    is_shared = max(Counter(families.values()).values(), default=0) > 1
+    is_one_of_several = host.is_one_of_several or is_shared
+    servers = [
+        replace(host, endpoint=it, is_one_of_several=is_one_of_several, shows_endpoint=is_shared) for it in families
+    ]
+    return servers or [host]
+
+
+def _endpoint(socket_address: Sequence[object]) -> tuple[str, int]:
+    ip, port, *ipv6 = socket_address
+    zone = f"%{ipv6[1]}" if ipv6 and ipv6[1] and "%" not in str(ip) else ""
+    return f"{ip}{zone}", int(str(port))
+
+
+def _has_proxy() -> bool:
+    """Return whether paho may connect through a proxy, which then needs the host name."""
+    socks = sys.modules.get("socks")  # paho imports PySocks if it is installed.
+    if socks is None:
+        return False
+    from urllib.request import getproxies  # Lazy: only a proxy needs it.
+
+    return "mqtt" in getproxies() or bool(socks.get_default_proxy())
