@@ -1,6 +1,7 @@
 """The steps that all writing commands share: pre-flight validation, preview, publishing and reporting."""
 
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -8,7 +9,9 @@ from msgspec.structs import asdict
 
 from tars_settings.cli.display import format_note, format_value, notes_table
 from tars_settings.cli.output import Result, Table, confirm, format_duration, progress
+from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.errors import ObjectionError
+from tars_settings.fleet.credentials import load_operator_config
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.push.result import PushResult
@@ -18,6 +21,12 @@ from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import KeySet, overlap
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.text import plural
+
+
+def retrying_fleet(timeout_s: float) -> Fleet:
+    """Return a fleet that retries transient connection failures for *timeout_s*."""
+    config = load_operator_config()
+    return Fleet(config, runtime=replace(resolve_runtime(config.broker), retry_s=timeout_s))
 
 
 def preflight(fleet: Fleet, scope: str, changes: Changes, *, force: bool = False, ask: bool = True) -> list[str]:

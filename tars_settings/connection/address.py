@@ -159,7 +159,8 @@ class HostContext:
 
     def wrap_socket(self, sock: socket.socket, **options: Any) -> ssl.SSLSocket:
         """Return a TLS socket that sends and verifies the host name."""
-        return self._context.wrap_socket(sock, **options | {"server_hostname": self._host})
+        options["server_hostname"] = self._host
+        return self._context.wrap_socket(sock, **options)
 
 
 def websocket_headers(address: BrokerAddress, headers: dict[str, str]) -> dict[str, str]:

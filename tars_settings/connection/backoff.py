@@ -1,5 +1,6 @@
 """The delay before a reconnect: exponential backoff with jitter."""
 
+import time
 from random import SystemRandom
 
 FIRST_DELAY_S = 1.0
@@ -7,6 +8,8 @@ MAX_RECONNECT_DELAY_S = 4.0
 """The cap while the broker is unreachable. All workers reconnect within 10 s even if one attempt fails."""
 MAX_UNSTABLE_DELAY_S = 60.0
 """The cap while authentication fails or sessions are short-lived."""
+COMMAND_DELAY_S = 1.0
+"""The cap while a command is waiting for the connection."""
 STABLE_SESSION_S = 5.0
 """The session length that resets the backoff. Some proxies close connections after 10 idle seconds."""
 
@@ -19,6 +22,8 @@ class Backoff:
     def __init__(self) -> None:
         self._delay_s = FIRST_DELAY_S
         self._has_switched = False
+        self.hurry_until_s = 0.0
+        """The monotonic time until which a command is waiting."""
 
     def next_delay_s(self, session_s: float | None, *, is_unreachable: bool, can_switch: bool = False) -> float:
         """Return how long to wait after a failure. *session_s* is how long the session lasted, if there was one.
@@ -33,4 +38,4 @@ class Backoff:
         cap_s = MAX_RECONNECT_DELAY_S if is_unreachable else MAX_UNSTABLE_DELAY_S
         delay_s = min(self._delay_s, cap_s) * (0.5 + _random.random() / 2)
         self._delay_s = max(self._delay_s, min(2 * self._delay_s, cap_s))
-        return delay_s
+        return min(delay_s, COMMAND_DELAY_S) if time.monotonic() < self.hurry_until_s else delay_s

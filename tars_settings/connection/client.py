@@ -2,7 +2,6 @@
 
 import logging
 import math
-import os
 import threading
 import time
 from collections import Counter
@@ -13,12 +12,12 @@ from random import SystemRandom
 
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.backoff import Backoff
-from tars_settings.connection.fork import clients, diagnose_fork, process_lock
+from tars_settings.connection.fork import clients, diagnose_fork, join_before_fork, process_lock
 from tars_settings.connection.handler import ClientHandler, Subscriptions
 from tars_settings.connection.notifier import Notifier
 from tars_settings.connection.problems import INCOMPLETE_READ, NO_THREAD
 from tars_settings.connection.runtime import Runtime
-from tars_settings.connection.servers import mark_failed
+from tars_settings.connection.servers import TransientError, mark_failed
 from tars_settings.connection.transport import Transport
 from tars_settings.errors import BrokerError, LoginRefusedError, StorageError
 from tars_settings.limits import MAX_PACKET_BYTES
@@ -55,8 +54,6 @@ MAX_STAGGER_STEPS = 50
 SAVE_RETRY_S = 60.0
 ERROR_DELAY_S = 1.0
 MAX_WAIT_S = 60.0
-MAX_WORK_S = 30.0
-"""The longest expected step without network waits. A validator may import a module from a slow SD card."""
 MAX_SESSION_DROPS = 2
 MAX_CLIENT_NAME_LENGTH = 100
 """AWS limits client ids to 128 characters, including our random suffix."""
@@ -98,6 +95,7 @@ class Client:
         self._thread: threading.Thread | None = None
         self._session: Subscriptions | None = None
         self._connect_problem = ""
+        self._is_transient = False
         self.disconnected_at = 0.0
         """The Unix timestamp at which the connection was lost, or 0."""
         self._save_problem = ""
@@ -140,10 +138,6 @@ class Client:
         """The server of the current session, or else the whole broker. See its `is_one_of_several`."""
         return transport.server if (transport := self.transport) else self.address
 
-    @property
-    def _is_connecting(self) -> bool:
-        return self._session is not None and not self.peer.is_connected
-
     # Called from other threads
 
     def start(self, handler: ClientHandler) -> None:
@@ -181,25 +175,35 @@ class Client:
             self.send(Disconnected(reason))
             self.signal.wait(lambda: self._session is not session and not self._inbox, CONNECT_TIMEOUT_S)
 
-    def catch_up(self, timeout_s: float, *topics: str, max_duration_s: float = MAX_DURATION_S) -> float:
+    def catch_up(
+        self, timeout_s: float, *topics: str, max_duration_s: float = MAX_DURATION_S, is_retried: bool = True
+    ) -> float:
         """Block until the retained messages of *topics*, or of all topics, are read. Return the elapsed seconds.
 
         Raises BrokerError if the read is incomplete: it failed, stalled for *timeout_s*, or exceeded *max_duration_s*.
+        A transient connection failure is retried for *timeout_s*, or for the runtime's `retry_s`.
         """
         start_s = time.monotonic()
+        retry_s = min(timeout_s if self.runtime.retry_s is None else self.runtime.retry_s, max_duration_s)
         offset_s = start_s - self.runtime.clock.monotonic()  # Converts the peer's clock to real time.
         with self.signal.lock:
             completed = self.peer.completed_catch_ups
             self._connect_problem, self._next_attempt_s = "", 0.0  # Skip any reconnect backoff.
+            self._backoff.hurry_until_s = start_s + retry_s
         self.send(CatchUpRequested(topics))
+
+        def progress() -> object:
+            return self.peer.completed_catch_ups, self.peer.is_connected, self._connect_problem
+
         with self.signal.lock:
             while self.peer.completed_catch_ups == completed:
                 end_s = min(max(start_s, self.peer.progress_s + offset_s) + timeout_s, start_s + max_duration_s)
-                if self._connect_problem or time.monotonic() >= end_s:
+                if self._connect_problem and not self.peer.is_connected:
+                    end_s = start_s + (retry_s if self._is_transient and is_retried else 0)
+                if time.monotonic() >= end_s:
                     break
-                self.signal.wait(
-                    lambda: self.peer.completed_catch_ups > completed or self._connect_problem, end_s - time.monotonic()
-                )
+                seen = progress()
+                self.signal.wait(lambda: progress() != seen, end_s - time.monotonic())  # noqa: B023
             if self.peer.completed_catch_ups == completed or self.peer.is_truncated:
                 raise BrokerError(self._connect_problem or f"{self.server} is not responding: {INCOMPLETE_READ}")
         return time.monotonic() - start_s
@@ -220,7 +224,8 @@ class Client:
         """
         self.send(TakenBack(topic, payload))
         with suppress(BrokerError):
-            self.catch_up(CONNECT_TIMEOUT_S)  # Once this returns, `_save` can no longer store the reverted message.
+            # Once this returns, `_save` can no longer store the reverted message.
+            self.catch_up(CONNECT_TIMEOUT_S, is_retried=False)
         self._replica.save({topic: payload})
 
     def save_now(self, topics: Iterable[str]) -> None:
@@ -278,7 +283,7 @@ class Client:
         except RuntimeError:
             self._is_paused, self.signal.retry = True, self.wake
             self._handle(Disconnected())  # To the rest of the library, this looks like a network outage.
-            self._connect_problem = NO_THREAD
+            self._connect_problem, self._is_transient = NO_THREAD, False
             self._report()
         else:
             self._thread = thread
@@ -343,13 +348,14 @@ class Client:
         if session:
             self._session_drops.update({*self._handler.optional_topics()}.intersection(session.connection.unanswered))
             session.connection.abandon()
-        self._connect_problem = "" if can_switch else str(error)  # Waiters go on with the next server.
-        if can_switch:
-            _log.warning("%s", error)
+        self._is_transient = can_switch or isinstance(error, TransientError)
         self.disconnected_at = self.disconnected_at or self.runtime.clock.time()
         session_s = time.monotonic() - session.started_s if session else None
         delay_s = self._backoff.next_delay_s(session_s, is_unreachable=is_unreachable, can_switch=can_switch)
         self._next_attempt_s = time.monotonic() + delay_s
+        self._connect_problem = str(error) if delay_s else ""  # Nobody gives up before the next server was tried.
+        if not delay_s:
+            _log.warning("%s", error)
 
     def _wait_for_events(self) -> list[Event]:
         """Block for the next events: queued ones first, then those from the broker, or else `TimerElapsed`."""
@@ -371,6 +377,8 @@ class Client:
                 self._handler.receive(event)
                 event = OtherReceived(retained)
             case Connected():
+                if self.disconnected_at and self.server.is_one_of_several:
+                    _log.info("reconnected to %s", self.server)
                 self.disconnected_at = 0.0
             case Subscribed() if self._session:
                 self._session.receive(event)
@@ -432,11 +440,7 @@ class Client:
         fork_problem = self._handler.continues_after_fork and diagnose_fork()
         own_problems = (self._save_problem, self._connect_problem, fork_problem)
         problems = [problem for problem in (*peer_problems, *own_problems) if problem]
-        for topic, reason in session.connection.denied.items() if session else ():
-            problems.append(f"the broker does not accept messages on {topic}: {reason}")
-        problems += [
-            f"the broker denies {topic}: {advice}" for topic, advice in (session.denied if session else {}).items()
-        ]
+        problems += session.problems() if session else ()
         for problem in problems:
             if problem not in self._logged_problems:
                 _log.warning("%s", problem)
@@ -466,20 +470,10 @@ class Client:
         self.wake()
 
     def hold(self, timeout_s: float) -> None:
-        """Wait for the threads to exit, then hold the lock until `resume` or `restart`.
-
-        Only a connecting thread may outlast *timeout_s*, because it is blocked on the network. Otherwise a thread may
-        hold a lock or be midway through an import, and the child would inherit that state permanently.
-        """
+        """Wait for the threads to exit, then hold the lock until `resume` or `restart`."""
         end_s = time.monotonic() + timeout_s
         for thread in filter(None, (self._thread, self._handler.helper)):
-            if thread is threading.current_thread():
-                continue
-            while thread.is_alive() and time.monotonic() < end_s + (0 if self._is_connecting else MAX_WORK_S):
-                thread.join(0.01)
-            # OpenSSL's thread cleanup runs after the Python thread has exited, and holds a lock.
-            while os.path.exists(f"/proc/self/task/{thread.native_id}") and time.monotonic() < end_s:
-                time.sleep(0.0001)
+            join_before_fork(thread, end_s, lambda: self._session is not None and not self.peer.is_connected)
         self.signal.lock.acquire()
 
     def resume(self) -> None:

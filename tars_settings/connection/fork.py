@@ -11,10 +11,13 @@ import os
 import sys
 import threading
 import time
+from collections.abc import Callable
 from typing import Any
 from weakref import WeakSet
 
 TIMEOUT_S = 1.0
+MAX_WORK_S = 30.0
+"""The longest expected step without network waits. A validator may import a module from a slow SD card."""
 
 
 clients: WeakSet[Any] = WeakSet()
@@ -46,6 +49,21 @@ def diagnose_fork() -> str:
     if will_fork and "py-call-uwsgi-fork-hooks" not in uwsgi.opt:
         return "uWSGI processes do not receive live updates: add `lazy-apps = true` to the uWSGI configuration"
     return ""
+
+
+def join_before_fork(thread: threading.Thread, end_s: float, is_connecting: Callable[[], bool]) -> None:
+    """Wait for a client's thread to exit, until the monotonic time *end_s* if it is connecting.
+
+    Only a connecting thread may outlast the wait, because it is blocked on the network. Otherwise a thread may hold a
+    lock or be midway through an import, and the child would inherit that state permanently.
+    """
+    if thread is threading.current_thread():
+        return
+    while thread.is_alive() and time.monotonic() < end_s + (0 if is_connecting() else MAX_WORK_S):
+        thread.join(0.01)
+    # OpenSSL's thread cleanup runs after the Python thread has exited, and holds a lock.
+    while os.path.exists(f"/proc/self/task/{thread.native_id}") and time.monotonic() < end_s:
+        time.sleep(0.0001)
 
 
 def _before_fork() -> None:

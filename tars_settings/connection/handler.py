@@ -104,3 +104,11 @@ class Subscriptions:
         """Publish messages on this connection, in order."""
         for message in messages:
             self.connection.publish(message.topic, message.payload, retain=message.retain)
+
+    def problems(self) -> list[str]:
+        """Return a message for each topic that the broker denies."""
+        writes, reads = self.connection.denied.items(), self.denied.items()
+        return [
+            *(f"the broker does not accept messages on {topic}: {reason}" for topic, reason in writes),
+            *(f"the broker denies {topic}: {advice}" for topic, advice in reads),
+        ]

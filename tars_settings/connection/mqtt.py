@@ -17,7 +17,7 @@ from paho.mqtt.subscribeoptions import SubscribeOptions
 
 from tars_settings.connection.address import BrokerAddress, HostContext, tls_context, websocket_headers
 from tars_settings.connection.paho_compat import LegacyClient, create_client
-from tars_settings.connection.servers import SlowServerError, connect_to_any, not_reached
+from tars_settings.connection.servers import SlowServerError, TransientError, connect_to_any, not_reached
 from tars_settings.errors import BrokerError, LoginRefusedError
 from tars_settings.limits import MAX_PACKET_BYTES
 from tars_settings.protocol.events import Connected, Disconnected, Event, Publish, PublishDenied, Received, Subscribed
@@ -62,6 +62,7 @@ class Connection:
 
     def __init__(self, address: BrokerAddress, client_id: str, will: Publish | None = None) -> None:
         self._broker = address
+        self._keepalive_s = address.keepalive_s or KEEPALIVE_S
         self.server = address
         """The server of this session, or the one that is being tried."""
         self.switched_s = 0.0
@@ -178,7 +179,7 @@ class Connection:
             packet_id = self._client.publish(message.topic, message.payload, qos=1, retain=True).mid
             self._inflight[packet_id] = message.topic
 
-    def _open_server(self, timeout_s: float, server: BrokerAddress, is_first_round: bool) -> None:  # noqa: FBT001
+    def _open_server(self, timeout_s: float, server: BrokerAddress, is_first_round: bool) -> None:
         self.server = server
         if server.is_encrypted and server.host not in self._tls:
             self._tls[server.host] = HostContext(tls_context(server), server.host)
@@ -186,7 +187,8 @@ class Connection:
             self.switched_s = time.monotonic()
         if server not in _mqtt_3_brokers:
             with contextlib.suppress(_NoAnswerError):
-                return self._connect(MQTTv5, timeout_s, is_first_round=is_first_round)
+                self._connect(MQTTv5, timeout_s, is_first_round=is_first_round)
+                return
         try:
             self._connect(MQTTv311, timeout_s, is_first_round=is_first_round)
         except _NoAnswerError:
@@ -229,7 +231,7 @@ class Connection:
             properties.MaximumPacketSize = MAX_PACKET_BYTES
         host, port = self.server.endpoint or (self.server.host, self.server.port or 1)
         try:
-            client.connect(host, port, self.server.keepalive_s or KEEPALIVE_S, properties=properties)
+            client.connect(host, port, self._keepalive_s, properties=properties)
         except Exception as error:  # paho raises many exception types for a malformed response.
             return error.with_traceback(None)  # The traceback would keep paho's socket open.
         return None
@@ -238,7 +240,7 @@ class Connection:
         """Raise BrokerError unless the broker accepted the session and supports retained messages and QoS 1."""
         prefix = f"cannot connect to {self.server}"
         if self._answer is None and self._is_open:
-            raise _NoAnswerError(
+            raise _SilentServerError(
                 f"{prefix}: the server is not responding. Check that it is an MQTT broker, and check its log"
             )
         if self._answer is None:
@@ -278,11 +280,11 @@ class Connection:
     def _process(self, timeout_s: float) -> None:
         """Run network I/O until events are pending and the socket is drained, or until *timeout_s* or `wake()`."""
         end_s = time.monotonic() + timeout_s
+        check_s = min(1, self._keepalive_s / 4)  # paho pings only when it is called, and a ping must not be late.
         for _ in range(MAX_PACKETS_PER_POLL):
             if not self._is_open:
                 return
-            # paho must check its keepalive at least once per second.
-            wait_s = 0 if self._events else min(1, max(0, end_s - time.monotonic()))
+            wait_s = 0 if self._events else min(check_s, max(0, end_s - time.monotonic()))
             readable, writable, woken = self._wait(wait_s)
             if woken:
                 end_s = 0
@@ -356,6 +358,8 @@ class Connection:
         texts = [f"{verb} {', '.join(topics)}" for verb, topics in requests.items() if topics]
         if texts:
             return f". If this repeats, let this user {' and '.join(texts)}"
+        if self.server.is_one_of_several:
+            return ""  # Most likely the server went down.
         return ". If this repeats, check for a proxy timeout, or a broker that uses the username as the client ID"
 
     def _on_message(self, _client: Client, _data: object, message: MQTTMessage) -> None:
@@ -394,6 +398,10 @@ class _NoAnswerError(BrokerError):
     """The broker rejected or ignored the CONNECT, so it may not support this MQTT version."""
 
 
+class _SilentServerError(_NoAnswerError, TransientError):
+    """The server ignored the CONNECT, as some clusters do during a leader election."""
+
+
 def _is_timeout(error: Exception) -> bool:
     return isinstance(getattr(error, "socket_err", error), TimeoutError)  # PySocks wraps the error.
 
@@ -419,6 +427,8 @@ _REFUSAL_ERRORS: dict[int, type[BrokerError]] = {
     0x84: _NoAnswerError,  # Unsupported protocol version
     0x86: LoginRefusedError,
     0x87: LoginRefusedError,
+    0x88: TransientError,  # Server unavailable
+    0x89: TransientError,  # Server busy
 }
 
 _LOST = {

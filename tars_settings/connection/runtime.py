@@ -41,6 +41,8 @@ class Runtime:
     """How long an operator waits for workers to respond to a query."""
     cached_connect_wait_s: float = 1.0
     """How long `fetch` waits for a connection if it has cached values. A network that drops packets gives no error."""
+    retry_s: float | None = None
+    """How long an operator retries after a transient connection failure, if not for the timeout of the read."""
     transport: Callable[[BrokerAddress, str, Publish | None], Transport] = Connection
     """Creates a session from the broker's address, a client id and a will."""
     sync_to_disk: bool = True

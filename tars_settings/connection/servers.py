@@ -5,6 +5,7 @@ as reached only after a successful CONNACK, and the server that failed last in t
 """
 
 import socket
+import ssl
 import sys
 import time
 from collections import Counter
@@ -15,17 +16,22 @@ from tars_settings.connection.address import DEFAULT_PORTS, BrokerAddress
 from tars_settings.connection.problems import explain
 from tars_settings.errors import BrokerError, LoginRefusedError
 
+_CONFIGURATION_ERRORS = (socket.gaierror, ssl.SSLError, FileNotFoundError, PermissionError)
 _failed_s: dict[tuple[str, int, tuple[str, int] | None], float] = {}
 """When each host, and each of its DNS records, last failed."""
 
 
-class SlowServerError(BrokerError):
+class TransientError(BrokerError):
+    """The broker may only be restarting or electing a leader, so a command keeps trying."""
+
+
+class SlowServerError(TransientError):
     """A server did not respond within the short timeout of the first round."""
 
 
 def resolve_servers(address: BrokerAddress) -> list[BrokerAddress]:
     """Return every server of a broker, in the URL's order. Blocks for DNS, and keeps hosts that it cannot resolve."""
-    servers = []
+    servers: list[BrokerAddress] = []
     for host in address.hosts:
         try:
             servers += _resolve(host)
@@ -101,8 +107,12 @@ def _combine(errors: dict[BrokerAddress, BaseException]) -> BaseException:
     """Return one error for all servers."""
     if not any(server.is_one_of_several for server in errors):
         return min(errors.values(), key=_is_unreachable)  # Many servers listen on only one of IPv4 and IPv6.
+    kind: type[BrokerError] = TransientError
+    if any(isinstance(error, LoginRefusedError) for error in errors.values()):
+        kind = LoginRefusedError
+    elif all(isinstance(error.__cause__, _CONFIGURATION_ERRORS) for error in errors.values()):
+        kind = BrokerError
     # Sorted, so that every attempt gives the same message, which is then logged only once.
-    kind = LoginRefusedError if any(isinstance(it, LoginRefusedError) for it in errors.values()) else BrokerError
     return kind("; ".join(sorted(set(map(str, errors.values())))))
 
 

@@ -4,7 +4,7 @@ import logging
 import os
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from secrets import token_hex
 from typing import Any, TypeVar
@@ -51,7 +51,7 @@ def fetch(model: type[S], timeout_s: float = 5.0, *, arguments: Mapping[str, Any
     Use it in place of `Settings()`, and pass the result to `join` for live updates. A script needs only `fetch`.
 
     Blocks for up to *timeout_s*. A host with cached values stops waiting when the connection fails, or after a second
-    without one. Without a response from the broker, this logs a warning and uses the cache, or else the defaults.
+    per server without one. Without a response, this logs a warning and uses the cache, or else the defaults.
 
     Temporary overrides are included, and logged: they expire only if the object is passed to `join`.
 
@@ -113,7 +113,7 @@ def _read_fleet(
     client.start(reader)
     try:
         is_complete = _wait_for_values(client, config, service, timeout_s, has_cache=has_cache)
-        reason = "; ".join(client.problems) or f"{client.address} is not responding: {INCOMPLETE_READ}"
+        reason = "; ".join(client.problems) or f"{client.server} is not responding: {INCOMPLETE_READ}"
     finally:
         if client.peer.is_connected:
             client.close()
@@ -140,13 +140,23 @@ def _wait_for_values(client: Client, config: FleetConfig, service: str, timeout_
         return has_cache and bool(client.problems) and not peer.is_connected
 
     if has_cache and timeout_s > (connect_wait_s := client.runtime.cached_connect_wait_s):
-        if client.signal.wait(lambda: peer.is_connected or has_failed(), connect_wait_s):
+        if _wait_per_server(client, lambda: peer.is_connected or has_failed(), connect_wait_s, end_s):
             set_stale_start(config, service, is_stale=False)
         elif not has_stale_start(config, service):
             set_stale_start(config, service, is_stale=True)
             return False
     client.signal.wait(lambda: peer.completed_catch_ups or has_failed(), max(0.0, end_s - time.monotonic()))
     return bool(peer.completed_catch_ups) and not peer.is_truncated
+
+
+def _wait_per_server(client: Client, condition: Callable[[], bool], wait_s: float, end_s: float) -> bool:
+    """Return whether *condition* holds within *wait_s* of the client's first attempt on its latest server."""
+    left_s = wait_s
+    while not client.signal.wait(condition, left_s):
+        switched_s = transport.switched_s if (transport := client.transport) else 0.0
+        if (left_s := min(switched_s + wait_s, end_s) - time.monotonic()) <= 0:
+            return condition()
+    return True
 
 
 def _save_messages(client: Client, config: FleetConfig, service: str) -> None:

@@ -194,7 +194,7 @@ class WebSettings(Settings, service="web"):
             import colorsys
         return volume
 
-fork.TIMEOUT_S, client.MAX_WORK_S, is_importing = 0.1, float(sys.argv[1]), threading.Event()
+fork.TIMEOUT_S, fork.MAX_WORK_S, is_importing = 0.1, float(sys.argv[1]), threading.Event()
 
 class MemoryCard:
     def find_spec(self, name, path=None, target=None):
@@ -208,7 +208,7 @@ is_importing.wait()
 if child := os.fork():
     os._exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
 assert live.wait_until_ready(20)
-if not client.MAX_WORK_S:
+if not fork.MAX_WORK_S:
     time.sleep(60)
 import colorsys
 assert colorsys.rgb_to_hsv

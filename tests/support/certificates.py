@@ -29,11 +29,11 @@ class Authority:
         usage = "keyUsage = critical, keyCertSign, cRLSign"  # Python 3.13 requires it
         _openssl(*_NEW_KEY, "-x509", "-subj", "/CN=test", "-addext", usage, "-keyout", self._key, "-out", self.ca)
 
-    def issue(self, name: str = "broker", *, expired: bool = False) -> Certificate:
-        """Return a new certificate for 127.0.0.1, also usable for a client."""
+    def issue(self, name: str = "broker", *, expired: bool = False, host: str = "IP:127.0.0.1") -> Certificate:
+        """Return a new certificate for *host*, also usable for a client."""
         issued = Certificate(self._directory / f"{name}.pem", self._directory / f"{name}.key", self.ca)
         request = self._directory / f"{name}.csr"
-        names = ("-subj", f"/CN={name}", "-addext", "subjectAltName = IP:127.0.0.1")
+        names = ("-subj", f"/CN={name}", "-addext", f"subjectAltName = {host}")
         _openssl(*_NEW_KEY, *names, "-keyout", issued.key, "-out", request)
         sign = ("-CA", self.ca, "-CAkey", self._key, "-CAcreateserial", "-days", "0" if expired else "2")
         _openssl("x509", "-req", "-in", request, "-copy_extensions", "copy", *sign, "-out", issued.cert)

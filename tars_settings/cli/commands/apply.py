@@ -5,7 +5,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-import tars_settings
 from tars_settings.cli.command import argument, command, option
 from tars_settings.cli.display import notes_table
 from tars_settings.cli.formats.key_value import parse_duration_option
@@ -16,7 +15,7 @@ from tars_settings.cli.options import (
     timeout_option,
 )
 from tars_settings.cli.output import EXIT_DIFFERENT, Result, Table
-from tars_settings.cli.pushing import describe_diff, diff_rows, preflight, push_and_wait
+from tars_settings.cli.pushing import describe_diff, diff_rows, preflight, push_and_wait, retrying_fleet
 from tars_settings.errors import PushError, StorageError
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import Changes
@@ -37,7 +36,7 @@ from tars_settings.protocol.names import KeySet, is_scope, overlap
 def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, force: bool) -> Iterator[Result]:
     """Push the diff between the desired state and the fleet, one scope at a time."""
     timeout_s = parse_duration_option("--timeout", timeout)
-    with tars_settings.Fleet() as fleet:
+    with retrying_fleet(timeout_s) as fleet:
         desired = _read_scopes(fleet.snapshot(), path)
         snapshot = fleet.snapshot(*desired)
         compared = {

@@ -22,7 +22,7 @@ from tars_settings.cli.options import (
     timeout_option,
 )
 from tars_settings.cli.output import UNCHANGED, Result, confirm, is_interactive, warn
-from tars_settings.cli.pushing import preflight, preview, push_and_wait
+from tars_settings.cli.pushing import preflight, preview, push_and_wait, retrying_fleet
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.push.conflicts import check_expected
@@ -91,7 +91,7 @@ def push(
     groups = _parse_groups(service, canary, has_bake_time=bake is not None)
     if groups and (for_s or expect_epoch is not None):
         raise UsageError("--canary cannot be combined with --for or --expect-revision")
-    with tars_settings.Fleet() as fleet:
+    with retrying_fleet(timeout_s) as fleet:
         parts = [split_change(change) for change in changes]
         if is_interactive() and not force:  # Reject unknown keys before prompting for their values.
             _check_prompted_keys(fleet, service, parts)
