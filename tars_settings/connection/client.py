@@ -353,8 +353,9 @@ class Client:
         session_s = time.monotonic() - session.started_s if session else None
         delay_s = self._backoff.next_delay_s(session_s, is_unreachable=is_unreachable, can_switch=can_switch)
         self._next_attempt_s = time.monotonic() + delay_s
-        self._connect_problem = str(error) if delay_s else ""  # Nobody gives up before the next server was tried.
-        if not delay_s:
+        is_switching = can_switch and not delay_s  # Nobody gives up before the next server was tried.
+        self._connect_problem = "" if is_switching else str(error)
+        if is_switching:
             _log.warning("%s", error)
 
     def _wait_for_events(self) -> list[Event]:
@@ -441,9 +442,8 @@ class Client:
         own_problems = (self._save_problem, self._connect_problem, fork_problem)
         problems = [problem for problem in (*peer_problems, *own_problems) if problem]
         problems += session.problems() if session else ()
-        for problem in problems:
-            if problem not in self._logged_problems:
-                _log.warning("%s", problem)
+        for problem in (it for it in problems if it not in self._logged_problems):
+            _log.warning("%s", problem)
         # A flapping problem is logged again only after all problems have cleared.
         self._logged_problems = self._logged_problems.union(problems) if problems else frozenset()
         with self.signal.lock:

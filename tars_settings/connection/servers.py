@@ -11,6 +11,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from urllib.request import getproxies
 
 from tars_settings.connection.address import DEFAULT_PORTS, BrokerAddress
 from tars_settings.connection.problems import explain
@@ -147,8 +148,4 @@ def _endpoint(socket_address: Sequence[object]) -> tuple[str, int]:
 def _has_proxy() -> bool:
     """Return whether paho may connect through a proxy, which then needs the host name."""
     socks = sys.modules.get("socks")  # paho imports PySocks if it is installed.
-    if socks is None:
-        return False
-    from urllib.request import getproxies  # Lazy: only a proxy needs it.
-
-    return "mqtt" in getproxies() or bool(socks.get_default_proxy())
+    return socks is not None and ("mqtt" in getproxies() or bool(socks.get_default_proxy()))

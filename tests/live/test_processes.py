@@ -181,7 +181,6 @@ SLOW_IMPORT = """
 import os, sys, threading, time
 from pydantic import field_validator
 from tars_settings import Settings, join
-from tars_settings.connection import client
 from tars_settings.connection import fork
 
 class WebSettings(Settings, service="web"):
