@@ -163,7 +163,8 @@ def test_only_the_first_of_consecutive_lost_sessions_skips_the_backoff() -> None
 def test_a_worker_moves_on_when_its_server_is_killed(
     fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("tars_settings.connection.backoff.FIRST_DELAY_S", FOREVER_S)
+    for name in ("FIRST_DELAY_S", "MAX_RECONNECT_DELAY_S", "MAX_UNSTABLE_DELAY_S"):
+        monkeypatch.setattr(f"tars_settings.connection.backoff.{name}", FOREVER_S)
     with Mosquitto() as first:
         for topic, payload in fleet.broker.retained().items():
             first.publish(topic, payload)
