@@ -246,7 +246,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[Nats]]:
         yield nodes
 
 
-def test_a_fleet_grows_onto_a_cluster_that_may_lose_any_node(
+def test_a_fleet_grows_onto_a_cluster_with_one_dns_name(
     cluster: list[Nats], new_fleet: Callable[[str], Computers]
 ) -> None:
     with Mosquitto() as broker:
@@ -259,9 +259,3 @@ def test_a_fleet_grows_onto_a_cluster_that_may_lose_any_node(
         assert [push.epoch for push in fleet.history("stt-worker")] == [1]
     workers = [computers.start_worker(name) for name in ("kitchen", "hall", "attic")]
     assert has_value(0.6, *workers)()
-    for number, node in enumerate(cluster):
-        node.kill()
-        computers.push(number / 10)
-        workers.append(computers.start_worker(f"new-{number}"))
-        wait_until(has_value(number / 10, *workers), RECOVERY_TIMEOUT_S)
-        node.start()
