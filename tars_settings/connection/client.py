@@ -346,7 +346,8 @@ class Client:
         """Drop the connection and schedule a reconnect."""
         session, self._session = self._session, None
         if session:
-            self._session_drops.update({*self._handler.optional_topics()}.intersection(session.connection.unanswered))
+            optional = {*self._handler.optional_topics(), *self._handler.own_topics()}
+            self._session_drops.update(optional.intersection(session.connection.unanswered))
             session.connection.abandon()
         self._is_transient = can_switch or isinstance(error, TransientError)
         self.disconnected_at = self.disconnected_at or self.runtime.clock.time()
@@ -362,7 +363,8 @@ class Client:
         """Block for the next events: queued ones first, then those from the broker, or else `TimerElapsed`."""
         with self.signal.lock:
             events, self._inbox = self._inbox, []
-        timer_s = min(self.peer.next_timer_s, self._next_report_s, self._next_save_s) - self.runtime.clock.monotonic()
+        due_s = min(self.peer.next_timer_s, self._handler.next_timer_s, self._next_report_s, self._next_save_s)
+        timer_s = due_s - self.runtime.clock.monotonic()
         attempt_s = math.inf if self._session else self._next_attempt_s - time.monotonic()
         timeout_s = max(0.0, min(MAX_WAIT_S, timer_s, attempt_s))
         if not events and self._session:

@@ -26,6 +26,11 @@ class ClientHandler:
         """A thread of the handler that must exit before the process forks."""
         return None
 
+    @property
+    def next_timer_s(self) -> float:
+        """When `pending_messages` must be called even without an event, on the runtime's monotonic clock."""
+        return math.inf
+
     def subscriptions(self) -> Collection[str]:
         """Return the topics to deliver to `receive`. Called after each batch of events."""
         return ()

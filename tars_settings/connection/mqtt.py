@@ -125,6 +125,20 @@ class Connection:
         if packet_id is not None:
             self._subscriptions[packet_id] = tuple(topics)
 
+    def stop_echo(self, topic: str, *, may_unsubscribe: bool) -> bool:
+        """Stop receiving this session's own messages on a topic, and return whether that was possible.
+
+        On MQTT 3.1.1 the only way is to unsubscribe.
+        """
+        if self._version == MQTTv311:
+            if may_unsubscribe:
+                self._client.unsubscribe(topic)
+            return may_unsubscribe
+        options = SubscribeOptions(noLocal=True, retainHandling=SubscribeOptions.RETAIN_DO_NOT_SEND)
+        if (packet_id := self._client.subscribe([(topic, options)])[1]) is not None:
+            self._subscriptions[packet_id] = (topic,)
+        return True
+
     def publish(self, topic: str, payload: bytes, *, retain: bool = True) -> None:
         """Publish a retained message with QoS 1, or a non-retained message with QoS 0."""
         if not self._is_open:

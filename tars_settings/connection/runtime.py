@@ -37,6 +37,10 @@ class Runtime:
     """The mean delay before a worker reports new settings."""
     save_delay_s: float = 0.1
     """The mean delay before new messages are written to disk."""
+    read_back_delay_s: float = 2.0
+    """How long after a change a worker checks that the broker has retained its status."""
+    reconnect_wait_s: float = 3.0
+    """How long a push waits for a worker that lost its connection before acknowledging."""
     query_timeout_s: float = 1.0
     """How long an operator waits for workers to respond to a query."""
     cached_connect_wait_s: float = 1.0

@@ -35,6 +35,9 @@ class Transport(Protocol):
     def subscribe(self, topics: Sequence[str], *, skip_own: bool = False) -> None:
         """Subscribe to topics and request their retained messages. *skip_own* omits this session's messages."""
 
+    def stop_echo(self, topic: str, *, may_unsubscribe: bool) -> bool:
+        """Stop receiving this session's own messages on a subscribed topic. Return whether that was possible."""
+
     def publish(self, topic: str, payload: bytes, *, retain: bool = True) -> None:
         """Publish a message."""
 

@@ -1,6 +1,7 @@
 """The worker for one service in this process: it updates the joined classes and publishes their status."""
 
 import logging
+import math
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace as replace_fields
 from itertools import chain, groupby, zip_longest
@@ -19,9 +20,10 @@ from tars_settings.connection.handler import ClientHandler
 from tars_settings.connection.runtime import Runtime
 from tars_settings.limits import MAX_SHADOWS, MAX_STATUS_ITEMS, MAX_STATUS_KEYS
 from tars_settings.live.binding import SEE_LOG, Binding, log_error
+from tars_settings.live.readback import Found, ReadBack
 from tars_settings.live.responder import Responder
 from tars_settings.live.startup import unsaved_messages
-from tars_settings.protocol.events import Disconnected, Publish, Received
+from tars_settings.protocol.events import Connected, Disconnected, Event, Publish, Received
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import FROZEN_MESSAGE, Status, encode_status, parse_status, truncate_strings
@@ -55,6 +57,10 @@ class LocalWorker(ClientHandler):
         self.service = service
         self.bindings: tuple[Binding[Any], ...] = ()
         self._published: Status | None = None
+        self._read_back = ReadBack(runtime.read_back_delay_s, runtime.clock.monotonic())
+        self._is_echoed = False
+        """Whether a read-back has left a subscription on which the broker echoes this worker's statuses."""
+        self._replays = 0
         self._clock_offset_s = 0.0
         """Wall time minus monotonic time, as of the last clock jump."""
         self._published_schemas: set[str] = set()
@@ -146,6 +152,22 @@ class LocalWorker(ClientHandler):
 
     # The client calls the following methods on its thread.
 
+    @property
+    def next_timer_s(self) -> float:
+        """When the read-back of the status needs attention."""
+        return self._read_back.next_s if self._may_publish else math.inf
+
+    @property
+    def _may_publish(self) -> bool:
+        # With another fleet's key, this worker would overwrite the schemas of the workers on this broker.
+        return self.client.state in ("ready", "degraded") and self.client.peer.store.trust.document is not None
+
+    def observe(self, event: Event) -> None:
+        """Start the read-back afresh in each session."""
+        if isinstance(event, Connected):
+            runtime = self.client.runtime
+            self._read_back, self._is_echoed = ReadBack(runtime.read_back_delay_s, runtime.clock.monotonic()), False
+
     def optional_topics(self) -> Collection[str]:
         """Return the topic on which operators query this process."""
         return (self._query_topic,) if self.client.state in ("ready", "degraded") else ()
@@ -155,19 +177,18 @@ class LocalWorker(ClientHandler):
         return (self._status_topic,) if self.client.state in ("ready", "degraded") else ()
 
     def receive(self, message: Received) -> None:
-        """Handle a query, or a status that another process has published under this worker's name."""
+        """Handle a query, or a message on this worker's status topic."""
         if message.topic == self._query_topic:
             self._responder.pending.append(message)
-        if message.topic != self._status_topic or message.retained:
+        if message.topic != self._status_topic:
             return
         status = parse_status(self.client.peer.store.cipher.decrypt(message.topic, message.payload) or b"")
-        if status and status.run == self._run_id:  # A bridge echoes our status when it connects, possibly a stale one.
-            self._published = self._published if replace(status, at=0) == self._published else None
-            return
-        self._has_name_clash = status is not None and status.state != "offline"
-        if not self._has_name_clash:
-            self._published = None  # The broker shows this worker as offline, so publish the status again.
-        elif self.process.is_deleted():
+        found = self._read_back.on_received(status, retained=message.retained)
+        if found and message.retained:
+            self._stop_echo(may_unsubscribe=False)
+        if found in (Found.TWIN, Found.OFFLINE):
+            self._has_name_clash = found is Found.TWIN
+        if found is Found.TWIN and self.process.is_deleted():
             self._has_name_clash = False
             self.process.release()
             self._claim_process_name()
@@ -210,8 +231,9 @@ class LocalWorker(ClientHandler):
 
     def pending_messages(self) -> Iterator[Publish]:
         """Yield the status and schemas when they change, and after each catch-up in case the broker has lost them."""
-        if self.client.state not in ("ready", "degraded") or self.client.peer.store.trust.document is None:
-            return  # With another fleet's key, this worker would overwrite the schemas of the workers on this broker.
+        if not self._may_publish:
+            return
+        self._check_status()
         if self._catch_ups != self.client.peer.completed_catch_ups:
             self._catch_ups = self.client.peer.completed_catch_ups
             self._published, self._published_schemas = None, set()
@@ -231,16 +253,38 @@ class LocalWorker(ClientHandler):
         if any(binding.snapshot is None or binding in self._outdated for binding in self.bindings):
             return  # The status would acknowledge a push for a class that is still starting, or already leaving.
         status = self.status()
-        if status != self._published:
+        if status != self._published or self._read_back.needs_repair:
             if status.forged > self._logged_forged:
                 self._logged_forged = status.forged
                 _log.warning(
                     "%s or more messages were forged or corrupt: find out who writes to the broker", status.forged
                 )
             self._published = status
-            yield self._encrypt(
-                self._status_topic, encode_status(replace(status, at=int(self.client.runtime.clock.time())))
-            )
+            yield self._status_message(replace(status, at=int(self.client.runtime.clock.time())), now.s)
+
+    def _status_message(self, status: Status, now_s: float) -> Publish:
+        """Return the message for a status, and record it as published."""
+        self._read_back.on_published(status, now_s)
+        if self._read_back.next_s == math.inf:  # The worker is idle, so an echo would only cost bytes.
+            self._stop_echo(may_unsubscribe=now_s >= self._read_back.watch_until_s and not self._has_name_clash)
+        return self._encrypt(self._status_topic, encode_status(status))
+
+    def _check_status(self) -> None:
+        """Request the retained status from the broker if a read-back is due (H9)."""
+        now_s, transport = self.client.runtime.clock.monotonic(), self.client.transport
+        if self._replays != self.client.peer.replays:
+            self._replays = self.client.peer.replays
+            self._read_back.on_replay(now_s)
+        if not (transport and self.client.may_read(self._status_topic)):
+            self._read_back.cancel()
+        elif self._read_back.poll(now_s):
+            # Without `skip_own`, because a broker may apply that option to the retained message too.
+            transport.subscribe([self._status_topic])
+            self._is_echoed = True
+
+    def _stop_echo(self, *, may_unsubscribe: bool) -> None:
+        if self._is_echoed and (transport := self.client.transport):
+            self._is_echoed = not transport.stop_echo(self._status_topic, may_unsubscribe=may_unsubscribe)
 
     def release(self) -> None:
         """Delete temporary files, and release the process number for reuse."""

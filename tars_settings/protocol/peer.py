@@ -122,6 +122,11 @@ class Peer:
         return self._session is not None
 
     @property
+    def replays(self) -> int:
+        """How often a bridge appears to have replayed its retained messages (H9)."""
+        return self._rebroadcasts.replays
+
+    @property
     def is_catching_up(self) -> bool:
         """Whether a catch-up is in progress."""
         return self._session is not None and self._session.catch_up is not None

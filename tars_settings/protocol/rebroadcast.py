@@ -109,6 +109,8 @@ class Rebroadcasts:
         self._random = random
         self._schedule = Schedule(random)
         self._topics: defaultdict[str, _Topic] = defaultdict(_Topic)
+        self.replays = 0
+        """How often the trust document arrived live without a new stamp, as it does when a bridge connects."""
 
     @property
     def next_s(self) -> float:
@@ -141,6 +143,7 @@ class Rebroadcasts:
         state.record(stamp, now_s)
         if message.retained:
             return
+        self.replays += topic == store.topics.trust and (first_seen_s is not None or not stamp)
         if len(message.payload) == state.sent_bytes:
             state.sent_bytes = math.inf
         if first_seen_s is not None:

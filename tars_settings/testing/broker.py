@@ -118,6 +118,11 @@ class InMemoryConnection:
                 if _matches(wanted, topic)
             ]
 
+    def stop_echo(self, topic: str, *, may_unsubscribe: bool) -> bool:
+        with self._changed:
+            self.subscriptions.discard(topic)
+        return True
+
     def publish(self, topic: str, payload: bytes, *, retain: bool = True) -> None:
         self._broker.publish(Publish(topic, payload, retain))
 

@@ -144,6 +144,7 @@ class PendingPush:
         if not result.is_complete and timeout_s > REPUBLISH_AFTER_S:
             self._client.write(self._topic, self._client.peer.store.lines(self._topic))
             result = self._report_progress(start_s + timeout_s, on_progress)
+        result = self._wait_for_reconnects(result, start_s + timeout_s)
         if not result.is_stored:
             try:
                 self._client.catch_up(timeout_s + REPUBLISH_AFTER_S)
@@ -164,6 +165,29 @@ class PendingPush:
             self._revert()
             self._client.take_back(self._topic, self._previous)
         return result
+
+    def _wait_for_reconnects(self, result: PushResult, end_s: float) -> PushResult:
+        """Give the workers that lost their connection a moment to return and acknowledge.
+
+        Only the same process counts. A restart proves nothing, because the new values may crash the worker again.
+        """
+        lost = [it for it in self._observer.departures(self._start_s) if it.worker.name in result.left]
+        runs = {it.worker.name: it.worker.status.run for it in lost if it.worker.status.run and not it.is_clean}
+        if not runs:
+            return result
+
+        def has_restarted() -> bool:
+            workers = self._observer.snapshot().workers(self._scope)
+            return any(it.is_online and runs.get(it.name, it.status.run) != it.status.run for it in workers)
+
+        def have_returned() -> bool:
+            latest = self.result()
+            return runs.keys().isdisjoint((*latest.left, *latest.waiting))
+
+        end_s = min(end_s, lost[-1].at_s + self._client.runtime.reconnect_wait_s)
+        self._client.signal.wait(lambda: has_restarted() or have_returned(), max(0.0, end_s - time.monotonic()))
+        with self._client.signal.lock:
+            return result if has_restarted() else self.result()
 
     def _report_progress(self, end_s: float, on_progress: Callable[[PushResult], object]) -> PushResult:
         """Report progress until the push is complete or the monotonic clock reaches *end_s*."""

@@ -1,0 +1,114 @@
+"""Read-back and repair of a worker's retained status (PROTOCOL rule H9)."""
+
+import math
+from enum import Enum
+
+from msgspec.structs import replace
+
+from tars_settings.protocol.status import Status
+
+MAX_REPAIRS = 6
+"""The limit on consecutive repairs, so that neither a faulty broker nor another host causes endless traffic."""
+WATCH_S = 500.0
+"""How long after connecting a will of the previous session is expected. A cluster can take several minutes."""
+RESPONSE_FACTOR = 2
+"""How long to wait for the retained status, as a multiple of the delay before the read-back."""
+
+
+class Found(Enum):
+    """What a message on a worker's status topic is."""
+
+    CURRENT = "the status that this process published last"
+    OUTDATED = "an earlier status of this process, or a status of a process that ran before it"
+    OFFLINE = "a will, an offline status, a deletion or a corrupt message"
+    TWIN = "the status of another running process with the same name"
+
+
+class ReadBack:
+    """Decides when a worker reads its status back and when it republishes it, for one session with a broker.
+
+    It has no clock and does no I/O. Times are in seconds on the monotonic clock.
+    """
+
+    def __init__(self, delay_s: float, now_s: float) -> None:
+        self.next_s = math.inf
+        """When to call `poll`."""
+        self.needs_repair = False
+        """Whether the worker must publish its status again."""
+        self.watch_until_s = now_s + WATCH_S
+        """Until when the worker should stay subscribed even if the broker then echoes its statuses."""
+        self._delay_s = delay_s
+        self._published: Status | None = None
+        self._first_at = 0
+        self._foreign: Status | None = None
+        self._is_reading = False
+        self._repairs = 0
+
+    def is_unchanged(self, status: Status) -> bool:
+        """Return whether a status differs from the last published one only in its timestamp."""
+        return self._published is not None and replace(status, at=self._published.at) == self._published
+
+    def on_published(self, status: Status, now_s: float) -> None:
+        """Record a published status. A periodic refresh causes no read-back, so an idle worker reads nothing."""
+        is_changed, is_unconfirmed = not self.is_unchanged(status), self.next_s < math.inf
+        if is_changed or not (self.needs_repair or is_unconfirmed):
+            self._repairs = 0
+        elif self.needs_repair:
+            self._repairs += 1
+        if is_changed or self.needs_repair or is_unconfirmed:
+            self._schedule(now_s)
+        self._first_at = min(self._first_at, status.at) if self._published else status.at
+        self._published, self.needs_repair = status, False
+
+    def on_replay(self, now_s: float) -> None:
+        """Schedule a read-back, because a bridge has reconnected and may have replaced the status."""
+        if self._published and self.next_s == math.inf:
+            self._schedule(now_s)
+
+    def poll(self, now_s: float) -> bool:
+        """Return whether to request the retained status now. An unanswered request means that the broker has none."""
+        if now_s < self.next_s:
+            return False
+        if self._is_reading:
+            self.cancel()
+            self._repair()
+            return False
+        self._is_reading, self.next_s = True, now_s + RESPONSE_FACTOR * self._backoff_s
+        return True
+
+    def cancel(self) -> None:
+        """Drop the scheduled or running read-back."""
+        self._is_reading, self.next_s = False, math.inf
+
+    def on_received(self, status: Status | None, *, retained: bool) -> Found | None:
+        """Classify a message on the status topic, and request a repair if needed. Return None if it proves nothing."""
+        if self._published is None or (retained and not self._is_reading):
+            return None  # The broker sent it before it received the latest status.
+        found = self._classify(status, self._published)
+        # MQTT 3.1.1 echoes each status, possibly after the next was published. The scheduled read-back decides.
+        may_be_echo = status is not None and status.run == self._published.run and self.next_s < math.inf
+        if retained:
+            self.cancel()
+        if found is Found.OFFLINE or (found is Found.OUTDATED and (retained or self._is_reading or not may_be_echo)):
+            self._repair()
+        return found
+
+    def _classify(self, status: Status | None, published: Status) -> Found:
+        if status is None or status.state == "offline":
+            return Found.OFFLINE
+        if status.run == published.run:
+            return Found.CURRENT if status == published else Found.OUTDATED
+        previous, self._foreign = self._foreign, status
+        # A process whose clock is behind looks like a predecessor until it publishes again.
+        has_advanced = previous and previous.run == status.run and previous.at <= status.at and previous != status
+        return Found.TWIN if has_advanced or status.at >= self._first_at else Found.OUTDATED
+
+    @property
+    def _backoff_s(self) -> float:
+        return self._delay_s * (1 << self._repairs)
+
+    def _schedule(self, now_s: float) -> None:
+        self._is_reading, self.next_s = False, now_s + self._backoff_s
+
+    def _repair(self) -> None:
+        self.needs_repair = self._repairs < MAX_REPAIRS

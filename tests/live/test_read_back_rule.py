@@ -1,0 +1,80 @@
+"""When a worker reads its status back and repairs it (H9), without a broker."""
+
+import math
+
+import pytest
+from msgspec.structs import replace
+
+from tars_settings.live.readback import MAX_REPAIRS, Found, ReadBack
+from tars_settings.protocol.status import Status
+
+OWN = Status("ready", at=1000, run="own")
+WRONG = [None, Status("offline"), replace(OWN, trust=1), replace(OWN, at=999), replace(OWN, run="previous", at=900)]
+
+
+def reading() -> ReadBack:
+    rule = ReadBack(2, 0)
+    rule.on_published(OWN, 0)
+    assert not rule.poll(1.9)
+    assert rule.poll(2)
+    return rule
+
+
+def confirmed() -> ReadBack:
+    rule = reading()
+    assert rule.on_received(OWN, retained=True) is Found.CURRENT
+    assert (rule.needs_repair, rule.next_s) == (False, math.inf)
+    return rule
+
+
+@pytest.mark.parametrize("status", WRONG)
+@pytest.mark.parametrize("retained", [True, False])
+def test_a_wrong_status_is_repaired_and_read_back(status: Status | None, retained: bool) -> None:
+    rule = reading() if retained else confirmed()
+    rule.on_received(status, retained=retained)
+    assert rule.needs_repair
+    rule.on_published(OWN, 10)
+    assert (rule.needs_repair, rule.next_s) == (False, 14)
+
+
+def test_only_a_change_or_a_replay_causes_a_read_back() -> None:
+    rule = confirmed()
+    rule.on_published(replace(OWN, at=1600), 600)
+    assert rule.next_s == math.inf
+    rule.on_replay(700)
+    assert rule.next_s == 702
+    rule.on_published(replace(OWN, trust=2), 701)
+    assert rule.next_s == 703
+
+
+def test_a_late_echo_and_a_late_response_cause_no_repair() -> None:
+    rule = reading()
+    rule.on_published(replace(OWN, trust=2), 3)
+    rule.on_received(OWN, retained=True)
+    rule.on_received(OWN, retained=False)
+    assert (rule.needs_repair, rule.next_s) == (False, 5)
+
+
+def test_a_broker_that_retains_nothing_gets_a_limited_number_of_repairs() -> None:
+    rule, repairs = reading(), 0
+    while (now_s := rule.next_s) < 10_000:
+        rule.poll(now_s)
+        if rule.needs_repair:
+            repairs += 1
+            rule.on_published(OWN, now_s)
+    assert repairs == MAX_REPAIRS
+    rule.on_published(replace(OWN, at=1600), 600)
+    assert rule.next_s == math.inf
+    rule.on_received(Status("offline"), retained=False)
+    assert rule.needs_repair
+
+
+@pytest.mark.parametrize("skew_s", [-5000, 0, 5000])
+def test_a_host_with_the_same_name_is_recognised_despite_clock_skew(skew_s: int) -> None:
+    rule = confirmed()
+    twin = Status("ready", at=OWN.at + skew_s, run="twin")
+    rule.on_received(twin, retained=False)
+    assert rule.needs_repair == (skew_s < 0)
+    rule.on_published(OWN, 10)
+    assert rule.on_received(replace(twin, at=twin.at + 1), retained=False) is Found.TWIN
+    assert not rule.needs_repair
