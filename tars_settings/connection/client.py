@@ -338,7 +338,7 @@ class Client:
         client_id = f"{self._name[:MAX_CLIENT_NAME_LENGTH]}-{_random.randbytes(4).hex()}"
         try:
             self._session = Subscriptions(self.runtime.transport(self.address, client_id, self._handler.last_will()))
-            self._session.connection.open(CONNECT_TIMEOUT_S)
+            self._session.connection.open(CONNECT_TIMEOUT_S, self._handler.accept_server)
         except (BrokerError, OSError) as error:
             self._disconnect(error, is_unreachable=not isinstance(error, LoginRefusedError))
 

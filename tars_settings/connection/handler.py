@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Collection, Iterable
 from threading import Thread
 
-from tars_settings.connection.transport import Transport
+from tars_settings.connection.transport import AcceptServer, Transport
 from tars_settings.protocol.events import Event, Publish, Received, Subscribed
 
 RETRY_S = 60.0
@@ -17,6 +17,9 @@ class ClientHandler:
 
     continues_after_fork = True
     """Whether a forked child also needs the client."""
+
+    accept_server: AcceptServer | None = None
+    """Checks each server before the peer uses it."""
 
     turn = 0
     """This process's position when the processes on a host stagger their reports."""

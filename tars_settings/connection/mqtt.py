@@ -18,6 +18,7 @@ from paho.mqtt.subscribeoptions import SubscribeOptions
 from tars_settings.connection.address import BrokerAddress, HostContext, tls_context, websocket_headers
 from tars_settings.connection.paho_compat import LegacyClient, create_client
 from tars_settings.connection.servers import SlowServerError, TransientError, connect_to_any, not_reached
+from tars_settings.connection.transport import AcceptServer
 from tars_settings.errors import BrokerError, LoginRefusedError
 from tars_settings.limits import MAX_PACKET_BYTES
 from tars_settings.protocol.events import Connected, Disconnected, Event, Publish, PublishDenied, Received, Subscribed
@@ -86,14 +87,25 @@ class Connection:
         self._wake_receiver.setblocking(False)
         self._wake_sender.setblocking(False)
 
-    def open(self, timeout_s: float) -> None:
+    def open(self, timeout_s: float, accept: AcceptServer | None = None) -> None:
         """Connect, and block until the broker accepts the session. The first `poll()` then returns `Connected`.
 
         Tries each server of the address. *timeout_s* applies to each connection, and again to the server's response.
         DNS lookups have no timeout. Raises BrokerError on failure.
         """
+
+        def open_server(server: BrokerAddress, is_first_round: bool) -> None:
+            self._open_server(timeout_s, server, is_first_round)
+            try:
+                if accept:
+                    accept(server)
+            except BrokerError:
+                self._run(self._client.disconnect)
+                self._end("")
+                raise
+
         try:
-            connect_to_any(self._broker, partial(self._open_server, timeout_s))
+            connect_to_any(self._broker, open_server)
         except BaseException:
             self.abandon()
             raise

@@ -1,10 +1,13 @@
 """The interface between a client and its broker."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.protocol.events import Event
+
+AcceptServer = Callable[[BrokerAddress], None]
+"""Checks a server that has accepted the session. Raises BrokerError to move on to the next one."""
 
 
 class Transport(Protocol):
@@ -23,7 +26,7 @@ class Transport(Protocol):
     def unanswered(self) -> Sequence[str]:
         """The topics of subscriptions that the broker has not acknowledged."""
 
-    def open(self, timeout_s: float) -> None:
+    def open(self, timeout_s: float, accept: AcceptServer | None = None) -> None:
         """Connect, or raise BrokerError. The first `poll` then returns `Connected`."""
 
     def poll(self, timeout_s: float) -> list[Event]:

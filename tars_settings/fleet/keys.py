@@ -3,7 +3,7 @@
 import dataclasses
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import date
 from pathlib import Path
@@ -47,13 +47,16 @@ class Keys:
     Every member can read the trust document, which lists the writers. Changing it requires the root key.
     """
 
-    def __init__(self, observer: Observer, config: CompleteConfig, roster: Roster) -> None:
+    def __init__(
+        self, observer: Observer, config: CompleteConfig, roster: Roster, require_fresh_server: Callable[[], None]
+    ) -> None:
         self.problems: tuple[str, ...] = ()
         """One warning per removed writer whose values may still be lost on offline workers."""
         self._client = observer.client
         self._observer = observer
         self._config = config
         self._roster = roster
+        self._require_fresh_server = require_fresh_server
         self._next_fleet_key_path = config.state_dir / NEXT_FLEET_KEY_FILE
 
     @property
@@ -92,6 +95,7 @@ class Keys:
         for grant in grants:
             if not is_grant(grant):
                 raise PushError(f"{grant!r} is not a valid grant: expected *, a service, service@name or service.key")
+        self._require_fresh_server()
         document, writer = self._document, Writer(name, public_key, tuple(grants))
         former = document.writer(writer.id)
         if former and former.name == name:
@@ -105,6 +109,7 @@ class Keys:
 
     def remove(self, name: str) -> None:
         """Remove a writer without changing any setting: this operator's journals take over its values (X1)."""
+        self._require_fresh_server()
         writer = self._get_other_writer(name)
         self._take_over(writer, remaining_grants=())
         self._remove(writer, f"remove {name}")
@@ -137,6 +142,7 @@ class Keys:
         compromise: values that this host had received before that day stay in effect, and this operator's journals take
         them over (J6). Timestamps in the pushes are ignored, because the attacker controls them.
         """
+        self._require_fresh_server()
         writer, lost = self._get_other_writer(name), self.find_lost(name, since)
         former = {scope: self._deltas_before(writer, scope, since) for scope in self._store.scopes}
         last_epochs = {scope: last_epoch(self._store.journals(scope)) for scope in former}
@@ -152,6 +158,7 @@ class Keys:
 
     def rotate_root(self) -> Path:
         """Rotate the root key, and return the path of the new key file. The old key loses all authority (T2)."""
+        self._require_fresh_server()
         path = self._config.state_dir / ROOT_KEY_FILE
         new_path = path.with_name(f"new-{ROOT_KEY_FILE}")
         if not new_path.exists():  # An interrupted attempt may already have published an existing key (T3).
@@ -218,6 +225,7 @@ class Keys:
             raise ConfigurationError(
                 f"{PREFIX}FLEET_KEY does not have the new key", "`tars-settings keys rotate read` prints it"
             )
+        self._require_fresh_server()
         with suppress(ConfigurationError, PushError):  # Without the root key, members switch on restart.
             old_keys = dict.fromkeys((*self._store.trust.old_read_keys, *next_key.read_key_ids[1:]))
             self._publish(replace(self._document, old_read_keys=tuple(old_keys)), "new fleet key")

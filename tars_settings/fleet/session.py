@@ -5,6 +5,7 @@ from collections.abc import Collection, Sequence
 from tars_settings.config import CompleteConfig
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.client import Client
+from tars_settings.connection.probe import FreshnessGuard
 from tars_settings.connection.runtime import Runtime
 from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.backup import restore_lines
@@ -19,6 +20,9 @@ from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import Topics, is_scope, service_of
 from tars_settings.protocol.trust import Writer
 from tars_settings.storage.replica import Replica
+
+MAX_PROBE_SCOPES = 3
+"""Limits the delay for a user without write access: on MQTT 3.1.1, a denied probe can only time out."""
 
 
 class Session:
@@ -39,7 +43,9 @@ class Session:
         self.client = Client(address, "operator", config.fleet_key, topics, scopes, replica, runtime)
         self.observer = Observer(self.client, LocalHistory(archive, self.roster, replica))
         self.publisher = Publisher(self.observer, config)
-        self.keys = Keys(self.observer, config, self.roster)
+        self.keys = Keys(self.observer, config, self.roster, self.require_fresh_server)
+        self._guard = FreshnessGuard(runtime, topics, self._probe_scopes)
+        self.observer.accept_server = self._guard.check
         self.client.start(self.observer)
         try:
             self._synchronize(is_restore=bool(backup))
@@ -48,7 +54,11 @@ class Session:
             raise
 
     def _synchronize(self, *, is_restore: bool) -> None:
+        probed = self._probe_scopes()
         self.client.catch_up(TIMEOUT_S)  # Discovers the scopes, whose journals the publisher then reads.
+        if self._guard.unchecked and (granted := [scope for scope in self._probe_scopes() if scope not in probed]):
+            self._probe(granted)  # A new host learns its grants only from the catch-up.
+        self._guard.warn_if_unchecked()
         if self.observer.store.trust.document is None:
             raise BrokerError(
                 "no fleet on this broker matches your fleet key. Check the broker URL. "
@@ -58,6 +68,30 @@ class Session:
         self.roster.load(self.observer.store.cipher, self.keys.writers, self.snapshot().worker_scopes())
         if is_restore and not self.client.signal.wait(self.publisher.is_stored, TIMEOUT_S):
             raise BrokerError("the broker did not store the messages from the backup", "run `tars-settings doctor`")
+
+    def require_fresh_server(self, *scopes: str) -> None:
+        """Block until the server is proven fresh, or replaced by one that is. Call this before changing *scopes*.
+
+        Does nothing if the broker has one server. Raises BrokerError if no server is fresh, or NotOpenError.
+        """
+        self.observer.require_open()
+        self._probe([*filter(is_scope, scopes), *self._probe_scopes()])
+        self._guard.warn_if_unchecked()
+
+    def _probe(self, scopes: Sequence[str]) -> None:
+        server = self.client.server
+        try:
+            self._guard.check(server, scopes)
+        except BrokerError as error:
+            if self.client.server == server:
+                self.client.fail_over(str(error))
+            self.client.catch_up(TIMEOUT_S)  # The new connection probes each server that it tries.
+
+    def _probe_scopes(self) -> list[str]:
+        """Return the scopes in which the documented ACLs let this operator write."""
+        grants = writer.grants if (writer := self.writer) else ()
+        granted = filter(is_scope, (grant.partition(".")[0] for grant in grants))
+        return [*dict.fromkeys((self.config.fleet_key.service, *granted))][:MAX_PROBE_SCOPES]
 
     def close(self) -> None:
         """Disconnect from the broker."""

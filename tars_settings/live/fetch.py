@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from tars_settings.config import FleetConfig
 from tars_settings.connection.client import Client
 from tars_settings.connection.handler import ClientHandler
+from tars_settings.connection.probe import FreshnessGuard
 from tars_settings.connection.problems import INCOMPLETE_READ
 from tars_settings.connection.runtime import Runtime, resolve_runtime
 from tars_settings.errors import StorageError
@@ -110,9 +111,11 @@ def _read_fleet(
     has_cache = bool(client.peer.store.journals(service)) or _has_last_known_good(config, service)
     reader = ClientHandler()
     reader.continues_after_fork = False  # Only this thread needs the result, and a forked child does not inherit it.
+    guard = FreshnessGuard(runtime, client.peer.store.topics, lambda: [service])
+    reader.accept_server = guard.check
     client.start(reader)
     try:
-        is_complete = _wait_for_values(client, config, service, timeout_s, has_cache=has_cache)
+        is_complete = _wait_for_values(client, guard, config, service, timeout_s, has_cache=has_cache)
         reason = "; ".join(client.problems) or f"{client.server} is not responding: {INCOMPLETE_READ}"
     finally:
         if client.peer.is_connected:
@@ -124,6 +127,7 @@ def _read_fleet(
     with client.signal.lock:
         store, assignments = client.peer.store, client.peer.assignments(scopes)
     if is_fresh := is_complete and store.trust.document is not None:
+        guard.warn_if_unchecked()
         _save_messages(client, config, service)
     else:
         _log.warning("the settings of %s may be stale: %s", service, reason)
@@ -132,7 +136,9 @@ def _read_fleet(
     return assignments, is_fresh
 
 
-def _wait_for_values(client: Client, config: FleetConfig, service: str, timeout_s: float, *, has_cache: bool) -> bool:
+def _wait_for_values(
+    client: Client, guard: FreshnessGuard, config: FleetConfig, service: str, timeout_s: float, *, has_cache: bool
+) -> bool:
     """Block until the client has caught up, or waiting is no longer worthwhile. Return whether it has caught up."""
     peer, end_s = client.peer, time.monotonic() + timeout_s
 
@@ -140,7 +146,9 @@ def _wait_for_values(client: Client, config: FleetConfig, service: str, timeout_
         return has_cache and bool(client.problems) and not peer.is_connected
 
     if has_cache and timeout_s > (connect_wait_s := client.runtime.cached_connect_wait_s):
-        if _wait_per_server(client, lambda: peer.is_connected or has_failed(), connect_wait_s, end_s):
+        if _wait_per_server(
+            client, lambda: peer.is_connected or guard.has_probed or has_failed(), connect_wait_s, end_s
+        ):
             set_stale_start(config, service, is_stale=False)
         elif not has_stale_start(config, service):
             set_stale_start(config, service, is_stale=True)

@@ -85,7 +85,7 @@ class InMemoryConnection:
         self.events.append(event)
         self._has_work.notify()
 
-    def open(self, timeout_s: float) -> None:
+    def open(self, timeout_s: float, accept: object = None) -> None:
         with self._changed:
             self.events.append(Connected())
             self._broker.connections.append(self)

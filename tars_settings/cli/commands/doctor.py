@@ -4,8 +4,8 @@ import difflib
 import os
 import re
 import time
-from collections.abc import Iterator
-from contextlib import closing
+from collections.abc import Generator, Iterator, Sequence
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 from msgspec import Struct
@@ -15,7 +15,10 @@ from tars_settings.cli.output import Result
 from tars_settings.config import ENVIRONMENT_FILE, NAMES, PREFIX, CompleteConfig, FleetConfig
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
+from tars_settings.connection.probe import Verdict, describe_stale, describe_unchecked, new_topic, probe, watch
 from tars_settings.connection.retained import write_retained
+from tars_settings.connection.runtime import Runtime, resolve_runtime
+from tars_settings.connection.servers import has_several_servers, resolve_servers
 from tars_settings.errors import BrokerError, TarsSettingsError
 from tars_settings.fleet.credentials import ROOT_KEY_FILE, load_operator_config
 from tars_settings.fleet.fleet import Fleet
@@ -59,7 +62,13 @@ def _diagnose() -> Iterator[Finding]:
         subject = "local files"
         yield _check_files(config)
         subject = "broker"
-        yield from _check_broker(config)
+        address = BrokerAddress.parse(config.broker)
+        if has_several_servers(address):
+            usable = yield from _check_servers(config, address)
+            if not usable:
+                return
+            address = usable[0]
+        yield from _check_broker(config, address)
         subject = "fleet"
         with Fleet(config) as fleet:
             snapshot = fleet.snapshot()
@@ -105,9 +114,76 @@ def _check_files(config: FleetConfig) -> Finding:
     return Finding("local files", True, text.format(directory))
 
 
-def _check_broker(config: CompleteConfig) -> Iterator[Finding]:
+def _check_servers(config: CompleteConfig, address: BrokerAddress) -> Generator[Finding, None, list[BrokerAddress]]:
+    """Probe each server, and compare the fresh ones. Return those that are reachable and not known to be stale."""
+    runtime, topics, scope = resolve_runtime(config.broker), Topics(config.prefix), config.fleet_key.service
+    verdicts: dict[BrokerAddress, Verdict] = {}
+    for host in address.hosts:
+        errors, families = {}, set[bool]()
+        for server in resolve_servers(host):
+            if families and not server.shows_endpoint:
+                continue  # The other address of a dual-stack server.
+            try:
+                with closing(Connection(server, f"doctor-{os.urandom(4).hex()}")) as connection:
+                    connection.open(CONNECT_TIMEOUT_S)  # To the probe, a rejected login looks like a denied topic.
+                verdicts[server] = verdict = probe(server, runtime, topics, scope)
+            except BrokerError as error:
+                errors[server] = str(error)
+                continue
+            families.add(_is_ipv6(server))
+            text = {
+                Verdict.FRESH: f"{server} returns newly retained messages",
+                Verdict.STALE: describe_stale(server),
+                Verdict.ABSENT: describe_unchecked(server, topics),
+            }
+            yield Finding("broker", verdict is Verdict.FRESH, text[verdict])
+        # Many servers listen on only one of IPv4 and IPv6, and many clients can reach only one.
+        failures = [text for it, text in errors.items() if not families or _is_ipv6(it) in families]
+        yield from (Finding("broker", False, text) for text in dict.fromkeys(failures))
+    fresh = [server for server, verdict in verdicts.items() if verdict is Verdict.FRESH]
+    if len(fresh) > 1:
+        problems = [
+            text for source in fresh for text in _find_unshared(source, fresh, runtime, new_topic(topics, scope))
+        ]
+        yield from (Finding("broker", False, text) for text in problems)
+        if not problems:
+            yield Finding("broker", True, f"{len(fresh)} servers share retained messages")
+    return fresh or [server for server, verdict in verdicts.items() if verdict is Verdict.ABSENT]
+
+
+def _is_ipv6(server: BrokerAddress) -> bool:
+    return server.endpoint is not None and ":" in server.endpoint[0]
+
+
+def _find_unshared(
+    source: BrokerAddress, servers: Sequence[BrokerAddress], runtime: Runtime, topic: str
+) -> Iterator[str]:
+    """Retain a message on *source*, and describe each of the other servers that does not return it."""
+    try:
+        with ExitStack() as stack:
+            sessions = {it: stack.enter_context(watch(it, runtime, topic, is_publisher=it == source)) for it in servers}
+            stack.enter_context(sessions[source].published())
+            sessions.pop(source).read()
+            verdicts = {server: session.read() for server, session in sessions.items()}
+    except BrokerError as error:
+        yield f"cannot compare {source} with the other servers: {error}"
+        return
+    for server, verdict in verdicts.items():
+        if verdict is Verdict.ABSENT:
+            yield (
+                f"{server} does not receive messages from {source}: the servers are independent, or the link "
+                "between them is down. Bridge or cluster them, or list only one"
+            )
+        elif verdict is Verdict.STALE:
+            yield (
+                f"{server} does not retain messages from {source}, although it forwards them: each node keeps its "
+                "own retained messages, as in a RabbitMQ cluster. List only one node, or use another broker"
+            )
+
+
+def _check_broker(config: CompleteConfig, address: BrokerAddress) -> Iterator[Finding]:
     """Check the connection and the ACLs for each kind of topic. Raises BrokerError if the broker is unreachable."""
-    address, topics = BrokerAddress.parse(config.broker), Topics(config.prefix)
+    topics = Topics(config.prefix)
     service = "doctor" if config.fleet_key.service == ALL else config.fleet_key.service
     name = os.urandom(16).hex()
     probes = {
