@@ -12,11 +12,12 @@ from unittest.mock import patch
 import pytest
 
 from tars_settings import BrokerError, Fleet, fetch
-from tars_settings.connection import probe
+from tars_settings.connection import mqtt, probe
 from tars_settings.protocol.crypto import Signer
 from tests.support.brokers import Mosquitto, free_port
 from tests.support.command_line import Person, SttSettings
 from tests.support.limited_broker import limit
+from tests.support.runtimes import SetRuntime
 from tests.support.servers import refuse_mqtt_5
 from tests.support.stale_nodes import CONNECT, Node, cluster, url_of
 from tests.support.waiting import wait_until
@@ -27,6 +28,7 @@ READ = "topic read system/config/#"
 
 @pytest.fixture(autouse=True)
 def _short_probes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(mqtt, "FIRST_ANSWER_S", 10.0)  # A busy machine must not change the order of the servers.
     monkeypatch.setattr(probe, "PAUSES_S", (0.02,) * 5)  # mosquitto delivers in order, so the pauses decide nothing.
 
 
@@ -39,9 +41,10 @@ def nodes(ann: Person, broker: Mosquitto) -> Iterator[list[Node]]:
 
 
 @pytest.fixture
-def ben(ann: Person, nodes: list[Node], tmp_path: Path) -> Person:
+def ben(ann: Person, nodes: list[Node], tmp_path: Path, set_runtime: SetRuntime) -> Person:
     """A host with Ann's writer key and no local state, which uses both nodes."""
-    return second_host(ann, tmp_path, url_of(*(node.port for node in nodes)))
+    set_runtime(url := url_of(*(node.port for node in nodes)), retry_s=0.0)
+    return second_host(ann, tmp_path, url)
 
 
 def second_host(ann: Person, directory: Path, url: str) -> Person:
