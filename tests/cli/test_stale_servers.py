@@ -3,6 +3,8 @@
 import json
 import os
 import socket
+import subprocess
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -212,6 +214,19 @@ def test_a_stale_server_is_skipped_with_mqtt_3(ann: Person, ben: Person, nodes: 
     with refuse_mqtt_5(nodes[0].port) as one, refuse_mqtt_5(nodes[1].port) as two:
         ben.environment[BROKER] = url_of(one, two)
         assert ben.type("get", "stt-worker", "silence_s", "--reveal").strip() == "3"
+
+
+def test_a_killed_process_leaves_no_probe_behind(broker: Mosquitto) -> None:
+    program = f"""
+from tars_settings.connection.probe import *
+with watch(BrokerAddress.parse({broker.url!r}), Runtime(), "a/_probe/b", is_publisher=True) as it, it.published():
+    it.read()
+    input()
+"""
+    with subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE) as process:
+        wait_until(lambda: broker.retained("a/#"))
+        process.kill()
+    wait_until(lambda: not broker.retained("a/#"))
 
 
 def test_doctor_accepts_a_healthy_cluster(ben: Person, nodes: list[Node], broker: Mosquitto) -> None:
