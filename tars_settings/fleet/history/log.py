@@ -15,6 +15,7 @@ from tars_settings.protocol.merge import (
     Assignment,
     PushId,
     apply,
+    copy_dicts,
     find_assignments,
     look_up,
     split_assignments,
@@ -110,7 +111,8 @@ def list_pushes(
     for _, group in groupby(rename(list_assignments(store, scope, past), names or {}), key=attrgetter("push")):
         push = list(group)
         first = push[0]
-        former = {a.key: value for a in push if (value := look_up(values, a.key)) is not UNSET}
+        # Copied, because a temporary push leaves the dict in `values`, where later pushes modify it.
+        former = {a.key: copy_dicts(value) for a in push if (value := look_up(values, a.key)) is not UNSET}
         secret = tuple(assignment.key for assignment in push if assignment.is_secret)
         for assignment in push if not first.for_s else ():
             apply(values, assignment)

@@ -10,6 +10,7 @@ from tars_settings import BrokerError, Fleet
 from tars_settings.fleet.history.log import list_assignments
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.journal_writer import REVISION_KEY
+from tars_settings.testing import InMemoryFleet
 from tests.simulator.fleet import OPS, sign_deltas
 from tests.simulator.world import SERVICE, TOPICS
 from tests.support.brokers import Mosquitto
@@ -115,3 +116,15 @@ def test_the_log_is_searched_by_time_person_and_words(ann: Person, join: Callabl
 @pytest.mark.parametrize("since", ["soon", "2026-13-01"])
 def test_a_time_that_is_not_clear_is_refused(ann: Person, since: str) -> None:
     assert "expected yesterday, a date" in ann.type("history", "--since", since, exit_code=2).replace("\n", " ")
+
+
+@pytest.mark.parametrize("later", [{"values": {"quotas.de.living-room": 3}}, {"unset": ["quotas.de.living-room"]}])
+@pytest.mark.parametrize("key", ["quotas", "quotas.de"])
+def test_a_later_push_does_not_change_the_previous_value_of_a_temporary_dict(
+    tars_fleet: InMemoryFleet, key: str, later: dict[str, object]
+) -> None:
+    tars_fleet.push("app", {"quotas.de.living-room": 1}, force=True)
+    tars_fleet.push("app", {key: {}}, for_s=3600, force=True)
+    tars_fleet.push("app", **later, force=True)
+    rooms = {"living-room": 1}
+    assert tars_fleet.history("app")[1].former == {key: {"de": rooms} if key == "quotas" else rooms}
