@@ -22,7 +22,7 @@ from tars_settings.protocol.journal import (
     parse_delta,
 )
 from tars_settings.protocol.lines import Line, is_nested_too_deeply, sign_line
-from tars_settings.protocol.names import ENTRY, is_key, is_plain, to_journal_key
+from tars_settings.protocol.names import ENTRY, is_entry, is_key, is_plain, join_names, names_in, to_journal_key
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.takeover import NO_TAKEOVER, Takeover
 from tars_settings.protocol.trust import Writer
@@ -116,6 +116,10 @@ def _sign(store: JournalStore, scope: str, signer: Signer, entries: Collection[E
 
 
 def _check_readable(delta: Delta) -> None:
+    for key in filter(is_entry, delta.keys):
+        if "%" in key and (decoded := join_names(names_in(key))) != key:
+            literal = join_names(key.split("."))
+            raise PushError(f"invalid escape in {key!r}", f"use {decoded!r}, or {literal!r} for a literal percent sign")
     try:
         text = b"[[[%s]]]" % encode_delta(delta)  # The nesting depth that a delta has inside a line.
     except (TypeError, ValueError, RecursionError):

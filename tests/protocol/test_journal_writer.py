@@ -167,6 +167,8 @@ def test_pushes_of_later_releases_are_taken_over_if_their_writer_leaves_the_scop
         (NEWCOMER, {"a": 1}, "does not list your writer key"),
         (OPS, {"not a name": 1}, "'not a name' is not a valid key"),
         (OPS, {"price_€": 1}, "workers could not read this push of price_€"),
+        (OPS, {"urls.a%20b": 1}, "invalid escape in 'urls.a%20b'.*use 'urls.a b', or 'urls.a%2520b'"),
+        (OPS, {"urls.a%2eb": 1}, "use 'urls.a%2Eb', or 'urls.a%252eb'"),
     ],
 )
 def test_a_push_that_no_worker_would_use_is_refused(signer: object, values: dict[str, int], problem: str) -> None:
