@@ -1,0 +1,39 @@
+"""Push identity and revisions agree with vectors that were calculated from the text of J7 and W9."""
+
+import json
+from typing import Any
+
+from tars_settings.protocol.journal import Delta, Journal, parse_delta
+from tars_settings.protocol.lines import Line
+from tars_settings.protocol.revisions import current_revision, place_after, unseen_epochs
+from tars_settings.protocol.twins import Twins
+from tests.vectors.test_vectors import cases
+
+
+def to_journal(writer: str, deltas: list[dict[str, Any]]) -> Journal:
+    texts = [json.dumps(delta).encode() for delta in deltas]
+    body = b",".join(texts)
+    return Journal(Line(body.hex(), body, {}), writer, deltas_by_text={text: parse_delta(text) for text in texts})
+
+
+@cases("revisions", "fields")
+def test_a_delta_with_nonce_or_merged_is_valid_or_void(case: dict[str, Any]) -> None:
+    assert (parse_delta(json.dumps(case["delta"]).encode()) is not None) == case["valid"]
+
+
+@cases("revisions", "identity")
+def test_two_deltas_are_the_same_push_or_not(case: dict[str, Any]) -> None:
+    journals = [to_journal("ann", [case[name]]) for name in ("first", "second")]
+    twins = Twins(journals)
+    pushes = {(delta.epoch, twins.number("ann", delta)) for journal in journals for delta in journal.deltas}
+    assert len(pushes) == (1 if case["same"] else 2)
+
+
+@cases("revisions", "revisions")
+def test_the_revision_of_a_scope_and_its_next_push(case: dict[str, Any]) -> None:
+    journals = [to_journal(**journal) for journal in case["journals"]]
+    assert current_revision(journals) == case["revision"]
+    for reader in case["unseen"]:
+        assert sorted(unseen_epochs(journals, reader["revision"])) == reader["epochs"]
+    delta = place_after(journals, Delta(1, 0))
+    assert {"epoch": delta.epoch, "after": delta.after, "merged": list(delta.merged)} == case["next"]
