@@ -1,9 +1,15 @@
 """Epochs count time in fleets of any age, and after pushes from wrong clocks (W1)."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
+from random import Random
+from unittest.mock import patch
 
 import pytest
 
+from tars_settings.protocol.epochs import NEW_FLEET_S, last_epoch
+from tars_settings.protocol.journal import Journal
+from tars_settings.protocol.trust import TrustDocument
+from tests.simulator import fleet
 from tests.simulator.fleet import COLLEAGUE, LEAVER, OPS, Fleet, shortcuts
 from tests.simulator.order import DAY_S, FLEET_AGES_S, YEAR_S
 from tests.simulator.world import SERVICE, START_UNIX_S, Host, World
@@ -87,3 +93,42 @@ def test_time_counts_after_a_push_from_a_wrong_clock(clock: str, age_s: int) -> 
         story.wait(60)
         story.push(story.ann, value)
     story.check_that_ben_wins_after_a_loss(700)
+
+
+def run_slow_storm(seed: int) -> None:
+    """Let random operators with slightly skewed clocks push between outages of up to years. Each push must win."""
+    random = Random(seed)
+    story = Story(random.choice(FLEET_AGES_S[2:]))
+    hosts = story.fleet.hosts
+    for number in range(5):
+        for host in hosts:
+            host.stop()
+        if random.random() < 0.5:
+            story.fleet.brokers[0].restart({})
+        story.wait(random.choice((60, DAY_S, 60 * DAY_S, 425 * DAY_S)))
+        operator = random.choice((story.ann, story.ben, story.cem))
+        story.start(operator)
+        story.push(operator, str(number), random.uniform(-2, 2))
+        worker = story.fleet.workers[0]
+        story.start(worker)
+        story.wait(60)
+        assert worker.settings == {"a": str(number)}
+
+
+def count_from_latest_push(
+    journals: Collection[Journal], _writer: str, _keys: object, now_unix_s: int, trust: TrustDocument
+) -> int:
+    """Return the epoch that version 0.4.0 chooses below 2^52."""
+    times = {delta.pushed_at for journal in journals for delta in journal.deltas} or {trust.began_at + NEW_FLEET_S}
+    last_unix_s = max((time for time in times if time <= now_unix_s), default=now_unix_s)
+    return last_epoch(journals) + min(max(1, now_unix_s - last_unix_s), 2**25)
+
+
+def test_only_the_current_rule_survives_storms_that_last_years() -> None:
+    def run_all() -> None:
+        for seed in range(20):
+            run_slow_storm(seed)
+
+    run_all()
+    with patch.object(fleet, "next_epoch", count_from_latest_push), pytest.raises(AssertionError):
+        run_all()
