@@ -21,7 +21,7 @@ from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.takeover import NO_TAKEOVER, Takeover, take_over
 from tests.simulator.fleet import COLLEAGUE, LEAVER, NARROW, OPS, shortcuts, sign_deltas
 from tests.simulator.releases import Release
-from tests.simulator.test_rules import Story
+from tests.simulator.stories import Story
 from tests.simulator.world import SERVICE, TOPICS, build_bridge
 from tests.support.journals import TRUST, message, new_store
 
