@@ -45,7 +45,8 @@ def import_(file: str) -> Result:
         raise StorageError(f"{file} is empty, so nothing was imported: use another backup")
     with tars_settings.Fleet(backup=content.splitlines()) as fleet:
         scopes, problems = fleet.scopes(), fleet.problems
-    text = f"Restored the settings of {', '.join(scopes) or 'no service'}."
+    names = ", ".join(scopes) or "no service"
+    text = f"Restored the settings of {names}. Any changes pushed after the export stay in effect."
     return Result({"scopes": scopes, "problems": problems}, [text], problems, exit_code=3 if problems else 0)
 
 
