@@ -38,6 +38,8 @@ KINDS_NOT_IN_STATUS = {
     "explain": ("local",),
 }
 """The kinds of notes that describe one run of another command, and so leave nothing to clear."""
+KINDS_OF_OLD_RELEASES = ("old version",)
+"""tests/compatibility/test_entries.py provokes and clears these, with the real earlier releases."""
 SOURCES: tuple[Any, ...] = (
     Client._report,
     LocalWorker._own_problems,
@@ -135,7 +137,7 @@ def test_a_wrong_clock_alone_is_no_inversion(scene: Scene, skew_s: float) -> Non
 
 def test_every_kind_of_note_has_a_row() -> None:
     tested = {row.kind for row in ROWS} - {"fleet"}
-    exempt = {kind for kinds in KINDS_NOT_IN_STATUS.values() for kind in kinds}
+    exempt = {kind for kinds in KINDS_NOT_IN_STATUS.values() for kind in kinds}.union(KINDS_OF_OLD_RELEASES)
     assert sorted([*tested, *exempt]) == sorted([*PROBLEMS, *REMARKS]), "add a row to worker_rows.py or fleet_rows.py"
     assert ADVICE.keys() <= tested
 
