@@ -338,6 +338,7 @@ class Peer:
             self._repairs.cancel(event.topic)
         else:
             self._repairs.plan(event.topic, now.s)
+            self._rebroadcasts.on_outdated(event.topic)
 
     def _payload(self, topic: str) -> bytes:
         return self.store.payload(topic) if self.store.lines(topic) else b""

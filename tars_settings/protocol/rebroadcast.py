@@ -157,6 +157,11 @@ class Rebroadcasts:
             state.has_answered_unstamped = True
             self._schedule.plan(topic, now_s, PRECAUTION_DELAY_S)
 
+    def on_outdated(self, topic: str) -> None:
+        """Respond to the next message again. It may come from a second swap, which only looks like a repair (P7)."""
+        if state := self._topics.get(topic):
+            state.has_answered_unstamped = False
+
     def on_denied(self, topic: str, now_s: float) -> None:
         """Retry a denied rebroadcast without its stamp, which may have exceeded the broker's size limit."""
         state = self._topics.get(topic)

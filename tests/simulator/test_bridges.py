@@ -286,3 +286,22 @@ def test_a_stamp_that_exceeds_the_limit_of_the_broker_is_omitted() -> None:
     fleet.wait(HOUR_S)
     assert fleet.read(fleet.office)[0] == {"a": "new"}
     assert fleet.messages[JOURNAL] == 2
+
+
+def test_two_quick_swaps_heal_although_an_earlier_release_has_been_republishing() -> None:
+    sites = Sites()
+    old = sites.workers[0].peer.store.payload(JOURNAL)
+    sites.set("new")
+    unstamped = sites.workers[0].peer.store.payload(JOURNAL)
+    sites.wait(200)
+    for _ in range(2):  # The second message cancels the worker's one response to a message without a stamp.
+        sites.site.publish(JOURNAL, unstamped)
+        sites.wait(30)
+    sites.office.retained[JOURNAL] = old
+    for _ in range(2):  # The second swap cancels the repair, and returns the old message to the office.
+        break_bridge(sites.site)
+        build_bridge(sites.office, sites.site)
+        sites.wait(0.3)
+    assert (sites.read(sites.office)[0], sites.read(sites.site)[0]) == ({"a": "old"}, {"a": "new"})
+    sites.wait(120)
+    assert sites.read(sites.office)[0] == {"a": "new"}
