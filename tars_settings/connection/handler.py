@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Collection, Iterable
 from threading import Thread
 
-from tars_settings.connection.transport import Transport
+from tars_settings.connection.transport import AcceptServer, Transport
 from tars_settings.protocol.events import Event, Publish, Received, Subscribed
 
 RETRY_S = 60.0
@@ -18,6 +18,9 @@ class ClientHandler:
     continues_after_fork = True
     """Whether a forked child also needs the client."""
 
+    accept_server: AcceptServer | None = None
+    """Checks each server before the peer uses it."""
+
     turn = 0
     """This process's position when the processes on a host stagger their reports."""
 
@@ -25,6 +28,11 @@ class ClientHandler:
     def helper(self) -> Thread | None:
         """A thread of the handler that must exit before the process forks."""
         return None
+
+    @property
+    def next_timer_s(self) -> float:
+        """When `pending_messages` must be called even without an event, on the runtime's monotonic clock."""
+        return math.inf
 
     def subscriptions(self) -> Collection[str]:
         """Return the topics to deliver to `receive`. Called after each batch of events."""

@@ -122,6 +122,11 @@ class Peer:
         return self._session is not None
 
     @property
+    def replays(self) -> int:
+        """How often a bridge appears to have replayed its retained messages (H9)."""
+        return self._rebroadcasts.replays
+
+    @property
     def is_catching_up(self) -> bool:
         """Whether a catch-up is in progress."""
         return self._session is not None and self._session.catch_up is not None
@@ -333,6 +338,7 @@ class Peer:
             self._repairs.cancel(event.topic)
         else:
             self._repairs.plan(event.topic, now.s)
+            self._rebroadcasts.on_outdated(event.topic)
 
     def _payload(self, topic: str) -> bytes:
         return self.store.payload(topic) if self.store.lines(topic) else b""

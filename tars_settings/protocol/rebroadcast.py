@@ -109,6 +109,8 @@ class Rebroadcasts:
         self._random = random
         self._schedule = Schedule(random)
         self._topics: defaultdict[str, _Topic] = defaultdict(_Topic)
+        self.replays = 0
+        """How often the trust document arrived live without a new stamp, as it does when a bridge connects."""
 
     @property
     def next_s(self) -> float:
@@ -141,6 +143,7 @@ class Rebroadcasts:
         state.record(stamp, now_s)
         if message.retained:
             return
+        self.replays += topic == store.topics.trust and (first_seen_s is not None or not stamp)
         if len(message.payload) == state.sent_bytes:
             state.sent_bytes = math.inf
         if first_seen_s is not None:
@@ -153,6 +156,11 @@ class Rebroadcasts:
             # This may be a replay or a rebroadcast. Answering only once keeps peers from answering each other forever.
             state.has_answered_unstamped = True
             self._schedule.plan(topic, now_s, PRECAUTION_DELAY_S)
+
+    def on_outdated(self, topic: str) -> None:
+        """Respond to the next message again. It may come from a second swap, which only looks like a repair (P7)."""
+        if state := self._topics.get(topic):
+            state.has_answered_unstamped = False
 
     def on_denied(self, topic: str, now_s: float) -> None:
         """Retry a denied rebroadcast without its stamp, which may have exceeded the broker's size limit."""

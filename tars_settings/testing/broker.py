@@ -85,7 +85,7 @@ class InMemoryConnection:
         self.events.append(event)
         self._has_work.notify()
 
-    def open(self, timeout_s: float) -> None:
+    def open(self, timeout_s: float, accept: object = None) -> None:
         with self._changed:
             self.events.append(Connected())
             self._broker.connections.append(self)
@@ -117,6 +117,11 @@ class InMemoryConnection:
                 for topic, payload in self._broker.retained.items()
                 if _matches(wanted, topic)
             ]
+
+    def stop_echo(self, topic: str, *, may_unsubscribe: bool) -> bool:
+        with self._changed:
+            self.subscriptions.discard(topic)
+        return True
 
     def publish(self, topic: str, payload: bytes, *, retain: bool = True) -> None:
         self._broker.publish(Publish(topic, payload, retain))
