@@ -7,7 +7,6 @@ import time
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from functools import partial
 from random import SystemRandom
 
 from tars_settings.connection.address import BrokerAddress
@@ -17,9 +16,10 @@ from tars_settings.connection.handler import ClientHandler, Subscriptions
 from tars_settings.connection.notifier import Notifier
 from tars_settings.connection.problems import INCOMPLETE_READ, NO_THREAD
 from tars_settings.connection.runtime import Runtime
+from tars_settings.connection.saver import Saver
 from tars_settings.connection.servers import TransientError, mark_failed
 from tars_settings.connection.transport import Transport
-from tars_settings.errors import BrokerError, LoginRefusedError, StorageError
+from tars_settings.errors import BrokerError, LoginRefusedError
 from tars_settings.limits import MAX_PACKET_BYTES
 from tars_settings.protocol.catchup import MAX_DURATION_S
 from tars_settings.protocol.crypto import FleetKey
@@ -51,7 +51,6 @@ CONNECT_TIMEOUT_S = 4.0
 CLOSE_TIMEOUT_S = 0.5
 STAGGER_S = 0.002
 MAX_STAGGER_STEPS = 50
-SAVE_RETRY_S = 60.0
 ERROR_DELAY_S = 1.0
 MAX_WAIT_S = 60.0
 MAX_SESSION_DROPS = 2
@@ -98,7 +97,6 @@ class Client:
         self._is_transient = False
         self.disconnected_at = 0.0
         """The Unix timestamp at which the connection was lost, or 0."""
-        self._save_problem = ""
         self._logged_problems: frozenset[str] = frozenset()
         self._backoff = Backoff()
         self._session_drops: Counter[str] = Counter()
@@ -106,10 +104,7 @@ class Client:
         self._next_attempt_s = 0.0
         self._next_report_s = math.inf
         """When to report new settings. Infinity if there are none."""
-        self._next_save_s = math.inf
-        """When to save next. Infinity if nothing is unsaved."""
-        self._unsaved: set[str] = set()
-        """The topics that have changed since the last save."""
+        self._saver = Saver(self.save_now)
         self._must_update = False
         self._inbox: list[Event] = []
         self._outbox: list[Publish] = []
@@ -320,7 +315,7 @@ class Client:
             self._must_update = False
         if self.runtime.clock.monotonic() >= self._next_report_s:
             self._next_report_s = math.inf
-        if self.runtime.clock.monotonic() >= self._next_save_s:
+        if self.runtime.clock.monotonic() >= self._saver.next_s:
             self._save()
         self._report()
 
@@ -331,7 +326,7 @@ class Client:
             if self.peer.is_connected:
                 self._session.publish((*self._outbox, *self._handler.closing_messages()))
             self._session.connection.close()
-        if self._next_save_s < math.inf:
+        if self._saver.next_s < math.inf:
             self._save()
 
     def _connect(self) -> None:
@@ -363,7 +358,7 @@ class Client:
         """Block for the next events: queued ones first, then those from the broker, or else `TimerElapsed`."""
         with self.signal.lock:
             events, self._inbox = self._inbox, []
-        due_s = min(self.peer.next_timer_s, self._handler.next_timer_s, self._next_report_s, self._next_save_s)
+        due_s = min(self.peer.next_timer_s, self._handler.next_timer_s, self._next_report_s, self._saver.next_s)
         timer_s = due_s - self.runtime.clock.monotonic()
         attempt_s = math.inf if self._session else self._next_attempt_s - time.monotonic()
         timeout_s = max(0.0, min(MAX_WAIT_S, timer_s, attempt_s))
@@ -402,7 +397,7 @@ class Client:
                 case Publish(topic, payload) if self._session:
                     self._session.connection.publish(topic, payload)
                 case Save(topics, is_urgent):
-                    self._unsaved.update(topics)
+                    self._saver.add(topics)
                     if is_urgent:
                         self._save()
                     self._schedule_save()
@@ -415,24 +410,10 @@ class Client:
         now_s, factor = self.runtime.clock.monotonic(), 0.5 + _random.random()
         report_delay_s = factor * self.runtime.report_delay_s + min(self._handler.turn, MAX_STAGGER_STEPS) * STAGGER_S
         self._next_report_s = min(self._next_report_s, now_s + report_delay_s)
-        self._next_save_s = min(self._next_save_s, now_s + factor * self.runtime.save_delay_s)
+        self._saver.schedule(now_s + factor * self.runtime.save_delay_s)
 
     def _save(self) -> None:
-        """Persist unsaved changes. A failure is reported and retried later, and blocks nothing."""
-        problem = ""
-        # Save the handler first: an operator's archive compares against the stored messages to find missing pushes.
-        for save in (self._handler.save, partial(self.save_now, self._unsaved)):
-            try:
-                save()
-            except Exception as error:  # Anything can fail without free descriptors, but the connection still works.
-                reason = error if isinstance(error, StorageError) else f"settings cannot be saved: {error!r}"
-                problem = f"{reason}. Until this is fixed, starting without the broker uses stale settings"
-        if problem:
-            # Keep the first message: later failures have the same cause.
-            self._save_problem = self._save_problem or problem
-            self._next_save_s = self.runtime.clock.monotonic() + SAVE_RETRY_S
-        else:
-            self._save_problem, self._unsaved, self._next_save_s = "", set(), math.inf
+        self._saver.save(self._handler.save, self.runtime.clock)
 
     def _report(self) -> None:
         """Update `state` and `problems`, log new problems, and publish the handler's pending messages."""
@@ -441,7 +422,7 @@ class Client:
         if state in ("ready", "degraded"):
             self._connect_problem = ""
         fork_problem = self._handler.continues_after_fork and diagnose_fork()
-        own_problems = (self._save_problem, self._connect_problem, fork_problem)
+        own_problems = (self._saver.problem, self._connect_problem, fork_problem)
         problems = [problem for problem in (*peer_problems, *own_problems) if problem]
         problems += session.problems() if session else ()
         for problem in (it for it in problems if it not in self._logged_problems):

@@ -14,7 +14,7 @@ from pydantic import field_validator, model_validator
 from pydantic_settings import BaseSettings
 
 from tars_settings import Settings
-from tars_settings.connection import client
+from tars_settings.connection import client, saver
 from tars_settings.protocol.lines import join_lines, sign_line
 from tars_settings.protocol.status import Status
 from tests.cli.advice.scene import SERVICE, AppSettings, Scene, row
@@ -317,7 +317,7 @@ def duplicate_name(scene: Scene) -> Steps:
 
 @row("reported", "starting without the broker uses stale settings", "Until this is fixed")
 def failed_save(scene: Scene) -> Steps:
-    scene.monkeypatch.setattr(client, "SAVE_RETRY_S", 0.05)
+    scene.monkeypatch.setattr(saver, "SAVE_RETRY_S", 0.05)
     live = scene.join()
     with patch.object(live._worker, "save", side_effect=OSError(28, "No space left on device")):
         scene.ann.run("push", SERVICE, "volume=2")
