@@ -5,10 +5,13 @@ itself. A stored file is therefore never opened in place: its seal is verified, 
 
 Opening is also slow, so a process that saves keeps one cache open and stores copies of its database file.
 
+A stored file consists of the seal, the database and a keyed fingerprint of the content. The fingerprint tells the other
+processes on a host that they need not save the same content. SQLite ignores bytes after its last page, so versions that
+do not know the fingerprint still read the file.
+
 diskcache is slow to import, so import this module lazily.
 """
 
-import hashlib
 import hmac
 import logging
 import os
@@ -25,10 +28,13 @@ from diskcache.core import DBNAME, MODE_RAW
 from tars_settings.errors import StorageError
 from tars_settings.limits import MAX_CONTENT_BYTES
 from tars_settings.protocol.crypto import decrypt, derive_key, encrypt, short_hash
+from tars_settings.storage.locks import exclusive
 from tars_settings.storage.private_files import private_directory, write_private_file
 
 SEAL_BYTES = 32
 MAX_FILE_BYTES = 2 * MAX_CONTENT_BYTES
+LOCK_TIMEOUT_S = 1.0
+"""How long to wait for another process to finish saving. Saving without the lock is safe, but may write twice."""
 
 # The temporary copy does not need to survive a power loss.
 _SETTINGS = {"sqlite_journal_mode": "off", "sqlite_synchronous": 0, "cull_limit": 0}
@@ -69,8 +75,6 @@ class LastKnownGood:
         self._keys = keys
         self._own_name = f"tars-settings-{short_hash(f'{directory} {process_name}'.encode())}"
         self._cache: Any = None
-        self._written: dict[str, tuple[bytes, bytes]] = {}
-        """By name, the digests of the content and of the file as last saved."""
 
     def load(self, name: str) -> bytes | None:
         """Return the saved content, or None if there is none.
@@ -86,41 +90,44 @@ class LastKnownGood:
             return None
 
     def save(self, name: str, content: bytes) -> None:
-        """Replace the saved content atomically, unless it is unchanged.
+        """Replace the saved content atomically, unless this or another process has already saved the same content.
 
         Raises StorageError on failure, and leaves the previous content in place.
         """
         if len(content) > MAX_CONTENT_BYTES:
             raise StorageError(f"{len(content)} bytes exceed the size limit for last-known-good settings")
-        if self._is_saved(name, content):
+        fingerprint = _fingerprint(self._keys[0], name, content)
+        if self._is_saved(name, fingerprint):
             return
+        with exclusive(self._directory.with_name(f"{self._directory.name}.lock"), LOCK_TIMEOUT_S):
+            if not self._is_saved(name, fingerprint):
+                self._write(name, content, fingerprint)
+
+    def _write(self, name: str, content: bytes, fingerprint: bytes) -> None:
         try:
             if self._cache is not None and not Path(self._cache.directory, DBNAME).exists():
                 self.close()  # Many systems delete temporary files after some days.
             if self._cache is None:
-                with suppress(Exception):
+                with suppress(Exception):  # An older version may have saved this content, without a fingerprint.
                     if self._read(name, self._keys[:1]) == content:
                         return
                 private_directory(self._directory)
                 self._cache = Cache(self._create_directory(self._own_name), disk=BytesDisk, **_SETTINGS)
             # This runs on every push, so favor speed over size.
             self._cache[_KEY] = encrypt(self._keys[0], _topic(name), content, compression_level=1)
-            data = Path(self._cache.directory, DBNAME).read_bytes()
+            data = Path(self._cache.directory, DBNAME).read_bytes() + fingerprint
         except Exception as error:  # diskcache also lets sqlite3 errors through.
             self.close()
             raise StorageError(f"the last-known-good settings cannot be saved: {error}") from error
-        sealed = _seal(self._keys[0], data) + data
-        write_private_file(self._path(name), sealed, sync=self._sync)
-        self._written[name] = _digest(content), _digest(sealed)
+        write_private_file(self._path(name), _seal(self._keys[0], data) + data, sync=self._sync)
 
-    def _is_saved(self, name: str, content: bytes) -> bool:
-        """Return whether the last save stored this content, and the file is unchanged since."""
-        content_digest, file_digest = self._written.get(name, (b"", b""))
-        with suppress(OSError):
-            if content_digest == _digest(content):
-                with self._path(name).open("rb") as file:
-                    return file_digest == _digest(file.read(SEAL_BYTES + MAX_FILE_BYTES))
-        return False
+    def _is_saved(self, name: str, fingerprint: bytes) -> bool:
+        """Return whether the file is intact, is sealed with the current key and has this fingerprint."""
+        try:
+            seal, data = self._read_sealed(name)
+        except OSError:
+            return False
+        return data.endswith(fingerprint) and hmac.compare_digest(seal, _seal(self._keys[0], data))
 
     def close(self) -> None:
         """Delete the temporary files."""
@@ -129,9 +136,12 @@ class LastKnownGood:
             shutil.rmtree(self._cache.directory, ignore_errors=True)
             self._cache = None
 
-    def _read(self, name: str, keys: Sequence[bytes]) -> bytes:
+    def _read_sealed(self, name: str) -> tuple[bytes, bytes]:
         with self._path(name).open("rb") as file:
-            seal, data = file.read(SEAL_BYTES), file.read(MAX_FILE_BYTES)
+            return file.read(SEAL_BYTES), file.read(MAX_FILE_BYTES)
+
+    def _read(self, name: str, keys: Sequence[bytes]) -> bytes:
+        seal, data = self._read_sealed(name)
         if not any(hmac.compare_digest(seal, _seal(key, data)) for key in keys):
             raise StorageError("it was changed, or sealed with another key")
         temporary = self._create_directory(f"tars-settings-{os.urandom(16).hex()}")
@@ -169,8 +179,9 @@ def _topic(name: str) -> str:
     return f"last known good/{name}"
 
 
-def _digest(data: bytes) -> bytes:
-    return hashlib.sha256(data).digest()
+def _fingerprint(key: bytes, name: str, content: bytes) -> bytes:
+    # Keyed, so that a reader of the file cannot confirm a guess of the content.
+    return hmac.digest(derive_key(key, "last known good fingerprint"), f"{name}\0".encode() + content, "sha256")
 
 
 def _seal(key: bytes, data: bytes) -> bytes:

@@ -4,6 +4,7 @@ import shutil
 import signal
 import tempfile
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 
@@ -11,7 +12,9 @@ import diskcache
 import pytest
 
 from tars_settings.errors import StorageError
+from tars_settings.storage import last_known_good
 from tars_settings.storage.last_known_good import BytesDisk, LastKnownGood
+from tars_settings.storage.locks import exclusive
 from tests.support.processes import fork, run_in_child
 
 KEY, OLD_KEY = b"k" * 32, b"o" * 32
@@ -66,6 +69,23 @@ def test_equal_content_is_written_again_only_if_the_file_has_changed(directory: 
     assert (file.read_bytes(), file.stat().st_ino) == before
     file.write_bytes(b"corrupt")
     store.save("stt", SETTINGS)
+    assert store.load("stt") == SETTINGS
+
+
+def test_content_that_another_process_has_replaced_is_saved_again(directory: Path, store: LastKnownGood) -> None:
+    with closing(LastKnownGood(directory, [KEY], "other")) as other:
+        store.save("stt", SETTINGS)
+        other.save("stt", b"other")
+        store.save("stt", SETTINGS)
+        assert other.load("stt") == SETTINGS
+
+
+def test_a_process_that_hangs_with_the_lock_does_not_prevent_saving(
+    directory: Path, store: LastKnownGood, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(last_known_good, "LOCK_TIMEOUT_S", 0.05)
+    with exclusive(directory.with_suffix(".lock"), 0):
+        store.save("stt", SETTINGS)
     assert store.load("stt") == SETTINGS
 
 
