@@ -28,6 +28,8 @@ if TYPE_CHECKING:  # paho-mqtt 1.6 lacks these names.
     from paho.mqtt.reasoncodes import ReasonCode
 
 KEEPALIVE_S = 30
+CHECKS_PER_KEEPALIVE = 6
+"""How often per interval paho checks whether a ping is due. A broker tolerates a ping that is half an interval late."""
 FIRST_TIMEOUT_S = 0.25
 """The initial connect timeout for each of the host's IP addresses."""
 FIRST_ANSWER_S = 0.5
@@ -64,6 +66,8 @@ class Connection:
     def __init__(self, address: BrokerAddress, client_id: str, will: Publish | None = None) -> None:
         self._broker = address
         self._keepalive_s = address.keepalive_s or KEEPALIVE_S
+        self._checked_s = 0.0
+        """The monotonic time at which paho last checked whether a ping is due."""
         self.server = address
         """The server of this session, or the one that is being tried."""
         self.switched_s = 0.0
@@ -306,11 +310,10 @@ class Connection:
     def _process(self, timeout_s: float) -> None:
         """Run network I/O until events are pending and the socket is drained, or until *timeout_s* or `wake()`."""
         end_s = time.monotonic() + timeout_s
-        check_s = min(1, self._keepalive_s / 4)  # paho pings only when it is called, and a ping must not be late.
         for _ in range(MAX_PACKETS_PER_POLL):
             if not self._is_open:
                 return
-            wait_s = 0 if self._events else min(check_s, max(0, end_s - time.monotonic()))
+            wait_s = 0 if self._events else max(0, min(self._next_check_s, end_s) - time.monotonic())
             readable, writable, woken = self._wait(wait_s)
             if woken:
                 end_s = 0
@@ -319,8 +322,15 @@ class Connection:
             if writable:
                 self._run(self._client.loop_write)
             self._run(self._client.loop_misc)
+            self._checked_s = time.monotonic()
             if not (readable or writable) and (self._events or time.monotonic() >= end_s):
                 return
+
+    @property
+    def _next_check_s(self) -> float:
+        """When paho must run next, because it pings only when it is called. Time spent outside `poll()` counts."""
+        imposed_s: int = getattr(self._limits, "ServerKeepAlive", 0) or self._keepalive_s
+        return self._checked_s + min(self._keepalive_s, imposed_s) / CHECKS_PER_KEEPALIVE
 
     def _wait(self, timeout_s: float) -> tuple[bool, bool, bool]:
         """Block until the socket is ready or `wake()` is called. Return `(readable, writable, woken)`."""
