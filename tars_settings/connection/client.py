@@ -81,7 +81,7 @@ class Client:
         self.runtime = runtime
         """The runtime shared by all users of this client."""
         self.signal = Notifier()
-        self.peer = Peer(fleet_key, topics, scopes, _random)
+        self.peer = Peer(fleet_key, topics, scopes, _random, address.keepalive_s)
         self.peer.load(replica.load(), self.runtime.now())
         self.state: State = "offline"
         """`ready` when the peer is in sync with the fleet."""

@@ -26,7 +26,7 @@ from tars_settings.text import plural
 MAX_MESSAGES = 50_000
 """Bounds memory, since any fleet member can forge workers. Further reports are dropped, and `problems` says so."""
 MAX_SILENCE_S = 1_500
-"""The age at which a report is stale. Workers report every ten minutes."""
+"""The age at which a report is stale. Workers report at least every 11 minutes."""
 MAX_NAMES = 5
 MAX_RECORDED = 256
 """Bounds the memory of a recording, since anyone can publish to a topic."""

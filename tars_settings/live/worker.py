@@ -23,7 +23,7 @@ from tars_settings.live.binding import SEE_LOG, Binding, log_error
 from tars_settings.live.readback import Found, ReadBack
 from tars_settings.live.responder import Responder
 from tars_settings.live.startup import unsaved_messages
-from tars_settings.protocol.events import Connected, Disconnected, Event, Publish, Received
+from tars_settings.protocol.events import Connected, Disconnected, Event, Now, Publish, Received
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import FROZEN_MESSAGE, Status, encode_status, parse_status, truncate_strings
@@ -43,6 +43,8 @@ from tars_settings.version import VERSION
 
 MAX_CLOCK_JUMP_S = 60.0
 """A larger clock jump triggers a new status: operators treat a worker as offline once its status is 25 minutes old."""
+MAX_STATUS_AGE_S = 660.0
+"""When an unchanged status is republished (H1). By default a catch-up comes first, and causes a status itself."""
 
 _log = logging.getLogger("tars_settings")
 
@@ -57,6 +59,7 @@ class LocalWorker(ClientHandler):
         self.service = service
         self.bindings: tuple[Binding[Any], ...] = ()
         self._published: Status | None = None
+        self._next_refresh_s = math.inf
         self._read_back = ReadBack(runtime.read_back_delay_s, runtime.clock.monotonic())
         self._is_echoed = False
         """Whether a read-back has left a subscription on which the broker echoes this worker's statuses."""
@@ -154,8 +157,8 @@ class LocalWorker(ClientHandler):
 
     @property
     def next_timer_s(self) -> float:
-        """When the read-back of the status needs attention."""
-        return self._read_back.next_s if self._may_publish else math.inf
+        """When the status must be read back or refreshed."""
+        return min(self._read_back.next_s, self._next_refresh_s) if self._may_publish else math.inf
 
     @property
     def _may_publish(self) -> bool:
@@ -245,9 +248,7 @@ class LocalWorker(ClientHandler):
         # By now, every push that arrived before the pending queries has been applied.
         self._responder.answer(self.client, self._process_name, self.bindings, self.config)
         now = self.client.runtime.now()
-        clock_offset_s = now.unix_s - now.s
-        if abs(clock_offset_s - self._clock_offset_s) > MAX_CLOCK_JUMP_S:  # The last status has a wrong timestamp.
-            self._published, self._clock_offset_s = None, clock_offset_s
+        self._expire_status(now)
         if self._published and self.client.has_new_settings:
             return  # Let the other workers on this host apply the new values first.
         if any(binding.snapshot is None or binding in self._outdated for binding in self.bindings):
@@ -262,9 +263,18 @@ class LocalWorker(ClientHandler):
             self._published = status
             yield self._status_message(replace(status, at=int(self.client.runtime.clock.time())), now.s)
 
+    def _expire_status(self, now: Now) -> None:
+        """Force a new status if the timestamp of the last one is old, or is wrong after a clock jump."""
+        clock_offset_s = now.unix_s - now.s
+        if abs(clock_offset_s - self._clock_offset_s) > MAX_CLOCK_JUMP_S:
+            self._published, self._clock_offset_s = None, clock_offset_s
+        if now.s >= self._next_refresh_s:
+            self._published, self._next_refresh_s = None, math.inf
+
     def _status_message(self, status: Status, now_s: float) -> Publish:
         """Return the message for a status, and record it as published."""
         self._read_back.on_published(status, now_s)
+        self._next_refresh_s = now_s + MAX_STATUS_AGE_S
         if self._read_back.next_s == math.inf:  # The worker is idle, so an echo would only cost bytes.
             self._stop_echo(may_unsubscribe=now_s >= self._read_back.watch_until_s and not self._has_name_clash)
         return self._encrypt(self._status_topic, encode_status(status))

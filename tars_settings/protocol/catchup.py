@@ -23,7 +23,7 @@ class Pass(Enum):
     FIRST  everything, after connecting;   in one minute, because a        all topics, after 45 seconds
            waits for the trust document    broker cluster can lag
            (R4)
-    ALL    everything                      in ten minutes, or in one if    changes, after 20 seconds
+    ALL    everything                      as R5 says, or in a minute if   changes, after 20 seconds
                                            something was missing
     SOME   the topics of this peer's push  unchanged                       changes, after 20 seconds
     =====  ==============================  ==============================  =================================

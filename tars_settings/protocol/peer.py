@@ -5,8 +5,8 @@ caller executes them in order. The peer has no thread, clock or socket.
 
 A *session* is one connection to a broker. It starts with a *catch-up*: the peer subscribes to the trust document and
 all journals, collects them in a copy of its store, and commits the copy once everything has arrived. Settings therefore
-change once, however many messages there are, and never reflect a partial read. Catch-ups repeat every ten minutes.
-Between them, each message takes effect immediately.
+change once, however many messages there are, and never reflect a partial read. Catch-ups repeat every ten minutes,
+or less often on a metered link. Between them, each message takes effect immediately.
 
 A broker can lose messages, so the peer compares each topic's retained lines with its own. If a line is missing, it
 schedules a *repair*: it republishes the topic after a random delay, unless another peer does so first. The jitter
@@ -51,6 +51,8 @@ from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import TemporaryValues
 
 CATCH_UP_INTERVAL_S = 600.0
+MAX_CATCH_UP_INTERVAL_S = 7200.0
+KEEPALIVES_PER_CATCH_UP = 20
 RETRY_INTERVAL_S = 60.0
 """The delay before the next catch-up if the last one was incomplete or was the first of its session.
 
@@ -66,6 +68,11 @@ ARRIVAL_TIMES_SUFFIX = "/times"
 
 No version mistakes such a key for a topic.
 """
+
+
+def catch_up_interval_s(keepalive_s: int | None) -> float:
+    """Return the time between periodic catch-ups (R5). A long keepalive interval indicates a metered link."""
+    return max(CATCH_UP_INTERVAL_S, min(KEEPALIVES_PER_CATCH_UP * (keepalive_s or 0), MAX_CATCH_UP_INTERVAL_S))
 
 
 class Session:
@@ -88,7 +95,9 @@ class Session:
 class Peer:
     """Keeps the journals of a set of scopes in sync with all other peers."""
 
-    def __init__(self, fleet_key: FleetKey, topics: Topics, scopes: Iterable[str], random: Random) -> None:
+    def __init__(
+        self, fleet_key: FleetKey, topics: Topics, scopes: Iterable[str], random: Random, keepalive_s: int | None = None
+    ) -> None:
         self.store = JournalStore(fleet_key, topics, scopes)
         """The committed journals. A catch-up works on a copy until it finishes."""
         self.completed_catch_ups = 0
@@ -100,6 +109,7 @@ class Peer:
         self.forged_messages = 0
         """The number of received messages that were corrupt or not signed by a listed writer."""
         self._random = random
+        self._keepalive_s = keepalive_s
         self._temporary = TemporaryValues()
         self._repairs = Schedule(random)
         self._rebroadcasts = Rebroadcasts(random)
@@ -391,7 +401,7 @@ class Peer:
         session.catch_up = None
         is_first = catch_up.kind is Pass.FIRST
         is_settled = catch_up.has_read_everything and not catch_up.denied and not is_first
-        interval_s = CATCH_UP_INTERVAL_S if is_settled else RETRY_INTERVAL_S
+        interval_s = catch_up_interval_s(self._keepalive_s) if is_settled else RETRY_INTERVAL_S
         if catch_up.is_truncated and not self.is_truncated:
             interval_s = FIRST_RETRY_S
         self.is_truncated = catch_up.is_truncated

@@ -203,6 +203,7 @@ class Host:
         """What the disk contained before each of the last saves."""
         self.clock_error_s = 0.0
         self.latency_s = 0.02
+        self.keepalive_s: int | None = None
         self.on_settings: Callable[[Host], None] = lambda host: None
         self._link: Link | None = None
         self.stop()
@@ -226,7 +227,7 @@ class Host:
             self.connect()
 
     def create_peer(self) -> Peer:
-        return Peer(self.fleet_key, TOPICS, self.scopes, self.world.random)
+        return Peer(self.fleet_key, TOPICS, self.scopes, self.world.random, self.keepalive_s)
 
     def connect(self) -> None:
         if self.peer and (self._link is None or not self._link.is_open):
