@@ -5,7 +5,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from msgspec.structs import asdict
+from msgspec import Struct, structs
 
 from tars_settings.cli.display import format_note, format_value, notes_table
 from tars_settings.cli.output import Result, Table, confirm, format_duration, progress
@@ -23,31 +23,46 @@ from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.text import plural
 
 
+class Findings(Struct, frozen=True):
+    """What pre-flight validation found without stopping the push."""
+
+    notes: tuple[str, ...] = ()
+    """The objections that `--force` overrode."""
+    unvalidated: tuple[str, ...] = ()
+    """As in `PushResult`."""
+
+    def add_to(self, result: PushResult) -> PushResult:
+        """Return the result of the push that was validated, with the workers that gave no verdict."""
+        return structs.replace(result, unvalidated=self.unvalidated)
+
+
+NO_FINDINGS = Findings()
+
+
 def retrying_fleet(timeout_s: float) -> Fleet:
     """Return a fleet that retries transient connection failures for *timeout_s*."""
     config = load_operator_config()
     return Fleet(config, runtime=replace(resolve_runtime(config.broker), retry_s=timeout_s))
 
 
-def preflight(fleet: Fleet, scope: str, changes: Changes, *, force: bool = False, ask: bool = True) -> list[str]:
-    """Validate changes, and return warnings to print with the result.
+def preflight(fleet: Fleet, scope: str, changes: Changes, *, force: bool = False, ask: bool = True) -> Findings:
+    """Validate changes, and return the findings to report with the result.
 
     Raises PushError for an unknown service or key, an invalid value, or a push that cannot be signed. With *ask*, a
     sample of live workers also runs its validators. With *force*, objections become warnings, and no worker is
     queried, because the values are published regardless.
     """
-    notes = []
     try:
-        fleet.check(scope, changes.values, changes.unset, ask=ask and not force)
+        findings = Findings(unvalidated=fleet.check(scope, changes.values, changes.unset, ask=ask and not force))
     except ObjectionError as error:
         if not force:
             if not error.is_mistake:
                 error.add_note("To push it anyway, add --force.")
             raise
-        notes = [str(error)]
+        findings = Findings(notes=(str(error),))
     if changes.keys and fleet.config.writer_key:  # Users without a writer key can still preview changes.
-        fleet.try_signing(scope, **asdict(changes))
-    return notes
+        fleet.try_signing(scope, **structs.asdict(changes))
+    return findings
 
 
 def preview(fleet: Fleet, scope: str, changes: Changes) -> Result:
@@ -84,17 +99,17 @@ def diff_rows(snapshot: FleetSnapshot, scope: str, changes: Iterable[Mapping[str
 
 
 def push_and_wait(
-    fleet: Fleet, scope: str, changes: Changes, notes: Iterable[str] = (), **options: Any
+    fleet: Fleet, scope: str, changes: Changes, findings: Findings = NO_FINDINGS, **options: Any
 ) -> Iterator[Result]:
     """Publish changes, wait for acknowledgements, and yield the result. Offers a rollback if workers reject it.
 
-    *notes* are the warnings from `preflight`, and *options* are passed to `Fleet.push`.
+    *findings* come from `preflight`, and *options* are passed to `Fleet.push`.
     """
     latest: PushResult | None = None
 
     def on_progress(result: PushResult) -> None:
         nonlocal latest
-        latest = result
+        latest = findings.add_to(result)
         show_progress(
             f"Revision {result.epoch}: waiting for {plural(len(result.waiting), 'worker')}. "
             "Press Ctrl-C to stop waiting."
@@ -102,13 +117,14 @@ def push_and_wait(
 
     try:
         with progress() as show_progress:
-            result = fleet.push(scope, force=True, on_progress=on_progress, **(asdict(changes) | options))
+            result = fleet.push(scope, force=True, on_progress=on_progress, **(structs.asdict(changes) | options))
     except KeyboardInterrupt:
         if latest is None or fleet.last_epoch(scope) < latest.epoch:
             raise  # Nothing was published yet.
         yield report(latest, f"Stopped waiting. Revision {latest.epoch} of {scope} is published and stays in effect.")
         return
-    notes = [*notes, *fleet.find_ambiguous(scope, changes.values), *fleet.problems]
+    result = findings.add_to(result)
+    notes = [*findings.notes, *fleet.find_ambiguous(scope, changes.values), *fleet.problems]
     if changes.for_s > CANCEL_TTL_S and not result.is_unchanged:
         time = format_duration(changes.for_s)
         notes.append(

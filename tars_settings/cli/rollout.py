@@ -7,10 +7,11 @@ from typing import Any
 
 from tars_settings.cli.display import notes_table
 from tars_settings.cli.output import Result, format_duration, progress, warn
-from tars_settings.cli.pushing import preflight, push_and_wait, report
+from tars_settings.cli.pushing import NO_FINDINGS, Findings, preflight, push_and_wait, report
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.push.result import describe_unvalidated
 from tars_settings.fleet.rollout import Rollout
 from tars_settings.fleet.snapshot.notes import Note
 
@@ -21,7 +22,7 @@ def run_rollout(
     changes: Changes,
     groups: Sequence[str],
     after_s: int,
-    notes: list[str],
+    findings: Findings,
     timeout_s: int,
     *,
     force: bool,
@@ -39,21 +40,21 @@ def run_rollout(
             if dropped := rollout.dropped_entries():
                 warn(f"The canary stages keep {', '.join(dropped)}: only the final push removes dict entries.")
             for stage, group in enumerate(groups):
-                if stage:
-                    preflight(fleet, f"{service}@{group}", changes, force=force)
-                result = rollout.push(group, after_s * (len(groups) - stage))
+                found = preflight(fleet, f"{service}@{group}", changes, force=force) if stage else NO_FINDINGS
+                result = found.add_to(rollout.push(group, after_s * (len(groups) - stage)))
                 text = f"Canary {result.scope}: {result.summary}. Baking for {format_duration(after_s)}."
                 following = [f"{service}@{name}" for name in groups[stage + 1 :]]
                 then = f"Next: {following[0] if following else f'all workers of {service}'}."
-                yield Result(report(result).data, [] if result.refused else [f"{text} {then}"])
+                lines = [] if result.refused else [f"{text} {then}"]
+                yield Result(report(result).data, lines, describe_unvalidated(result.unvalidated))
                 with progress() as show:
                     problems = rollout.watch(after_s, partial(_show_time, show, result.scope))
                 if problems:
                     break
             else:
-                preflight(fleet, service, changes, force=force)
+                findings = Findings(findings.notes, preflight(fleet, service, changes, force=force).unvalidated)
                 epoch = rollout.require_stages_active().last_epoch(service)
-                yield from push_and_wait(fleet, service, changes, notes, seen_epoch=epoch, timeout_s=timeout_s)
+                yield from push_and_wait(fleet, service, changes, findings, seen_epoch=epoch, timeout_s=timeout_s)
         except ObjectionError:
             warn(stopped)
             raise

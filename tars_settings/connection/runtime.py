@@ -43,6 +43,8 @@ class Runtime:
     """How long a push waits for a worker that lost its connection before acknowledging."""
     query_timeout_s: float = 1.0
     """How long an operator waits for workers to respond to a query."""
+    preflight_timeout_s: float = 5.0
+    """Extends `query_timeout_s` for pre-flight validation, to allow for a slow link plus a slow validator."""
     cached_connect_wait_s: float = 1.0
     """How long `fetch` waits for a connection if it has cached values. A network that drops packets gives no error."""
     retry_s: float | None = None

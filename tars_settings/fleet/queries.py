@@ -4,7 +4,7 @@ import json
 import re
 import secrets
 import time
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import Enum, auto
 from functools import reduce
@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.observer import Observer
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.mask import MASK
 from tars_settings.protocol.crypto import Signer
@@ -24,6 +25,8 @@ from tars_settings.protocol.query import Answer, Query, sign_query
 
 MAX_ASKED = 8
 """The maximum number of workers to query. In a larger fleet, the first ones serve as a sample."""
+PREFLIGHT_ID = "p"
+"""Starts the ID of a pre-flight query. A worker that missed the shorter timeout of another query is still asked."""
 CHECK_TIMEOUT_S = 10.0
 """How long the pre-deployment check waits for a response. A busy worker should not fail a CI job."""
 
@@ -58,12 +61,32 @@ def ask(
     like reports, so anyone with the fleet key can forge them. Known secrets are masked again here, because a worker's
     class may predate their declaration.
     """
-    store = observer.store
-    start_s = time.monotonic()
+    timeout_s = observer.client.runtime.query_timeout_s if timeout_s is None else timeout_s
+    answers = _exchange(observer, signer, _select(observer, workers), timeout_s, "", fields)
+    snapshot = observer.snapshot()
+    return {worker.name: mask_answer(answer, snapshot.report(worker.service)) for worker, answer in answers.items()}
+
+
+def _select(observer: Observer, workers: Iterable[Worker], id_prefix: str = "") -> list[Worker]:
+    """Return the first workers that accept queries, and do not owe a response to a query with this ID prefix."""
     with observer.client.signal.lock:
-        unresponsive = set(observer.unresponsive.values())
-        can_answer = (w for w in workers if w.is_online and w.status.answers and w not in unresponsive)
-        asked = {secrets.token_hex(8): worker for worker in islice(can_answer, MAX_ASKED)}
+        unresponsive = {worker for id_, worker in observer.unresponsive.items() if id_.startswith(id_prefix)}
+    can_answer = (w for w in workers if w.is_online and w.status.answers and w not in unresponsive)
+    return list(islice(can_answer, MAX_ASKED + 1))  # One more shows that the sample is not everyone.
+
+
+def _exchange(
+    observer: Observer,
+    signer: Signer,
+    workers: Sequence[Worker],
+    timeout_s: float,
+    id_prefix: str,
+    fields: Mapping[str, Any],
+) -> dict[Worker, Answer]:
+    """Send a query to each worker, and block until all have responded or left. The responses are not masked."""
+    store, start_s = observer.store, time.monotonic()
+    asked = {id_prefix + secrets.token_hex(8): worker for worker in workers[:MAX_ASKED]}
+    with observer.client.signal.lock:
         observer.answers |= dict.fromkeys(asked)
     for id_, worker in asked.items():
         message = Query(worker.name, id_, observer.reply_key.address, **fields)
@@ -75,12 +98,11 @@ def ask(
         left = {worker.name for worker in observer.left_since(start_s)}
         return all(observer.answers[id_] or worker.name in left for id_, worker in asked.items())
 
-    observer.client.signal.wait(is_done, observer.client.runtime.query_timeout_s if timeout_s is None else timeout_s)
+    observer.client.signal.wait(is_done, timeout_s)
     with observer.client.signal.lock:
         answers = {worker: answer for id_, worker in asked.items() if (answer := observer.answers.pop(id_))}
         observer.unresponsive |= {id_: worker for id_, worker in asked.items() if worker not in answers}
-    snapshot = observer.snapshot()
-    return {worker.name: mask_answer(answer, snapshot.report(worker.service)) for worker, answer in answers.items()}
+    return answers
 
 
 def ask_local_inputs(
@@ -97,33 +119,83 @@ def ask_local_inputs(
     return answers
 
 
-def preflight(observer: Observer, signer: Signer, scope: str, values: Mapping[str, Any], unset: Iterable[str]) -> None:
-    """Raise ObjectionError if a worker rejects a push, or disconnects while validating it. A timeout is no error.
+def preflight(
+    observer: Observer, signer: Signer, scope: str, values: Mapping[str, Any], unset: Iterable[str]
+) -> tuple[str, ...]:
+    """Validate a push on one worker of each kind. Return a worker's name for each kind that gave no verdict (Q6).
 
-    A value can crash a worker, so workers are queried one at a time until one objects. Workers that differ in schema,
-    groups or journals go first. Similar workers follow, because a worker does not validate a value that its environment
-    overrides.
+    A value can crash a worker, so workers are queried one at a time, and none after a timeout. A worker does not
+    validate a value that its environment overrides, so the next worker of its kind takes over.
+
+    Raises ObjectionError if a worker rejects the push, or disconnects while validating it.
     """
-    report, end_s = observer.snapshot().report(scope), time.monotonic() + observer.client.runtime.query_timeout_s
-    kinds: defaultdict[object, list[Worker]] = defaultdict(list)
-    for worker in report.find_workers(values):
-        kinds[worker.status.schemas, worker.status.groups, worker.status.journals].append(worker)
-    in_turn = filter(None, chain.from_iterable(zip_longest(*kinds.values())))  # Round-robin over the kinds.
-    hidden = [str(values[key]) for key, shown in report.mask(values).items() if shown == MASK]
-    removed = tuple(unset)
-    for worker in islice(in_turn, MAX_ASKED):
-        start_s = time.monotonic()
-        if start_s >= end_s:
+    snapshot, runtime = observer.snapshot(), observer.client.runtime
+    report, removed = snapshot.report(scope), tuple(unset)
+    kinds = _group_by_kind(snapshot, report.find_workers(values))
+    can_receive = all(map(observer.client.may_read, observer.optional_topics()))
+    unvalidated: list[str] = []
+    queue = deque[tuple[Worker, list[Worker]]]()
+    for kind in kinds:
+        if candidates := _select(observer, kind, PREFLIGHT_ID) if can_receive else []:
+            queue.append((candidates[0], candidates[1:]))
+        else:
+            unvalidated.append(kind[0].name)
+    validated_schemas = set[tuple[str, ...]]()
+    for _ in range(MAX_ASKED):
+        if not queue:
             break
-        answers = ask(
-            observer, signer, [worker], timeout_s=end_s - start_s, scope=scope, values=values, removed=removed
-        )
-        if not answers and any(other.name == worker.name for other in observer.left_since(start_s)):
-            raise ObjectionError(f"{worker.name} went offline or restarted while validating the new values")
-        if reasons := [f"{r.key or 'the push'}: {r.message}" for answer in answers.values() for r in answer.refused]:
-            # An older class may declare a secret as `str`, and its validator may quote the value.
-            reason = reduce(lambda text, secret: text.replace(secret, MASK), filter(None, hidden), "; ".join(reasons))
-            raise ObjectionError(f"{worker.name} would reject {reason}")
+        (worker, others), start_s = queue.popleft(), time.monotonic()
+        timeout_s = max(runtime.query_timeout_s, 0 if _is_overdue(snapshot, worker) else runtime.preflight_timeout_s)
+        fields = {"scope": scope, "values": values, "removed": removed}
+        answer = _exchange(observer, signer, [worker], timeout_s, PREFLIGHT_ID, fields).get(worker)
+        if answer is None:
+            if any(other.name == worker.name for other in observer.left_since(start_s)):
+                raise ObjectionError(f"{worker.name} went offline or restarted while validating the new values")
+            return (worker.name, *unvalidated, *(first.name for first, _ in queue))
+        if answer.refused:
+            raise ObjectionError(f"{worker.name} would reject {_describe_rejection(answer, report, values)}")
+        if not answer.hidden:
+            validated_schemas.add(worker.status.schemas)
+        elif others:
+            queue.append((others[0], others[1:]))
+    # In a fleet with many kinds, those that were queried are a sample for the others with the same classes.
+    return (*unvalidated, *(first.name for first, _ in queue if first.status.schemas not in validated_schemas))
+
+
+def _group_by_kind(snapshot: FleetSnapshot, workers: Iterable[Worker]) -> list[list[Worker]]:
+    """Group the online workers by schemas, groups and journals. Different schemas come first.
+
+    A worker that has missed a push may be dead. It is omitted if an up-to-date worker has its schemas and groups, and
+    otherwise comes last.
+    """
+    kinds = defaultdict[object, list[Worker]](list)
+    for worker in workers:
+        if worker.is_online:
+            kinds[worker.status.schemas, worker.status.groups, worker.status.journals].append(worker)
+    current = defaultdict[object, list[list[Worker]]](list)
+    behind = defaultdict[object, list[Worker]](list)
+    covered = set()
+    for kind in kinds.values():
+        status = kind[0].status
+        if snapshot.is_up_to_date(kind[0]):
+            current[status.schemas].append(kind)
+            covered.add((status.schemas, status.groups))
+        else:
+            behind[status.schemas, status.groups] += kind
+    in_turn = filter(None, chain.from_iterable(zip_longest(*current.values())))
+    return [*in_turn, *(kind for key, kind in behind.items() if key not in covered)]
+
+
+def _is_overdue(snapshot: FleetSnapshot, worker: Worker) -> bool:
+    """Return whether a worker has left a push unacknowledged for longer than any link explains."""
+    return not snapshot.is_up_to_date(worker) and any(note.kind == "late" for note in snapshot.notes(worker))
+
+
+def _describe_rejection(answer: Answer, report: ScopeSchema, values: Mapping[str, Any]) -> str:
+    reasons = "; ".join(f"{refusal.key or 'the push'}: {refusal.message}" for refusal in answer.refused)
+    # An older class may declare a secret as `str`, and its validator may quote the value.
+    hidden = [str(values[key]) for key, shown in report.mask(values).items() if shown == MASK]
+    return reduce(lambda text, secret: text.replace(secret, MASK), filter(None, hidden), reasons)
 
 
 def mask_answer(answer: Answer, report: ScopeSchema) -> Answer:

@@ -230,7 +230,7 @@ def test_a_slow_answer_delays_nothing_else_and_the_worker_is_asked_again(
     monkeypatch.setattr(ModelSettings, "load", lambda model: model != "large" or can_load.wait(60))
     kitchen = join("kitchen", ModelSettings)
     ask(fleet, "stt-worker@kitchen")
-    change_runtime(fleet, query_timeout_s=0.5)
+    change_runtime(fleet, query_timeout_s=0.5, preflight_timeout_s=0.5)
     assert not would_refuse(fleet, "large")
     assert not would_refuse(fleet, "huge"), "it has not acknowledged yet"
     change_runtime(fleet, query_timeout_s=10.0)
@@ -258,7 +258,7 @@ def test_a_worker_without_a_free_thread_answers_the_next_question(
     ask(fleet, "stt-worker@kitchen")
     with monkeypatch.context() as patch:
         patch.setattr(answer, "threading", SimpleNamespace(Thread=RefusedThread))
-        change_runtime(fleet, query_timeout_s=0.5)
+        change_runtime(fleet, query_timeout_s=0.5, preflight_timeout_s=0.5)
         assert not would_refuse(fleet, "huge")
     with Fleet(fleet.config) as colleague:
         assert would_refuse(colleague, "huge")
@@ -272,7 +272,7 @@ def test_one_worker_after_the_other_tries_a_value_until_one_refuses_it(ann: Pers
     asked = {TOPICS.question("stt-worker", name) for name in ("attic", "hall")}
     assert {topic for topic in thief.read() if "_ask" in topic} == asked
     ann.type("push", "stt-worker", "model=large")
-    assert len({topic for topic in thief.read() if "_ask" in topic}) == 3
+    assert {topic for topic in thief.read() if "_ask" in topic} == asked, "hall stands for kitchen"
 
 
 def test_nobody_tries_a_value_after_a_worker_that_does_not_answer(
@@ -284,7 +284,7 @@ def test_nobody_tries_a_value_after_a_worker_that_does_not_answer(
     join("hall", ModelSettings)
     join("kitchen", ModelSettings)
     wait_until(lambda: [worker.status.answers for worker in fleet.workers()] == [True, True])
-    change_runtime(fleet, query_timeout_s=0.5)
+    change_runtime(fleet, query_timeout_s=0.5, preflight_timeout_s=0.5)
     assert not would_refuse(fleet, "large")
     assert {topic for topic in thief.read() if "_ask" in topic} == {TOPICS.question("stt-worker", "hall")}
     assert fleet.ask(fleet.workers()).keys() == {"stt-worker@kitchen"}

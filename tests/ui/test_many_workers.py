@@ -29,7 +29,7 @@ NUMBER = 3000
 def workers() -> Iterator[InMemoryFleet]:
     """A fleet with one real worker in each of two services."""
     with InMemoryFleet() as fleet, join(SttSettings) as live, join(TtsSettings):
-        change_runtime(fleet, query_timeout_s=0.2)  # The 3,000 workers never answer.
+        change_runtime(fleet, query_timeout_s=0.2, preflight_timeout_s=0.2)  # The 3,000 workers never answer.
         live.wait_until_ready()
         wait_until(lambda: [worker.status.state for worker in fleet.workers()] == ["ready", "ready"])
         yield fleet

@@ -68,8 +68,8 @@ def edit(service: str, reason: str) -> Iterator[Result]:
                     if not changes.keys:
                         yield Result(None, [UNCHANGED])
                         return
-                    preflight(fleet, service, changes)
-                    results = push_and_wait(fleet, service, changes, seen_epoch=seen_epoch)
+                    findings = preflight(fleet, service, changes)
+                    results = push_and_wait(fleet, service, changes, findings, seen_epoch=seen_epoch)
                     first = next(results)  # Raises on a conflict with another operator, before anything is pushed.
                     break
                 except PushError as error:

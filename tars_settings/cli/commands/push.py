@@ -109,7 +109,7 @@ def push(
         new = Changes(values, reason=reason, for_s=for_s)
         is_rollout = bool(groups and diff_values(fleet.assignments(service), values))
         # A rollout exposes only its first group to unchecked values, and validates before each later stage.
-        notes = preflight(fleet, service, new, force=force, ask=not (dry_run or is_rollout))
+        findings = preflight(fleet, service, new, force=force, ask=not (dry_run or is_rollout))
         for key in [key for key, value in values.items() if isinstance(value, str) and value.lower() == "null"]:
             warn(f"{key} is set to the string '{values[key]}'. For a null value, use {key}:=null")
         if dry_run:
@@ -122,9 +122,9 @@ def push(
         elif is_rollout:
             from tars_settings.cli.rollout import run_rollout  # Rarely needed, so imported lazily.
 
-            yield from run_rollout(fleet, service, new, groups, after_s, notes, timeout_s, force=force)
+            yield from run_rollout(fleet, service, new, groups, after_s, findings, timeout_s, force=force)
         else:
-            yield from push_and_wait(fleet, service, new, notes, expect_epoch=expect_epoch, timeout_s=timeout_s)
+            yield from push_and_wait(fleet, service, new, findings, expect_epoch=expect_epoch, timeout_s=timeout_s)
 
 
 def _parse_groups(service: str, canary: Sequence[str], *, has_bake_time: bool) -> list[str]:
@@ -173,7 +173,7 @@ def unset(service: str, keys: Sequence[str], all_: bool, for_: str, reason: str,
         current = [assignment.key for assignment in snapshot.assignments(service) if not assignment.is_unset]
         keys = current if all_ else list(snapshot.find_keys(service, keys).values())
         changes = Changes({}, keys, reason, _parse_ttl(for_))
-        notes = preflight(fleet, service, changes, force=force)
+        findings = preflight(fleet, service, changes, force=force)
         if not any(map(KeySet(current).overlaps, keys)):
             yield Result(None, [f"Nothing to do: {service} does not set {', '.join(keys) or 'anything'}."])
             return
@@ -182,7 +182,7 @@ def unset(service: str, keys: Sequence[str], all_: bool, for_: str, reason: str,
             if not confirm("Remove these values?"):
                 yield Result(None, [UNCHANGED])
                 return
-        yield from push_and_wait(fleet, service, changes, notes)
+        yield from push_and_wait(fleet, service, changes, findings)
 
 
 @command("rollback", example="tars-settings rollback stt-worker")
@@ -210,8 +210,8 @@ def rollback(service: str, epoch: int | None, to: int | None, yes: bool) -> Iter
             if not confirm("Push these values?"):
                 yield Result(None, [UNCHANGED])
                 return
-        notes = preflight(fleet, service, undo, force=True)
-        yield from push_and_wait(fleet, service, undo, notes, seen_epoch=snapshot.last_epoch(service))
+        findings = preflight(fleet, service, undo, force=True)
+        yield from push_and_wait(fleet, service, undo, findings, seen_epoch=snapshot.last_epoch(service))
         if is_repeated:
             warn(
                 f"The latest revision, {last.epoch}, is already a rollback. To undo it, run: "

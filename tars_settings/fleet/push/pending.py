@@ -50,6 +50,8 @@ class PendingPush:
         """The journals in each recorded payload."""
         self._known: Collection[Assignment] = ()
         self._is_conditional = False
+        self.unvalidated: tuple[str, ...] = ()
+        """The workers that gave no verdict in pre-flight validation."""
         self._rivals: tuple[object, Rivals] = None, Rivals((), (), ())
         """The latest result of `_find_rivals`, after its input. Acknowledgements change far more often."""
 
@@ -251,6 +253,7 @@ class PendingPush:
             overwritten=rivals.overwritten,
             conflicts=rivals.conflicts,
             is_final=any(journal.complete_since >= self._delta.epoch for journal in journals),
+            unvalidated=self.unvalidated,
             **acks,
         )
 

@@ -1,6 +1,6 @@
 """The outcome of a push, built from the workers' acknowledgements."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from typing import Any
 
 from msgspec import Struct
@@ -11,8 +11,9 @@ from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, KeySet, overlap
-from tars_settings.text import author, plural
+from tars_settings.text import author, list_names, plural
 
+MAX_NAMES = 3
 NOTE_KINDS = ("refused", "hidden", "unknown", "stronger", "restart")
 """The reasons why a worker does not use a value yet. Each is a `Note.kind` and a field of `PushResult`."""
 
@@ -73,6 +74,11 @@ class PushResult(Struct, frozen=True):
 
     The values of this push are in effect, but the other operator may have been told that its push succeeded.
     """
+    unvalidated: tuple[str, ...] = ()
+    """Workers that gave no verdict in pre-flight validation, one of each kind. Empty with `force`.
+
+    They timed out or could not be queried, so the values were published without their validation.
+    """
 
     @property
     def is_complete(self) -> bool:
@@ -110,8 +116,9 @@ class PushResult(Struct, frozen=True):
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """Warnings about other pushes, undeclared secrets, and a push that cannot be rolled back."""
-        texts = [f"A newer push by {author(a)} sets {a.key}, so that value applies." for a in self.replaced]
+        """Warnings about skipped validation, other pushes, undeclared secrets, and a push that is final."""
+        texts = describe_unvalidated(self.unvalidated)
+        texts += [f"A newer push by {author(a)} sets {a.key}, so that value applies." for a in self.replaced]
         texts += [f"This push overwrote a concurrent change of {a.key} by {author(a)}." for a in self.overwritten]
         texts += [f"{writer} pushed concurrently. Check which values took effect." for writer in self.conflicts]
         texts += [f"This push cancelled the temporary override of {a.key} by {author(a)}." for a in self.ended]
@@ -132,6 +139,13 @@ class PushResult(Struct, frozen=True):
         names = "replaced", "ended", "overwritten"
         keys = {name: tuple(assignment.key for assignment in getattr(self, name)) for name in names}
         return asdict(self) | keys | {"is_ok": self.is_ok}
+
+
+def describe_unvalidated(workers: Sequence[str]) -> list[str]:
+    """Return the warning for `PushResult.unvalidated`, or an empty list if there are no such workers."""
+    if not workers:
+        return []
+    return [f"Pre-flight validation was incomplete: no response from {list_names(workers, MAX_NAMES)}."]
 
 
 def classify_acks(workers: Collection[Worker], scope: str, push: Delta, others: Iterable[Note]) -> dict[str, Any]:
