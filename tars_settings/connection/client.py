@@ -49,8 +49,6 @@ from tars_settings.storage.replica import Replica
 
 CONNECT_TIMEOUT_S = 4.0
 CLOSE_TIMEOUT_S = 0.5
-STAGGER_S = 0.002
-MAX_STAGGER_STEPS = 50
 ERROR_DELAY_S = 1.0
 MAX_WAIT_S = 60.0
 MAX_SESSION_DROPS = 2
@@ -406,9 +404,9 @@ class Client:
                     self._schedule_save()
 
     def _schedule_save(self) -> None:
-        """Schedule a slightly delayed report and save, so that all workers on the host apply the values first."""
+        """Schedule a report, and a slightly delayed save so that all workers on the host apply the values first."""
         now_s, factor = self.runtime.clock.monotonic(), 0.5 + _random.random()
-        report_delay_s = factor * self.runtime.report_delay_s + min(self._handler.turn, MAX_STAGGER_STEPS) * STAGGER_S
+        report_delay_s = self.runtime.delay_of_report_s(self._handler.turn, factor)
         self._next_report_s = min(self._next_report_s, now_s + report_delay_s)
         self._saver.schedule(now_s + factor * self.runtime.save_delay_s)
 

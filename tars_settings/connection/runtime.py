@@ -15,6 +15,9 @@ from tars_settings.connection.mqtt import Connection
 from tars_settings.connection.transport import Transport
 from tars_settings.protocol.events import Now, Publish
 
+STAGGER_S = 0.002
+MAX_STAGGER_STEPS = 50
+
 
 class Clock(Protocol):
     """A source of time. The `time` module is one."""
@@ -34,7 +37,9 @@ class Runtime:
     revision_clock: Clock | None = None
     """The clock that revisions are derived from, if it differs from `clock`."""
     report_delay_s: float = 0.03
-    """The mean delay before a worker reports new settings."""
+    """The mean delay before a worker reports new settings, so that the others on its host apply them first."""
+    first_report_delay_s: float = 0.0
+    """Replaces `report_delay_s` for the first process of a service on a host, which is usually the only one."""
     save_delay_s: float = 0.1
     """The mean delay before new messages are written to disk."""
     read_back_delay_s: float = 2.0
@@ -57,6 +62,12 @@ class Runtime:
     def now(self) -> Now:
         """Return the monotonic and the wall time."""
         return Now(self.clock.monotonic(), self.clock.time())
+
+    def delay_of_report_s(self, turn: int, jitter: float) -> float:
+        """Return how long a process delays its report. *turn* is its position on the host, and *jitter* a factor."""
+        if not turn:
+            return self.first_report_delay_s
+        return jitter * self.report_delay_s + min(turn, MAX_STAGGER_STEPS) * STAGGER_S
 
     def revision_time(self) -> int:
         """Return the Unix timestamp that the next revision is derived from."""

@@ -17,7 +17,7 @@ from tests.support.waiting import wait_until
 def test_an_old_operator_sees_a_worker_that_exited_cleanly_as_offline(
     old: OldRelease, fleet: ReleasedFleet, new_worker: Live[SttSettings]
 ) -> None:
-    change_runtime(new_worker, report_delay_s=3600)
+    change_runtime(new_worker, first_report_delay_s=3600)
     with old.start(fleet.ben, "push", "stt-worker", "language=en", "--json", stdout=subprocess.PIPE) as push:
         wait_until(lambda: new_worker.current.language == "en")
         new_worker.close()

@@ -24,7 +24,8 @@ def wait_for_push():
     live.wait_until_ready()
     worker = live._worker.client
     worker.signal.wait(lambda: not worker.has_new_settings)
-    worker.runtime = replace(worker.runtime, report_delay_s=3600)  # The process exits before its regular status is due.
+    # The process exits before its regular status is due.
+    worker.runtime = replace(worker.runtime, report_delay_s=3600, first_report_delay_s=3600)
     changes = live.watch()
     print("ready", flush=True)
     next(changes)
