@@ -71,6 +71,8 @@ class Observer(ClientHandler):
         """The latest result of `snapshot`."""
         self._has_new_reports = False
         """Whether a report has arrived since that snapshot."""
+        self.report_count = 0
+        """How many statuses and schemas have arrived."""
         self._is_full = False
         self._new_scopes: set[str] = set()
         self.reply_key = ReplyKey()
@@ -175,6 +177,7 @@ class Observer(ClientHandler):
         place, status = self._topics.parse_status(topic), parse_status(content or b"")
         with self.client.signal.lock:
             self._has_new_reports = True
+            self.report_count += 1
             previous = self._workers.pop(topic, None)
             self.unresponsive = {
                 id_: w for id_, w in self.unresponsive.items() if not previous or w.name != previous.name

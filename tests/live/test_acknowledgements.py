@@ -1,7 +1,17 @@
 """How soon workers acknowledge a push, and how much work the acknowledgements cause."""
 
+import time
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count
+from types import SimpleNamespace
+
+import pytest
+
 from tars_settings import Fleet, Settings, join
 from tars_settings.connection.runtime import Runtime
+from tars_settings.fleet.push import pending
+from tars_settings.fleet.push.result import PushResult
+from tars_settings.protocol.status import Status, encode_status
 from tests.support.runtimes import change_runtime
 from tests.support.waiting import wait_until
 
@@ -21,3 +31,28 @@ def test_the_first_process_on_a_host_does_not_delay_its_report(operator: Fleet) 
 def test_further_processes_report_in_turn() -> None:
     first, second, third = (Runtime().delay_of_report_s(turn, 1.0) for turn in range(3))
     assert first == 0 < second < third
+
+
+def test_reports_do_not_each_cause_a_result(operator: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    observer, names = operator._session.observer, [f"pi-{number}" for number in range(30)]
+    results: list[PushResult] = []
+    compute = pending.PendingPush.result
+
+    def report_one_by_one() -> None:
+        status = Status("ready", journals=tuple(observer.store.journal_ids(["api"])))
+        for name in names:
+            topic, before = observer.store.topics.status("api", name), observer.report_count
+            observer.client.publish(topic, observer.store.cipher.encrypt(topic, encode_status(status)))
+            assert observer.client.signal.wait(lambda: observer.report_count > before, 30)  # noqa: B023
+
+    report_one_by_one()
+    monkeypatch.setattr(pending.PendingPush, "result", lambda push: results.append(compute(push)) or results[-1])
+    # Each result appears to take 100 s, as if the fleet were huge.
+    monkeypatch.setattr(pending, "time", SimpleNamespace(monotonic=time.monotonic, thread_time=count(0, 100).__next__))
+    monkeypatch.setattr(pending, "REPUBLISH_AFTER_S", 60.0)
+    with ThreadPoolExecutor(1) as executor:
+        push = executor.submit(operator.push, "api", {"rate": 2}, force=True, timeout_s=60)
+        wait_until(lambda: results)
+        report_one_by_one()
+        assert len(push.result().applied) == len(names)
+    assert len(results) <= 3

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable, Collection
 from contextlib import suppress
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -13,7 +14,7 @@ from tars_settings.fleet.push.conflicts import Rivals, find_rivals
 from tars_settings.fleet.push.result import PushResult, classify_acks
 from tars_settings.fleet.push.signing import write_journal
 from tars_settings.fleet.snapshot.notes import Note
-from tars_settings.fleet.snapshot.old_versions import OldVersions
+from tars_settings.fleet.snapshot.old_versions import OldVersions, may_differ
 from tars_settings.fleet.snapshot.workers import has_received
 from tars_settings.limits import MAX_JOURNAL_BYTES
 from tars_settings.protocol.crypto import Signer
@@ -28,6 +29,17 @@ from tars_settings.protocol.temporary import CANCEL_TTL_S
 
 REPUBLISH_AFTER_S = 3.0
 """How long to wait for acknowledgements before republishing. A broker cluster can lose messages during a failover."""
+PAUSE_FACTOR = 10
+"""The pause between two progress reports, as a multiple of the CPU time that computing a result takes."""
+
+
+class _Delivery(NamedTuple):
+    """The state of a push on the broker."""
+
+    is_stored: bool
+    journals: list[Journal]
+    """The journals that contain the push."""
+    rivals: Rivals
 
 
 class PendingPush:
@@ -71,17 +83,27 @@ class PendingPush:
         self._known, self._recording, self._is_conditional = known, recording, is_conditional
         self._previous = write_journal(self._observer, self._signer, self._scope, [self._delta])
         self._client.signal.wait(lambda: self._is_message_too_large() or self._is_decided(), REPUBLISH_AFTER_S)
-        if not (self._is_message_too_large() or (result := self.result()).is_stored) and result.conflicts:
+        if not (self._is_message_too_large() or (delivery := self._delivery()).is_stored) and delivery.rivals.conflicts:
             # The message may have replaced that of another host with this key. Do not wait for a repair (P1).
             self._client.write(self._topic, self._with_received(self._observer.store).lines(self._topic))
-            self._client.signal.wait(lambda: self._is_message_too_large() or self.result().is_stored, REPUBLISH_AFTER_S)
+            self._client.signal.wait(
+                lambda: self._is_message_too_large() or self._delivery().is_stored, REPUBLISH_AFTER_S
+            )
         if self._is_message_too_large():
             self._merge_journals()
 
     def _is_decided(self) -> bool:
         """Return whether the broker has stored the push, or a concurrent push has appeared."""
-        result = self.result()
-        return result.is_stored or bool(result.conflicts)
+        delivery = self._delivery()
+        return delivery.is_stored or bool(delivery.rivals.conflicts)
+
+    def _delivery(self) -> _Delivery:
+        """Return the part of the result that does not depend on the workers."""
+        with self._client.signal.lock:
+            store, is_on_broker = self._client.peer.store, self._client.peer.is_stored(self._topic)
+            rivals = self._find_rivals(store)
+        journals = [journal for journal in store.journals(self._scope) if self._delta in journal.deltas]
+        return _Delivery(is_on_broker and bool(journals or rivals.replaced), journals, rivals)
 
     def _is_message_too_large(self) -> bool:
         """Return whether concurrent journals on the topic exceed the size that every broker retains (W4)."""
@@ -192,21 +214,40 @@ class PendingPush:
             return result if has_restarted() else self.result()
 
     def _report_progress(self, end_s: float, on_progress: Callable[[PushResult], object]) -> PushResult:
-        """Report progress until the push is complete or the monotonic clock reaches *end_s*."""
+        """Report progress until the push is complete, or the result stops changing after *end_s* (monotonic)."""
         seen = None
-        while (result := self.result()) != seen and not result.is_complete:
-            on_progress(result)
-            seen = result
-            self._client.signal.wait(lambda: self.result() != seen, end_s - time.monotonic())  # noqa: B023
-        return result
+        while True:
+            with self._client.signal.lock:
+                state, reports = self._peer_state(), self._observer.report_count
+            start_s = time.thread_time()
+            result = self.result()
+            pause_s = PAUSE_FACTOR * (time.thread_time() - start_s)
+            if result.is_complete or (result == seen and time.monotonic() >= end_s):
+                return result
+            if result != seen:
+                on_progress(seen := result)
+            # A result covers all workers, so computing one for each report would take quadratic time. The pause
+            # delays only the progress: it ends once enough reports have arrived to complete the push.
+            if self._wait_for_change(state, reports + 1, end_s - time.monotonic()):
+                self._wait_for_change(state, reports + len(result.waiting), pause_s)
+
+    def _wait_for_change(self, state: object, report_count: int, timeout_s: float) -> bool:
+        """Block until `_peer_state` differs from *state* or the reports reach a count. Return False on a timeout."""
+        return self._client.signal.wait(
+            lambda: self._observer.report_count >= report_count or self._peer_state() != state, timeout_s
+        )
+
+    def _peer_state(self) -> object:
+        """Return what the result depends on, except for reports and time. The caller holds the client's lock."""
+        peer, recording = self._client.peer, self._recording
+        recorded = recording and (recording.is_written, len(recording.payloads))
+        return peer.store, peer.ended, peer.is_stored(self._topic), recorded
 
     def result(self) -> PushResult:
         """Return the current result, without waiting for the network."""
         with self._client.signal.lock:
-            is_on_broker, snapshot = self._client.peer.is_stored(self._topic), self._observer.snapshot()
-            rivals = self._find_rivals(snapshot.pushes.store)
+            (is_stored, journals, rivals), snapshot = self._delivery(), self._observer.snapshot()
         store, workers = snapshot.pushes.store, snapshot.workers(self._scope)
-        journals = [journal for journal in store.journals(self._scope) if self._delta in journal.deltas]
         is_early = time.monotonic() < self._start_s + REPUBLISH_AFTER_S
         offline = {worker.name for worker in workers if not (worker.is_online or (is_early and worker.is_silent))}
         online = [worker for worker in workers if worker.name not in offline]
@@ -222,11 +263,9 @@ class PendingPush:
         scopes = {scope for worker in (*online, *exited) for scope in worker.scopes}
         known = {journal.id for scope in scopes for journal in store.journals(scope)}
         # A worker may hold journals that the broker lost and that supersede the push, so wait for the repair.
-        answered = [
-            worker
-            for worker in sorted((*online, *exited))
-            if journals and has_received(worker, journals) and known.issuperset(worker.status.journals)
-        ]
+        kinds = {worker.status.journals: worker for worker in (*online, *exited) if journals}
+        current = {ids for ids, worker in kinds.items() if has_received(worker, journals) and known.issuperset(ids)}
+        answered = sorted(worker for worker in (*online, *exited) if worker.status.journals in current)
         names = {worker.name for worker in answered}
         late = [
             Note(worker.name, "refused", message="the values have already expired according to its clock")
@@ -235,7 +274,8 @@ class PendingPush:
         ]
         old = OldVersions(store, snapshot.pushes.ended)
         pushed = KeySet(self.keys)
-        late += [note for it in answered for note in old.rejections(it, snapshot.report(it.service), pushed)]
+        outdated = filter(may_differ, answered)
+        late += [note for it in outdated for note in old.rejections(it, snapshot.report(it.service), pushed)]
         absent = offline - left - names
         acks = classify_acks(answered, self._scope, self._delta, late)
         if rivals.replaced:  # An acknowledgement proves only that the worker holds the journal.
@@ -243,7 +283,7 @@ class PendingPush:
         return PushResult(
             self._scope,
             self._delta.epoch,
-            is_stored=is_on_broker and bool(journals or rivals.replaced),
+            is_stored=is_stored,
             # A push that is in no journal was superseded entirely, so no worker will acknowledge it.
             waiting=tuple(worker.name for worker in online if journals and worker.name not in names),
             offline=tuple(sorted(absent)),

@@ -20,6 +20,11 @@ def is_on_first_entry_version(worker: Worker) -> bool:
     return worker.status.entries and worker.status.release.startswith("0.4.")
 
 
+def may_differ(worker: Worker) -> bool:
+    """Return whether a worker's version can compute other values than this one."""
+    return not worker.status.entries or is_on_first_entry_version(worker)
+
+
 class OldVersions:
     """Predicts which values the workers on older versions compute differently from the same journals."""
 
@@ -42,7 +47,7 @@ class OldVersions:
         return [Note(worker.name, "refused", n.key, message) for n in self.notes(worker, report) if n.key in fields]
 
     def _differing_keys(self, worker: Worker) -> list[str]:
-        if worker.status.entries and not is_on_first_entry_version(worker):
+        if not may_differ(worker):
             return []
         scopes = tuple(filter(self._store.journals, worker.scopes))
         kind = scopes, worker.status.entries  # Most workers of a large fleet are alike.
