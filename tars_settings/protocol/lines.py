@@ -100,7 +100,7 @@ def parse_json(data: bytes | Raw, content_type: type[T]) -> T | None:
 def encode_over(content: Struct, previous: bytes) -> bytes:
     """Encode *content* as JSON, preserving the unknown fields of the *previous* JSON object."""
     known = msgspec.json.decode(msgspec.json.encode(content), type=dict[str, Raw])
-    names = {field.encode_name for field in msgspec.structs.fields(content)}
+    names = content.__struct_encode_fields__
     fields = msgspec.json.decode(previous, type=dict[str, Raw]).items()
     kept = {name: known.get(name, value) for name, value in fields if name in known or name not in names}
     return msgspec.json.encode(kept | known)

@@ -1,7 +1,7 @@
 """Compare-and-swap: the check before a push, and the search for concurrent pushes after it (PROTOCOL rule W6)."""
 
 from collections import defaultdict
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
 from msgspec import UNSET
@@ -15,7 +15,7 @@ from tars_settings.protocol.merge import Assignment, effective
 from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.revisions import parent_epoch, unseen_epochs
 from tars_settings.protocol.store import JournalStore
-from tars_settings.protocol.twins import Twins
+from tars_settings.protocol.twins import Twins, is_part_of
 from tars_settings.text import author
 
 
@@ -76,6 +76,8 @@ def find_rivals(
         is_conditional: Whether the push is a compare-and-swap, which must not supersede a value that it did not know.
     """
     journals, keys = store.journals(scope), KeySet(push.keys)
+    if not is_conditional and _is_latest(push, writer_id, (*journals, *received)):
+        return Rivals((), (), ())  # The usual case. The caller holds a lock that publishing needs.
     # The push needs a place in the order even if the store has already discarded it.
     received = [Journal(Line("", b"", {}), writer_id, deltas_by_text={b"": push}), *received]
     own = push.epoch, writer_id, Twins(journals, received).number(writer_id, push)
@@ -99,6 +101,15 @@ def find_rivals(
         # With a nonce, an equal value is a conflict too: both writers may have incremented a counter.
         tuple(a for a in below if keys.overlaps(a.key) and (push.nonce or not _is_same(a, push))),
         _writers([*concurrent, *below, *above]),
+    )
+
+
+def _is_latest(push: Delta, writer_id: str, journals: Iterable[Journal]) -> bool:
+    """Return whether all other pushes in the journals have a lower epoch."""
+    return all(
+        delta.epoch < push.epoch or (journal.writer_id == writer_id and is_part_of(delta, push))
+        for journal in journals
+        for delta in journal.deltas
     )
 
 
