@@ -21,6 +21,7 @@ from tars_settings.connection.servers import TransientError, mark_failed
 from tars_settings.connection.transport import Transport
 from tars_settings.errors import BrokerError, LoginRefusedError
 from tars_settings.limits import MAX_PACKET_BYTES
+from tars_settings.progress import blocking_step
 from tars_settings.protocol.catchup import MAX_DURATION_S
 from tars_settings.protocol.crypto import FleetKey
 from tars_settings.protocol.events import (
@@ -168,6 +169,7 @@ class Client:
             self.send(Disconnected(reason))
             self.signal.wait(lambda: self._session is not session and not self._inbox, CONNECT_TIMEOUT_S)
 
+    @blocking_step("Reading from the broker")
     def catch_up(
         self, timeout_s: float, *topics: str, max_duration_s: float = MAX_DURATION_S, is_retried: bool = True
     ) -> float:

@@ -20,8 +20,10 @@ from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.mask import MASK
+from tars_settings.progress import blocking_step
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.query import Answer, Query, sign_query
+from tars_settings.text import list_names
 
 MAX_ASKED = 8
 """The maximum number of workers to query. In a larger fleet, the first ones serve as a sample."""
@@ -98,7 +100,9 @@ def _exchange(
         left = {worker.name for worker in observer.left_since(start_s)}
         return all(observer.answers[id_] or worker.name in left for id_, worker in asked.items())
 
-    observer.client.signal.wait(is_done, timeout_s)
+    names = list_names([worker.name for worker in asked.values()], 1)
+    with blocking_step(f"Waiting for a response from {names}"):
+        observer.client.signal.wait(is_done, timeout_s)
     with observer.client.signal.lock:
         answers = {worker: answer for id_, worker in asked.items() if (answer := observer.answers.pop(id_))}
         observer.unresponsive |= {id_: worker for id_, worker in asked.items() if worker not in answers}

@@ -113,7 +113,8 @@ class Person:
                     os.write(terminal, open_questions.pop(question).encode() + b"\n")
         os.close(terminal)
         process.wait(20)
-        return re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]|\r", "", shown.decode())
+        slow_steps = r"(\r[^\r\n]+ \(\w+s\) +\r)+\r +\r"  # They appear only on a busy machine.
+        return re.sub(rf"{slow_steps}|\x1b\[[0-9;?]*[a-zA-Z]|\r", "", shown.decode())
 
     def run(self, *arguments: object, stdin: str = "") -> Result:
         """Run a command, and return its output and its exit code, whatever that is."""

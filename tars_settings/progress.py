@@ -1,0 +1,32 @@
+"""Announcing steps that can block for long, so that a front end can show progress."""
+
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+
+Display = Callable[[str], AbstractContextManager[object]]
+"""Shows the description of a step for the duration of a block."""
+
+
+class _Current(threading.local):
+    display: Display | None = None
+
+
+_current = _Current()
+
+
+@contextmanager
+def use_display(display: Display | None) -> Iterator[None]:
+    """Show the steps that the calling thread runs inside the block."""
+    previous, _current.display = _current.display, display
+    try:
+        yield
+    finally:
+        _current.display = previous
+
+
+@contextmanager
+def blocking_step(description: str) -> Iterator[None]:
+    """Mark a block or a function as a step. Does nothing outside `use_display`."""
+    with _current.display(description) if _current.display else nullcontext():
+        yield

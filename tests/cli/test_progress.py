@@ -1,0 +1,66 @@
+"""Slow reads and queries show a status line, but only on a terminal."""
+
+import sys
+from io import StringIO
+
+import pytest
+
+from tars_settings.cli import app, output
+from tars_settings.cli.output import show_if_slow, warn
+from tests.fleet.test_queries import Join
+from tests.support.command_line import Person
+from tests.support.waiting import wait_until
+
+
+class Terminal(StringIO):
+    def isatty(self) -> bool:
+        return True
+
+    def lines(self) -> list[str]:
+        """Return what the screen shows after all carriage returns."""
+        lines = []
+        for line in self.getvalue().split("\n"):
+            shown = ""
+            for part in line.split("\r"):
+                shown = part + shown[len(part) :]
+            lines.append(shown.rstrip())
+        return lines
+
+
+def test_a_slow_step_shows_a_line_that_leaves_no_trace(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sys, "stderr", terminal := Terminal())
+    monkeypatch.setattr(output, "PROGRESS_INTERVAL_S", 0.01)
+    with show_if_slow("Reading from the broker"):
+        wait_until(lambda: terminal.getvalue().count("Reading from the broker (") > 1)
+    assert terminal.lines() == [""]
+
+
+def test_a_quick_step_shows_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sys, "stderr", terminal := Terminal())
+    monkeypatch.setattr(output, "PROGRESS_INTERVAL_S", 3600)
+    with show_if_slow("Reading from the broker"):
+        pass
+    assert terminal.getvalue() == ""
+
+
+def test_a_warning_replaces_the_status_line(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sys, "stderr", terminal := Terminal())
+    with output.progress() as show:
+        show("Reading from the broker")
+        warn("Oops")
+    assert terminal.lines() == ["Oops", ""]
+
+
+def test_commands_announce_their_steps_only_on_a_terminal(
+    ann: Person, join: Join, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    join("kitchen")
+    steps: list[str] = []
+    monkeypatch.setattr(app, "show_if_slow", lambda text: steps.append(text) or show_if_slow(text))
+    ann.type("push", "stt-worker", "vad_threshold=0.6")
+    assert steps == []
+    for name, value in ann.environment.items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.setattr(sys, "stderr", Terminal())
+    assert app.run(["push", "stt-worker", "vad_threshold=0.7"]) == 0
+    assert {"Reading from the broker", "Waiting for a response from stt-worker@kitchen"} <= set(steps)
