@@ -1,39 +1,51 @@
-"""Measure the table in docs/reference/performance.rst: `python -m benchmarks`. It takes about ten minutes."""
+"""Measure the table in docs/reference/performance.rst and write it to benchmarks/results.rst. Needs Linux."""
 
 import argparse
-import csv
 import os
-from functools import partial
+import shutil
+import sys
+import time
+from concurrent.futures import ProcessPoolExecutor
+from importlib import import_module
+from importlib.util import find_spec
 from multiprocessing import get_context
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
-from benchmarks.goals import MEASUREMENTS, measure
-from benchmarks.measuring import INSTALLED
-from benchmarks.peers import PEERS
+from benchmarks.report import format_report
 
-TABLE = Path(__file__).parent / "performance.csv"
+RESULTS = Path(__file__).parent / "results.rst"
+PARTS = ("latency", "network", "processes", "scale", "idle")
+PROGRAMS = ("etcd", "etcdctl", "mosquitto", "openssl")
+INSTALL = """Install the programs from Debian or conda-forge:
+    sudo apt install etcd-server etcd-client mosquitto openssl
+    micromamba create -p DIR -c conda-forge etcd mosquitto openssl  # then add DIR/bin and DIR/sbin to PATH
+`tox -e bench` installs the Python packages."""
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
-    parser.add_argument(
-        "--quick", action="store_true", help="measure a tenth of the rounds, and do not change the table"
-    )
-    is_quick = parser.parse_args().quick
-    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # The first round compiles all modules.
-    for name, peer in PEERS.items():
-        if name not in INSTALLED:
-            print(f"{name} is left out. To include it: {peer.install}")
-    table = [("Metric", "Goal", "Measured", "Details")]
-    # A new process for each, so that none of them inherits threads or memory from another.
-    with get_context("spawn").Pool(1, maxtasksperchild=1) as pool:
-        for rows in pool.imap(partial(measure, is_quick=is_quick), range(len(MEASUREMENTS))):
-            table += rows
-            for row in rows:
-                print(*row, sep="\n    ", flush=True)
-    if not is_quick:
-        with TABLE.open("w", newline="") as file:
-            csv.writer(file).writerows(table)
+    parser.add_argument("--quick", action="store_true", help="run one round with small fleets, and write no file")
+    parser.add_argument("--only", choices=PARTS, help="run one part, and write no file")
+    options = parser.parse_args()
+    os.environ["PATH"] += ":/usr/sbin"
+    missing = [name for name in PROGRAMS if not shutil.which(name)]
+    missing += [name for name in ("etcd_client", "pytest") if not find_spec(name)]
+    if missing:
+        sys.exit(f"error: not installed: {', '.join(missing)}\n{INSTALL}")
+
+    load, rows = os.getloadavg()[0], []
+    for part in [options.only] if options.only else PARTS:
+        start_s = time.monotonic()
+        # Each part forks workers, so it needs a process without the threads of an earlier part.
+        with TemporaryDirectory(prefix="benchmark-") as directory, ProcessPoolExecutor(1, get_context("spawn")) as pool:
+            rows += pool.submit(import_module(f"benchmarks.{part}").measure, Path(directory), options.quick).result()
+        print(f"{part}: {time.monotonic() - start_s:.0f} s", file=sys.stderr, flush=True)
+    report = format_report(rows, load)
+    print(report)
+    if not (options.quick or options.only):
+        RESULTS.write_text(report)
+        print("Wrote benchmarks/results.rst. To update the docs, run: python docs/write_reference.py")
 
 
 if __name__ == "__main__":

@@ -1,141 +1,120 @@
-"""What whole processes cost their host: starts, commands, memory, and a worker that waits."""
+"""The costs of whole processes: the `get` command, a worker's startup and memory, and reading a setting."""
 
-import os
 import subprocess
 import sys
 import time
+from collections.abc import Mapping
 from contextlib import closing
 from functools import partial
-from importlib.util import find_spec
-from itertools import count
 from pathlib import Path
-from resource import RUSAGE_CHILDREN, getrusage
+from timeit import timeit
 
-from benchmarks.measuring import Cost, Samples, Workers, measure_time, take_turns
-from benchmarks.systems import KEY, SERVICE, TarsSettings, keys
-from tars_settings import Fleet, join
-from tars_settings.protocol.peer import CATCH_UP_INTERVAL_S
+from pydantic_settings import BaseSettings
 
-_CLASS = """
-import os, time
-from pydantic import create_model
-from {} import {base}
-Model = create_model("Model", __base__={base}, {} **{{f"setting_{{n:04}}": (int, 0) for n in range(50)}})
+from benchmarks.report import Figures, Row, take_turns
+from benchmarks.systems import Etcd, TarsSettings
+from benchmarks.workload import COMMAND, KEY, KEYS, SERVICE, Workers, run, settings_class
+from tars_settings import Live
+
+_FIELDS = "".join(f"    {key}: int = 0\n" for key in KEYS)
+# Each worker prints the setting as soon as it can, and runs until its input is closed.
+OURS = f"""
+import sys
+from tars_settings import Settings, join
+class Model(Settings, service="{SERVICE}"):
+{_FIELDS}
+with join(Model) as live:
+    print(live.current.{KEY}, flush=True)
+    live.wait_until_ready()
+    sys.stdin.read()
 """
-PLAIN = _CLASS.format("pydantic_settings", "", base="BaseSettings")
-OURS = _CLASS.format("tars_settings", f"__cls_kwargs__={{'service': '{SERVICE}'}},", base="Settings")
-STARTS = {
-    "pydantic-settings": f"{PLAIN}print(Model().{KEY})",
-    "tars-settings": f"{OURS}print(Model().{KEY})",
-    "dynamic-config-py": f"""{PLAIN}
-from dynamic_config import DynamicConfig
-print(DynamicConfig(Model, key="settings").file(os.environ["FILE"]).init_and_current().{KEY})
-""",
-}
-_PRINT_MEMORY = """
-time.sleep(1)
-print(sum(int(line.split()[1]) for line in open("/proc/self/smaps_rollup") if line.startswith("Private_")))
+ETCD = f"""
+import asyncio, os, sys
+from etcd_client import Client
+from pydantic_settings import BaseSettings
+class Model(BaseSettings):
+{_FIELDS}
+async def main():
+    async with Client([f"http://127.0.0.1:{{sys.argv[1]}}"]).connect() as client:
+        pairs = await client.get_prefix(b"settings/")
+        settings = Model(**{{bytes(key)[9:].decode(): bytes(value) for key, value in pairs}})
+        print(settings.{KEY}, flush=True)
+        sys.stdin.read()
+        os._exit(0)
+asyncio.run(main())
 """
-WORKERS = {
-    "pydantic-settings and paho": f"""{PLAIN}
-from paho.mqtt.client import Client
-from paho.mqtt.enums import CallbackAPIVersion
-settings, client = Model(), Client(CallbackAPIVersion.VERSION2)
-client.connect("127.0.0.1", int(os.environ["PORT"]))
+BARE = f"""
+import sys
+from paho.mqtt.client import CallbackAPIVersion, Client
+from pydantic_settings import BaseSettings
+class Model(BaseSettings):
+{_FIELDS}
+settings, client = Model({KEY}=1), Client(CallbackAPIVersion.VERSION2)
+client.connect_async("127.0.0.1", int(sys.argv[1]))
 client.loop_start()
-{_PRINT_MEMORY}""",
-    "tars-settings": f"""{OURS}
-import tars_settings
-live = tars_settings.join(Model).start()
-live.wait_until_ready()
-{_PRINT_MEMORY}""",
-}
-COMMAND = str(Path(sys.executable).with_name("tars-settings"))
-TAB = {
-    "_TARS_SETTINGS_COMPLETE": "complete_bash",
-    "COMP_WORDS": f"tars-settings\npush\n{SERVICE}\n",
-    "COMP_CWORD": "3",
-}
-"""What bash sets when a person presses the Tab key after the name of the service."""
+print(settings.{KEY}, flush=True)
+sys.stdin.read()
+"""
+SETTLE_S = 0.3
+READS = 200_000
 
 
-def run(*arguments: str) -> Cost:
-    """Return the time of Python in a new process."""
-    command = partial(subprocess.run, [sys.executable, *arguments], check=True, stdout=subprocess.DEVNULL)
-    return measure_time(command, lambda: sum(getrusage(RUSAGE_CHILDREN)[:2]))
+def measure(directory: Path, is_quick: bool) -> list[Row]:
+    with closing(TarsSettings(directory)) as ours, closing(Etcd(directory)) as etcd:
+        with closing(Workers(ours, 1)):
+            ours.wait_for_workers(1)
+            laptop, endpoint = ours.environment("laptop"), f"--endpoints=127.0.0.1:{etcd.port}"
+            commands = {
+                "ours": partial(_run, [COMMAND, "get", SERVICE, KEY], laptop),
+                "etcd": partial(_run, ["etcdctl", endpoint, "get", f"settings/{KEY}"], etcd.environment),
+                "python": partial(_run, [sys.executable, "-c", "pass"], laptop),
+            }
+            get = take_turns(commands, 1 if is_quick else 15).values()
 
-
-def measure_starts(directory: Path, rounds: int) -> Samples:
-    """Return the time of whole processes that read 50 settings without a network."""
-    file = directory / "settings.toml"
-    with closing(TarsSettings(directory)) as system:
-        os.environ |= system.fleet.environment | {"FILE": str(file)}
-    file.write_text("[settings]\n" + "".join(f"{key} = 1\n" for key in keys(50)))
-    cases = {name: partial(run, "-c", code) for name, code in STARTS.items()}
-    if not find_spec("dynamic_config"):
-        del cases["dynamic-config-py"]
-    return take_turns(cases, rounds)
-
-
-def measure_answers(directory: Path, rounds: int) -> Samples:
-    """Return the time of `Fleet.push`, which waits for the answer of one worker."""
-    values = count(2)
-    with closing(TarsSettings(directory)) as system, closing(Workers(system, 1)) as worker:
-        worker.wait()
-        system.set_environment("laptop")
-        with Fleet() as fleet:
-            push = partial(measure_time, lambda: fleet.push(SERVICE, {KEY: next(values)}))
-            return take_turns({"tars-settings": push}, rounds)
-
-
-def measure_command(directory: Path, rounds: int, line: str) -> Samples:
-    """Return the time of a command as a person types it, and of Python without any program."""
-    values = count(2)
-    with closing(TarsSettings(directory)) as system, closing(Workers(system, 1)) as worker:
-        worker.wait()
-        system.set_environment("laptop")
-        if line == "TAB":
-            os.environ |= TAB
-        cases = {
-            "tars-settings": lambda: run(COMMAND, *line.replace("VALUE", str(next(values))).split()),
-            "bare interpreter startup": partial(run, "-c", "pass"),
+        host = ours.environment("pi")
+        run([sys.executable, "-c", OURS], host)  # Fills the local cache.
+        workers = {
+            "ours": partial(_start, OURS, 0, host),
+            "etcd": partial(_start, ETCD, etcd.port, etcd.environment),
+            "bare": partial(_start, BARE, ours.broker.port, host),
         }
-        return take_turns(cases, rounds)
+        starts = take_turns(workers, 1 if is_quick else 7).values()
 
-
-def measure_memory(directory: Path, rounds: int) -> Samples:
-    """Return the megabytes that belong to a worker process alone."""
-    with closing(TarsSettings(directory)) as system:
-        system.set_environment("pi-3")
-        os.environ["PORT"] = str(system.broker.port)
-
-        def measure(code: str) -> Cost:
-            return {"memory": int(subprocess.check_output([sys.executable, "-c", code])) / 1024}
-
-        return take_turns({name: partial(measure, code) for name, code in WORKERS.items()}, rounds)
-
-
-def measure_idle(directory: Path, idle_s: int) -> Samples:
-    """Return what a worker uses in each second without changes, and what it receives for a push."""
-    with closing(TarsSettings(directory)) as system:
-
-        def usage() -> Cost:
-            time.sleep(3)  # The broker updates its counters every second.
-            bytes_ = {name[18:]: int(text) for name, text in system.broker.retained("$SYS/broker/bytes/#").items()}
-            files = dict(line.split(": ") for line in Path("/proc/self/io").read_text().splitlines())
-            written = int(files["write_bytes"]) - int(files["cancelled_write_bytes"])
-            return {"processor": 100 * time.process_time(), "network": sum(bytes_.values()), "disk": written} | bytes_
-
-        system.set_environment("pi-3")
-        start = usage()
-        with join(system.model) as live:
+        with Live(ours.model, config=ours.fleet.operator("reader").config) as live:
             live.wait_until_ready()
-            ready = usage()
-            time.sleep(idle_s)
-            end = usage()
-            system.prepare(2)()
-            push = usage()
-    # Every ten minutes a worker reads everything again. That costs no more than to join, and changes no file.
-    again = {name: (ready[name] - start[name]) / CATCH_UP_INTERVAL_S for name in ("processor", "network")}
-    cost = {name: again.get(name, 0) + (end[name] - ready[name]) / idle_s for name in ("processor", "network", "disk")}
-    return {"tars-settings": [cost | {"push": push["sent"] - end["sent"]}]}
+            objects = {"ours": live, "plain": _Holder(settings_class(BaseSettings)())}
+            reads = take_turns({name: partial(_read, it) for name, it in objects.items()}, 1 if is_quick else 15)
+
+    baseline = "pydantic-settings and paho"
+    return [
+        Row("``tars-settings get``, wall time", "ms", *get, "``python -c pass``"),
+        Row("Worker startup with ``join``", "ms", *(figures[:1] for figures in starts), baseline),
+        Row("Worker memory", "MB", *(figures[1:] for figures in starts), baseline),
+        Row("Reading ``live.current.x``", "ns", reads["ours"], (), reads["plain"], "a pydantic attribute"),
+    ]
+
+
+class _Holder:
+    def __init__(self, settings: BaseSettings) -> None:
+        self.current = settings
+
+
+def _read(holder: object) -> Figures:
+    return [timeit(f"holder.current.{KEY}", globals={"holder": holder}, number=READS) / READS * 1e9]
+
+
+def _run(command: list[str], environment: Mapping[str, str]) -> Figures:
+    start_s = time.perf_counter()
+    run(command, environment)
+    return [(time.perf_counter() - start_s) * 1000]
+
+
+def _start(code: str, port: int, environment: Mapping[str, str]) -> Figures:
+    """Return the milliseconds until a new worker process prints the stored value, and its private megabytes."""
+    command, pipe, start_s = [sys.executable, "-c", code, str(port)], subprocess.PIPE, time.perf_counter()
+    with subprocess.Popen(command, env=environment, cwd=environment["HOME"], stdin=pipe, stdout=pipe) as worker:
+        value, startup_ms = worker.stdout.readline(), (time.perf_counter() - start_s) * 1000
+        assert value == b"1\n", f"the worker started with {value!r}"
+        time.sleep(SETTLE_S)
+        memory_kib = Path(f"/proc/{worker.pid}/smaps_rollup").read_text().partition("Private_Dirty:")[2].split()[0]
+    return startup_ms, int(memory_kib) * 1024 / 1e6

@@ -1,147 +1,254 @@
-"""This library, and the floor below it: plain MQTT, and a worker that does only what nobody can leave out."""
+"""The compared systems: tars-settings, etcd, and a bare MQTT worker as the floor."""
 
+import asyncio
+import json
 import os
 import signal
+import socket
+import subprocess
+import tempfile
+import time
 import zlib
-from collections.abc import Callable
-from itertools import count
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
-import msgspec
-from nacl.bindings import crypto_aead_chacha20poly1305_ietf_decrypt, crypto_sign_open
+import etcd_client
+from nacl.secret import Aead
+from nacl.signing import SigningKey
 from paho.mqtt.client import Client
 from paho.mqtt.enums import CallbackAPIVersion
-from pydantic import BaseModel, create_model
+from pydantic import BaseModel
 
-from tars_settings import Settings
-from tars_settings.live.live import Live
+from benchmarks.workload import KEY, KEYS, SERVICE, TIMEOUT_S, OnApplied, clean_environment, settings_class
+from tars_settings import Live, Settings
+from tars_settings.connection.runtime import Runtime
+from tars_settings.protocol.epochs import next_epoch
+from tars_settings.protocol.journal import Delta
+from tars_settings.protocol.journal_writer import sign_journal
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.store import JournalStore
-from tests.support.brokers import Mosquitto
-from tests.support.stored_fleets import StoredFleet
+from tests.support.brokers import Mosquitto, Scheme, free_port
+from tests.support.fleets import BrokerFleet
+from tests.support.processes import run_in_child
+from tests.support.waiting import wait_until
 
-SERVICE = "stt-worker"
-KEY = "setting_0007"
-"""The setting that changes."""
-PUSHES = 50
-
-M = TypeVar("M", bound=BaseModel)
-Seen = Callable[[int], None]
+TOPICS = Topics("system/config")
 
 
-def keys(size: int) -> list[str]:
-    """Return the names of so many settings."""
-    return [f"setting_{n:04}" for n in range(size)]
+class TarsSettings(ExitStack):
+    """A fleet with three operators on mosquitto. Each worker has its own state directory, as on separate hosts."""
 
+    def __init__(self, directory: Path, scheme: Scheme = "mqtt", broker_options: Iterable[str] = ()) -> None:
+        super().__init__()
+        self.directory = directory
+        self.model = settings_class(Settings, service=SERVICE)
+        self.broker = self.enter_context(Mosquitto(scheme, options=list(broker_options)))
+        self.fleet = BrokerFleet(self.broker, directory, writers=3)
+        self.seed(SERVICE, [{key: 1} for key in KEYS])
 
-def settings_class(base: type[M], size: int, **options: str) -> type[M]:
-    """Return a class with so many integers. *options* are class keywords."""
-    fields: dict[str, Any] = dict.fromkeys(keys(size), (int, 0))
-    return create_model("Settings", __base__=base, __cls_kwargs__=options, **fields)
+    def open_store(self, scope: str) -> JournalStore:
+        """Return a store for *scope* that holds only the trust document."""
+        store = JournalStore(self.fleet.key, TOPICS, [scope])
+        store.load(self.broker.retained(TOPICS.trust))
+        return store
 
-
-class PlainMqtt:
-    """One message from paho to paho. Nobody looks into it."""
-
-    def __init__(self, directory: Path, size: int = 50) -> None:
-        """Start a server, and set so many settings to 1."""
-        self.directory, self.size = directory, size
-        self.fleet = StoredFleet(directory / "stored")
-        for n in range(PUSHES):
-            self.fleet.push(SERVICE, dict.fromkeys(keys(size)[n::PUSHES], 1), reason=f"ticket {n * 7919 % 10_000}")
-        self.broker = Mosquitto(options=["set_tcp_nodelay true", "sys_interval 1"])
-        self.broker.start()
-        self._publisher: Client | None = None
-        for topic, payload in self.fleet.replica.load().items():
+    def seed(self, scope: str, pushes: Iterable[dict[str, Any]]) -> None:
+        """Store *pushes* in a new scope, signed by the operators in turn."""
+        store, messages = self.open_store(scope), {}
+        for n, values in enumerate(pushes):
+            writer = self.fleet.writers[n % len(self.fleet.writers)]
+            delta = Delta(next_epoch(store.journals(scope)), int(time.time()), "ann", f"ticket {n * 7919}", values)
+            topic = TOPICS.journal(scope, writer.key_id)
+            messages[topic] = store.cipher.encrypt(topic, sign_journal(store, scope, writer, [delta]).text)
+            store.add(topic, messages[topic])
+        for topic, payload in messages.items():
             self.broker.publish(topic, payload)
 
-    def prepare(self, value: int) -> Callable[[], object]:
-        """Return a function that changes one setting."""
-        self.fleet.push(SERVICE, {KEY: value}, reason="noisy kitchen")
-        topic, payload = self.journal
-        publisher = self._publisher = self._publisher or self._connect()
-        publisher.loop(0.001)  # Without a thread, paho reads the broker's last answer now.
-        return lambda: publisher.publish(topic, payload, qos=1, retain=True)
+    def environment(self, host: str, url: str = "") -> dict[str, str]:
+        """Return the environment of a host. The host `laptop` is an operator's. *url* is that of a proxy."""
+        variables = self.fleet.environment(host) | {"TARS_SETTINGS_BROKER": url or self.broker.url}
+        if host == "laptop":
+            variables["TARS_SETTINGS_WRITER_KEY"] = str(self.fleet.writers[0])
+        return clean_environment(self.directory, variables)
 
-    def follow(self, seen: Seen) -> None:
-        """Be a worker until the process is killed. Call *seen* with each value of that setting, once it can be used."""
-        client, read = self._connect(), self.reader()
-        client.on_message = lambda _client, _data, message: seen(read(message.payload))
-        client.subscribe(self.journal[0], qos=1)
-        client.loop_forever()
-
-    def reader(self) -> Callable[[bytes], int]:
-        """Return a function that finds the value of the setting in a message."""
-        values = count(1)
-        return lambda _: next(values)
-
-    def close(self) -> None:
-        """End the server."""
-        self.broker.kill()
-
-    @property
-    def journal(self) -> tuple[str, bytes]:
-        """The topic and the message with the settings. The topic of the trust document comes before it."""
-        return max(self.fleet.replica.load().items())
-
-    def _connect(self) -> Client:
-        client = Client(CallbackAPIVersion.VERSION2)
-        client.connect("127.0.0.1", self.broker.port)
-        while not client.is_connected():
-            client.loop(0.1)
-        return client
-
-
-class BareWorker(PlainMqtt):
-    """The same, then decrypt, decompress, verify, decode, merge and validate, with no library around it."""
-
-    def reader(self) -> Callable[[bytes], int]:
-        store = JournalStore(self.fleet.key, Topics("system/config"), [SERVICE])
-        store.load(self.fleet.replica.load())
-        writer, topic = store.trust.document.writers[0], self.journal[0].encode()
-        key = self.fleet.key.keys_for(SERVICE)[0]
-        signed = f"tars2 journal {self.fleet.key.fleet_id} {writer.id} ".encode()
-        model = settings_class(BaseModel, self.size)
-
-        def read(payload: bytes) -> int:
-            text = zlib.decompress(crypto_aead_chacha20poly1305_ietf_decrypt(payload[12:], topic, payload[:12], key))
-            line, body = msgspec.json.decode(text), text[text.index(b'"body":') + 7 : -1]
-            crypto_sign_open(bytes.fromhex(line["sigs"][writer.id]) + signed + body, bytes.fromhex(writer.key))
-            values: dict[str, Any] = {}
-            for delta in line["body"]["deltas"]:
-                values |= delta["set"]
-            return getattr(model(**values), KEY)
-
-        return read
-
-
-class TarsSettings(PlainMqtt):
-    """A worker as users run it."""
-
-    host = "pi-1"
-    """The computer of the workers, as far as they know. Those of one computer take turns to report."""
-
-    def __init__(self, directory: Path, size: int = 50) -> None:
-        super().__init__(directory, size)
-        self.model = settings_class(Settings, size, service=SERVICE)
-
-    def follow(self, seen: Seen) -> None:
+    def work(self, name: str, on_applied: OnApplied) -> None:
+        # `on_change` would add a thread switch that an application reading `current` does not wait for.
         class TimedLive(Live[Settings]):
             def __setattr__(self, name: str, value: Any) -> None:
                 super().__setattr__(name, value)
-                if name == "current":
-                    seen(getattr(value, KEY, 0))
+                if name == "current" and isinstance(value, Settings):
+                    on_applied(getattr(value, KEY))
 
-        self.set_environment(self.host)
+        os.environ |= self.environment(name)
+        tempfile.tempdir = str(self.directory)  # A killed worker leaves files there.
         with TimedLive(self.model):
             signal.pause()
 
-    def set_environment(self, instance: str) -> None:
-        """Let this process and its children join the fleet, and push."""
-        os.environ |= self.fleet.environment | {
-            "TARS_SETTINGS_BROKER": self.broker.url,
-            "TARS_SETTINGS_INSTANCE": instance,
-            "TARS_SETTINGS_STATE_DIR": str(self.directory / instance),
-            "TARS_SETTINGS_WRITER_KEY": str(self.fleet.writer),
-        }
+    def wait_for_workers(self, count: int) -> None:
+        """Block until operators see *count* ready workers."""
+        with self.fleet.operator("observer") as fleet:
+
+            def are_all_ready() -> bool:
+                fleet.refresh()
+                statuses = [worker.status for worker in fleet.workers(SERVICE)]
+                return sum(status.state == "ready" for status in statuses if status.schemas) == count
+
+            wait_until(are_all_ready, TIMEOUT_S)
+
+    def connect(self, workers: int) -> Callable[[int], None]:
+        self.wait_for_workers(workers)
+        fleet = self.enter_context(self.fleet.operator())
+
+        def push(value: int) -> None:
+            result = fleet.push(SERVICE, {KEY: value}, timeout_s=TIMEOUT_S)
+            assert len(result.applied) == workers, result
+
+        return push
+
+
+class Etcd(ExitStack):
+    """One key per setting on a single etcd node. Workers watch them, and acknowledge in a key of their own."""
+
+    def __init__(self, directory: Path) -> None:
+        super().__init__()
+        self.directory, self.port = directory, free_port()
+        self.environment = clean_environment(directory, {})
+        url = f"http://127.0.0.1:{self.port}"
+        command = ["etcd", "--listen-client-urls", url, "--advertise-client-urls", url]
+        command += ["--listen-peer-urls", f"http://127.0.0.1:{free_port()}"]
+        with (directory / "etcd.log").open("wb") as log:
+            server = subprocess.Popen(command, cwd=directory, env=self.environment, stdout=log, stderr=log)
+        self.enter_context(server)
+        self.callback(server.kill)
+        wait_until(lambda: self._is_listening() or server.poll() is not None, TIMEOUT_S)
+        assert server.poll() is None, (directory / "etcd.log").read_text()
+        run_in_child(lambda: asyncio.run(self._seed()))  # The client does not survive a fork.
+
+    def _is_listening(self) -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", self.port)) == 0
+
+    async def _open(self, port: int = 0) -> Any:
+        return await etcd_client.Client([f"http://127.0.0.1:{port or self.port}"]).connect().__aenter__()
+
+    async def _seed(self) -> None:
+        client = await self._open()
+        for key in KEYS:
+            await client.put(f"settings/{key}".encode(), b"1")
+
+    def read(self, prefix: str, port: int) -> None:
+        """Read the keys that start with *prefix*, on a new connection to *port*."""
+
+        async def read() -> None:
+            assert await (await self._open(port)).get_prefix(prefix.encode()), f"etcd has no key below {prefix}"
+
+        asyncio.run(read())
+
+    def work(self, name: str, on_applied: OnApplied) -> None:
+        model, values = settings_class(BaseModel), {}  # BaseSettings would read the environment for every change.
+
+        def save() -> None:
+            with (self.directory / f"{name}.new").open("w") as file:
+                json.dump(values, file)
+                file.flush()
+                os.fsync(file.fileno())
+            os.replace(file.name, self.directory / f"{name}.json")
+            directory = os.open(self.directory, os.O_RDONLY)
+            os.fsync(directory)
+            os.close(directory)
+
+        async def apply(client: Any, pairs: Iterable[tuple[Any, Any]]) -> None:
+            values.update({bytes(key).decode().removeprefix("settings/"): bytes(it).decode() for key, it in pairs})
+            on_applied(getattr(model(**values), KEY))
+            # A tars-settings worker also saves after a delay, and acknowledges without waiting for the disk.
+            asyncio.get_running_loop().call_later(Runtime().save_delay_s, save)
+            await client.put(f"acks/{name}".encode(), values[KEY].encode())
+
+        async def work() -> None:
+            client = await self._open()
+            events = await _watch(client, b"settings/")
+            await apply(client, await client.get_prefix(b"settings/"))
+            while event := await events.get():
+                await apply(client, [(event.key, event.value)])
+
+        asyncio.run(work())
+
+    def connect(self, workers: int, port: int = 0) -> Callable[[int], None]:
+        """See `System.connect`. *port* is that of a proxy."""
+        runner = self.enter_context(asyncio.Runner())
+        client = runner.run(self._open(port))
+        acks = runner.run(_watch(client, b"acks/"))
+
+        async def push(value: bytes) -> None:
+            await client.put(f"settings/{KEY}".encode(), value)
+            count = 0
+            while count < workers:
+                count += bytes((await acks.get()).value) == value
+
+        return lambda value: runner.get_loop().run_until_complete(asyncio.wait_for(push(b"%d" % value), TIMEOUT_S))
+
+
+_watches: list[asyncio.Task[None]] = []  # An event loop holds only weak references to its tasks.
+
+
+async def _watch(client: Any, prefix: bytes) -> asyncio.Queue[Any]:
+    """Return a queue of the changes below *prefix*, once etcd has confirmed the watch."""
+    events: asyncio.Queue[Any] = asyncio.Queue()
+    is_watching = etcd_client.CondVar()
+
+    async def forward() -> None:
+        async for event in client.watch_prefix(prefix, ready_event=is_watching):
+            events.put_nowait(event)
+
+    _watches.append(asyncio.create_task(forward()))
+    await is_watching.wait()
+    return events
+
+
+class Bare(ExitStack):
+    """The floor: one signed and encrypted MQTT message with all values. No history, pre-flight check or disk."""
+
+    def __init__(self, directory: Path) -> None:
+        super().__init__()
+        self._broker = self.enter_context(Mosquitto(options=["set_tcp_nodelay true"]))
+        self._signer, self._cipher = SigningKey.generate(), Aead(os.urandom(Aead.KEY_SIZE))
+        self._broker.publish("settings", self._seal(1))
+
+    def _seal(self, value: int) -> bytes:
+        content = json.dumps(dict.fromkeys(KEYS, 1) | {KEY: value}).encode()
+        return self._cipher.encrypt(zlib.compress(self._signer.sign(content)))
+
+    def _subscribe(self, topic: str, on_message: Callable[[Client, bytes], object]) -> Client:
+        client, granted = Client(CallbackAPIVersion.VERSION2), []
+        client.on_message = lambda _client, _data, message: on_message(client, message.payload)
+        client.on_subscribe = lambda *_: granted.append(True)
+        client.connect("127.0.0.1", self._broker.port, keepalive=600)
+        client.socket().setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        client.subscribe(topic, qos=1)
+        wait_until(lambda: client.loop() == 0 and granted)
+        return client
+
+    def work(self, name: str, on_applied: OnApplied) -> None:
+        model = settings_class(BaseModel)
+
+        def apply(client: Client, payload: bytes) -> None:
+            content = self._signer.verify_key.verify(zlib.decompress(self._cipher.decrypt(payload)))
+            on_applied(value := getattr(model.model_validate_json(content), KEY))
+            client.publish(f"acks/{name}", str(value), qos=1)
+
+        self._subscribe("settings", apply).loop_forever()
+
+    def connect(self, workers: int) -> Callable[[int], None]:
+        acks: list[int] = []
+        client = self._subscribe("acks/+", lambda _, payload: acks.append(int(payload)))
+
+        def push(value: int) -> None:
+            client.publish("settings", self._seal(value), qos=1, retain=True)
+            end_s = time.monotonic() + TIMEOUT_S
+            while acks.count(value) < workers:
+                assert time.monotonic() < end_s, "a bare worker did not acknowledge"
+                client.loop()
+
+        return push
