@@ -26,7 +26,7 @@ def measure(directory: Path, is_quick: bool) -> list[Row]:
         our_worker.wait(1)
         etcd_worker.wait(1)
         ours.wait_for_workers(1)
-        values = count(2)
+        values, rounds = count(2), 1 if is_quick else 3
 
         def command(*arguments: str) -> Figures:
             def call(port: int) -> None:
@@ -42,17 +42,17 @@ def measure(directory: Path, is_quick: bool) -> list[Row]:
             "etcd status": partial(_count, etcd.port, partial(etcd.read, "acks/")),
             "etcd push": lambda: _count(etcd.port, lambda port: etcd.connect(1, port)(next(values))),
         }
-        alone = take_turns(cases, 1 if is_quick else 3, warm_ups=0 if is_quick else 1)
+        alone = take_turns(cases, rounds, warm_ups=0 if is_quick else 1)
 
         for n in range(6):
             Crowd(ours, f"service-{n}", OTHER_WORKERS // 6)
-        crowded = take_turns({name: cases[name] for name in ("get", "push")}, 1, warm_ups=0)
+        crowded = take_turns({name: cases[name] for name in ("get", "push")}, rounds, warm_ups=0)
         ours.broker.forget(*(topic for topic in ours.broker.retained() if "/service-" in topic))
 
         for n in range(OTHER_SERVICES):
             for suffix in ("", *(f"@site-{site}" for site in range(9))):
                 ours.seed(f"service-{n}{suffix}", [dict.fromkeys(KEYS[:5], n)])
-        many_services = cases["get"]()
+        many_services = take_turns({"get": cases["get"]}, rounds, warm_ups=0)["get"]
 
     def pick(results: dict[str, Figures], index: int, *names: str) -> Figures:
         return [results[name][index] for name in names]

@@ -30,6 +30,7 @@ def measure(directory: Path, is_quick: bool) -> list[Row]:
             "status": lambda: command("workers", "status"),
             "push": lambda: command("applied", "push", SERVICE, f"{KEY}={next(values)}", f"--timeout={TIMEOUT_S}s"),
         }
+        run([COMMAND, "get", SERVICE, KEY], system.environment("laptop"))  # Fills the operator's cache.
         pid = fork(Crowd(system, SERVICE, size).acknowledge_pushes)
         try:
             cpu = take_turns(cases, 1, warm_ups=0)
