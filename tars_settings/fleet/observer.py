@@ -73,6 +73,8 @@ class Observer(ClientHandler):
         """Whether a report has arrived since that snapshot."""
         self._is_full = False
         self._new_scopes: set[str] = set()
+        self._found_scopes: set[str] = set()
+        """All scopes that the wildcard has discovered. The client's lock guards the set."""
         self.reply_key = ReplyKey()
         """The address and key for query responses to this process."""
         self.answers: dict[str, Answer | None] = {}
@@ -110,6 +112,14 @@ class Observer(ClientHandler):
         """The journals that this process currently holds."""
         with self.client.signal.lock:
             return self.client.peer.store
+
+    def may_miss_messages(self) -> bool:
+        """Return whether the last catch-up may have overtaken messages, on a broker without order across topics.
+
+        The signs are that no status has arrived, or that a discovered scope has no journal.
+        """
+        with self.client.signal.lock:
+            return not self._workers or not all(map(self.store.journals, self._found_scopes))
 
     def left_since(self, start_s: float) -> list[Worker]:
         """Return the workers of `departures`, each with its last status before it left."""
@@ -160,6 +170,8 @@ class Observer(ClientHandler):
         if journal := self._topics.parse_journal(topic):
             if content:  # An unauthorized client can publish to any topic.
                 self._new_scopes.add(journal.scope)
+                with self.client.signal.lock:
+                    self._found_scopes.add(journal.scope)
         elif topic.endswith(self.reply_key.address):
             answer = open_answer(content or b"", self.reply_key)
             if answer:

@@ -46,7 +46,6 @@ class Session:
         self.keys = Keys(self.observer, config, self.roster, self.require_fresh_server)
         self._guard = FreshnessGuard(runtime, topics, self._probe_scopes)
         self.observer.accept_server = self._guard.check
-        self.client.start(self.observer)
         try:
             self._synchronize(is_restore=bool(backup))
         except BaseException:
@@ -55,7 +54,9 @@ class Session:
 
     def _synchronize(self, *, is_restore: bool) -> None:
         probed = self._probe_scopes()
-        self.client.catch_up(TIMEOUT_S)  # Discovers the scopes, whose journals the publisher then reads.
+        with self.client.signal.lock:  # If the thread got ahead of the request, it would read everything twice.
+            self.client.start(self.observer)
+            self.client.catch_up(TIMEOUT_S)  # Restarts by itself to include the scopes that it discovers.
         if self._guard.unchecked and (granted := [scope for scope in self._probe_scopes() if scope not in probed]):
             self._probe(granted)  # A new host learns its grants only from the catch-up.
         self._guard.warn_if_unchecked()

@@ -108,8 +108,20 @@ class CatchUp:
             new.append(trust)
             yield from (Subscribe(tuple(new[i : i + TOPICS_PER_PACKET])) for i in range(0, len(new), TOPICS_PER_PACKET))
         elif self._has_trust_arrived and not (self._awaits_end_marker or self.has_read_everything):
-            self._awaits_end_marker, self._is_marker_stale = True, False
-            yield Subscribe((trust,))
+            if self._is_confirmed():
+                self.has_read_everything = True
+            else:
+                self._awaits_end_marker, self._is_marker_stale = True, False
+                yield Subscribe((trust,))
+
+    def _is_confirmed(self) -> bool:
+        """Return whether a partial pass has found every line that the peer holds, and so needs no end marker (R3).
+
+        The session was already subscribed to these topics, so their other messages have arrived as live messages.
+        """
+        if self.kind is not Pass.SOME or self._trust_copies_due:
+            return False
+        return not any(lacks_lines(self.store, t, self.retained_ids) for t in self._requested.difference(self.known))
 
     def on_subscribed(self, event: Subscribed, now_s: float) -> None:
         """Record a subscription's acknowledgement. The pass does not wait for denied topics."""

@@ -30,6 +30,8 @@ TIMEOUT_S = 10.0
 LATE_FACTOR = 10
 """How long to wait for a late retained message, as a multiple of the catch-up's duration."""
 MAX_LATE_S = 2.0
+MAX_UNKNOWN_LATE_S = 0.75
+"""The limit for a journal that may not exist at all. It counts from the end of the session's first read."""
 MAX_RECENT = 16
 NONCE_BYTES = 6
 
@@ -49,18 +51,20 @@ class Publisher:
 
         The set is saved to disk, because the command that notices the loss may not be the one that pushes.
         """
-        self._complete_s = math.inf
-        """The monotonic time by which all messages that were retained at startup have arrived."""
+        self._started_s = math.inf
+        """When the session's first read ended, on the monotonic clock."""
         self.recent: dict[tuple[str, int], PendingPush] = {}
         """This session's latest pushes by scope and revision. Another host can have used the same revision."""
 
     def start(self) -> None:
-        """Catch up with the broker, and immediately republish whatever it has lost.
+        """After the first catch-up, wait for late messages, and immediately republish whatever the broker has lost.
 
         A command would exit before its turn to repair (P1). Raises BrokerError or ConfigurationError.
         """
         self._check_fleet_key()
-        self._catch_up(self.is_stored)
+        if not self.is_stored() or self._observer.may_miss_messages():
+            self._client.signal.wait(self.is_stored, self._catch_up())
+        self._started_s = time.monotonic()
         store, peer = self._observer.store, self._client.peer
         lost = [topic for topic in store.journal_topics() if not peer.is_stored(topic)]
         for topic in lost:
@@ -134,22 +138,22 @@ class Publisher:
         store = self._observer.store
         topic = store.topics.journal(scope, writer_id)
         topics = [store.topics.journal(scope, writer) for writer in store.trust.writers]
-        is_new = time.monotonic() > self._complete_s and not store.lines(topic)
-        self._catch_up(
-            lambda: is_new or (self._observer.store.lines(topic) and self._client.peer.is_stored(topic)), topics
+        grace_s = self._catch_up(topics)
+        if not self._observer.store.lines(topic):
+            grace_s = max(0.0, self._started_s + min(grace_s, MAX_UNKNOWN_LATE_S) - time.monotonic())
+        self._client.signal.wait(
+            lambda: self._observer.store.lines(topic) and self._client.peer.is_stored(topic), grace_s
         )
         self._check_fleet_key()
         if denials := self._client.peer.denials(scope):
             raise BrokerError(f"nothing was pushed, because earlier pushes are unknown: {'; '.join(denials)}")
 
-    def _catch_up(self, has_arrived: Callable[[], object], topics: Iterable[str] = ()) -> None:
-        """Catch up on *topics* (default: all), then wait a grace period for *has_arrived* to become true.
+    def _catch_up(self, topics: Iterable[str] = ()) -> float:
+        """Catch up on *topics* (default: all), and return how many seconds to wait for a missing message.
 
         Some brokers do not order messages across topics, so a missing message may still be in flight.
         """
-        grace_s = min(MAX_LATE_S, LATE_FACTOR * self._client.catch_up(TIMEOUT_S, *topics))
-        self._complete_s = min(self._complete_s, time.monotonic() + grace_s)
-        self._client.signal.wait(has_arrived, grace_s)
+        return min(MAX_LATE_S, LATE_FACTOR * self._client.catch_up(TIMEOUT_S, *topics))
 
     def _check_fleet_key(self) -> None:
         """Raise ConfigurationError if the fleet uses a different key, and so could not decrypt this host's pushes."""
