@@ -18,6 +18,7 @@ from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker as Worker  # A released import path.
 from tars_settings.protocol.crypto import ReplyKey
 from tars_settings.protocol.events import Event, Publish, Received, Written
+from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.query import Answer, open_answer
 from tars_settings.protocol.status import hash_schema, parse_status
 from tars_settings.protocol.store import JournalStore
@@ -43,6 +44,24 @@ class Departure(Struct, frozen=True):
     """Whether the worker announced a clean exit. If so, its status covers every push that it received (H6)."""
 
 
+class Focus(Struct, frozen=True):
+    """The part of the fleet that a session reads: the service of *scope*, and `_all`. By default, the whole fleet."""
+
+    scope: str = ALL
+    discovers_scopes: bool = True
+    """Whether to look for scopes that this host has not cached.
+
+    That downloads the journals of all services, because no MQTT wildcard matches only `service@...`.
+    """
+
+    def includes(self, scope: str) -> bool:
+        """Return whether the session follows a scope once it knows of it."""
+        return ALL in (self.scope, scope) or service_of(scope) == service_of(self.scope)
+
+
+WHOLE_FLEET = Focus()
+
+
 class Recording:
     """The distinct payloads that arrive on one journal topic. The client's lock guards them."""
 
@@ -56,8 +75,9 @@ class Recording:
 class Observer(ClientHandler):
     """Receives what workers publish. That data is unsigned, so it is informational and never decides a value."""
 
-    def __init__(self, client: Client, history: LocalHistory) -> None:
+    def __init__(self, client: Client, history: LocalHistory, focus: Focus = WHOLE_FLEET) -> None:
         self.client = client
+        self.focus = focus
         self._history = history
         history.log.follow(client.peer.confirmed_store)
         self._cipher = client.peer.store.cipher
@@ -148,8 +168,10 @@ class Observer(ClientHandler):
 
         The peer then subscribes to each journal by its exact topic.
         """
-        topics = self._topics
-        return topics.status("+", "+"), topics.schema("+", "+"), topics.journal("+", "+")
+        topics, focus = self._topics, self.focus
+        service = "+" if focus.scope == ALL else service_of(focus.scope)
+        reports = topics.status(service, "+"), topics.schema(service, "+")
+        return (*reports, topics.journal("+", "+")) if focus.discovers_scopes else reports
 
     def optional_topics(self) -> Collection[str]:
         """Return the topic for query responses to this process."""
@@ -166,8 +188,11 @@ class Observer(ClientHandler):
 
     def receive(self, message: Received) -> None:
         """Record a query response, a status, a schema, or the existence of a scope."""
-        topic, content = message.topic, self._cipher.decrypt(message.topic, message.payload)
-        if journal := self._topics.parse_journal(topic):
+        topic, journal = message.topic, self._topics.parse_journal(message.topic)
+        if journal and not self.focus.includes(journal.scope):
+            return
+        content = self._cipher.decrypt(topic, message.payload)
+        if journal:
             if content:  # An unauthorized client can publish to any topic.
                 self._new_scopes.add(journal.scope)
                 with self.client.signal.lock:

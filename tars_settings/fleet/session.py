@@ -14,10 +14,10 @@ from tars_settings.fleet.history.archive import JournalArchive
 from tars_settings.fleet.history.journals import LocalHistory
 from tars_settings.fleet.history.roster import Roster
 from tars_settings.fleet.keys import Keys
-from tars_settings.fleet.observer import Observer
+from tars_settings.fleet.observer import WHOLE_FLEET, Focus, Observer
 from tars_settings.fleet.push.publisher import TIMEOUT_S, Publisher
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.protocol.names import Topics, is_scope, service_of
+from tars_settings.protocol.names import Topics, is_scope, scopes_above, service_of
 from tars_settings.protocol.trust import Writer
 from tars_settings.storage.replica import Replica
 
@@ -32,16 +32,19 @@ class Session:
     or ConfigurationError, and then leaves no connection behind.
     """
 
-    def __init__(self, config: CompleteConfig, backup: Sequence[bytes], runtime: Runtime) -> None:
+    def __init__(
+        self, config: CompleteConfig, backup: Sequence[bytes], runtime: Runtime, focus: Focus = WHOLE_FLEET
+    ) -> None:
         self.config = config
         address, topics, sync = BrokerAddress.parse(config.broker), Topics(config.prefix), runtime.sync_to_disk
         replica = Replica(config.fleet_dir / MESSAGES_FILE, sync=sync)
         self.roster = Roster(Replica(config.fleet_dir / "record.db", sync=sync), topics.trust)
         archive = JournalArchive(config.fleet_dir / "log", sync=sync)
         self._backup_problems = restore_lines(backup, config.fleet_key, topics, replica, archive) if backup else []
-        scopes = topics.scopes_in(replica.load())  # The broker may have lost these scopes.
+        cached = topics.scopes_in(replica.load())  # The broker may have lost these scopes.
+        scopes = {*filter(focus.includes, cached), *scopes_above(focus.scope)}
         self.client = Client(address, "operator", config.fleet_key, topics, scopes, replica, runtime)
-        self.observer = Observer(self.client, LocalHistory(archive, self.roster, replica))
+        self.observer = Observer(self.client, LocalHistory(archive, self.roster, replica), focus)
         self.publisher = Publisher(self.observer, config)
         self.keys = Keys(self.observer, config, self.roster, self.require_fresh_server)
         self._guard = FreshnessGuard(runtime, topics, self._probe_scopes)
@@ -65,10 +68,31 @@ class Session:
                 "no fleet on this broker matches your fleet key. Check the broker URL. "
                 "If the broker has lost its data, start a worker or import a backup"
             )
-        self.publisher.start()
+        self._discover_if_needed()
+        self._has_found_loss = self.publisher.start()
         self.roster.load(self.observer.store.cipher, self.keys.writers, self.snapshot().worker_scopes())
         if is_restore and not self.client.signal.wait(self.publisher.is_stored, TIMEOUT_S):
             raise BrokerError("the broker did not store the messages from the backup", "run `tars-settings doctor`")
+
+    @property
+    def needs_whole_fleet(self) -> bool:
+        """Whether the focus has turned out to be too narrow.
+
+        If its scope has no workers, the error suggests other names. If the broker has lost messages, other services
+        probably need a repair too.
+        """
+        focus = self.observer.focus
+        return focus != WHOLE_FLEET and (self._has_found_loss or not self.snapshot().workers(focus.scope))
+
+    def _discover_if_needed(self) -> None:
+        """Look for more scopes if an online worker uses a journal that this session has not read."""
+        focus, snapshot = self.observer.focus, self.snapshot()
+        if focus.discovers_scopes:
+            return
+        known = set(snapshot.pushes.store.journal_ids(snapshot.pushes.store.scopes))
+        if any(it.is_online and not known.issuperset(it.status.journals) for it in snapshot.workers(focus.scope)):
+            self.observer.focus = Focus(focus.scope)
+            self.client.catch_up(TIMEOUT_S)
 
     def require_fresh_server(self, *scopes: str) -> None:
         """Block until the server is proven fresh, or replaced by one that is. Call this before changing *scopes*.

@@ -16,7 +16,7 @@ from tars_settings.cli.options import (
 )
 from tars_settings.cli.output import Result, Table, format_time
 from tars_settings.cli.usage import UsageError
-from tars_settings.fleet.fleet import require_snapshot
+from tars_settings.fleet.fleet import focused, require_snapshot
 from tars_settings.fleet.history.log import PastPush
 from tars_settings.fleet.snapshot.masking import masked_history
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
@@ -49,7 +49,7 @@ def history(service: str, since: str, by: str, search: str, reveal: bool) -> Res
     def matches(push: PastPush) -> bool:
         return push.at >= since_s and by in ("", push.by, push.writer, *push.signers) and push.contains(search)
 
-    with tars_settings.Fleet() as fleet:
+    with focused(tars_settings.Fleet(), service) as fleet:
         snapshot = require_snapshot(fleet, service) if service else fleet.snapshot()
         problems = fleet.problems  # For example, an older push may have replaced a later one.
     scopes = [service] if service else snapshot.scopes()

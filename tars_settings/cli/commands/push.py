@@ -24,6 +24,7 @@ from tars_settings.cli.options import (
 from tars_settings.cli.output import UNCHANGED, Result, confirm, is_interactive, warn
 from tars_settings.cli.pushing import preflight, preview, push_and_wait, retrying_fleet
 from tars_settings.cli.usage import UsageError
+from tars_settings.fleet.fleet import focused
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.push.conflicts import check_expected
 from tars_settings.fleet.snapshot.diff import diff_values
@@ -91,7 +92,7 @@ def push(
     groups = _parse_groups(service, canary, has_bake_time=bake is not None)
     if groups and (for_s or expect_epoch is not None):
         raise UsageError("--canary cannot be combined with --for or --expect-revision")
-    with retrying_fleet(timeout_s) as fleet:
+    with focused(retrying_fleet(timeout_s), service) as fleet:
         parts = [split_change(change) for change in changes]
         if is_interactive() and not force:  # Reject unknown keys before prompting for their values.
             _check_prompted_keys(fleet, service, parts)
@@ -168,7 +169,7 @@ def unset(service: str, keys: Sequence[str], all_: bool, for_: str, reason: str,
     reject_values(service, keys)
     if bool(keys) == all_:
         raise UsageError("expected either KEY arguments or --all")
-    with tars_settings.Fleet() as fleet:
+    with focused(tars_settings.Fleet(), service) as fleet:
         snapshot = fleet.snapshot(service)
         current = [assignment.key for assignment in snapshot.assignments(service) if not assignment.is_unset]
         keys = current if all_ else list(snapshot.find_keys(service, keys).values())
@@ -200,7 +201,7 @@ def rollback(service: str, epoch: int | None, to: int | None, yes: bool) -> Iter
     """Roll back one push, or restore the values of an earlier revision."""
     if epoch is not None and to is not None:
         raise UsageError(f"{epoch} and --to {to} cannot be combined: pass only one")
-    with tars_settings.Fleet() as fleet:
+    with focused(tars_settings.Fleet(), service) as fleet:
         snapshot = fleet.snapshot(service)
         undo, last = snapshot.plan_rollback(service, epoch, to), snapshot.history(service)[0]
         is_repeated = epoch is None and to is None and last.is_rollback

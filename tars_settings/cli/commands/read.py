@@ -35,7 +35,7 @@ from tars_settings.cli.setting_text import (
 )
 from tars_settings.cli.usage import UsageError
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.fleet import ask_worker, require_snapshot
+from tars_settings.fleet.fleet import ask_worker, focused, require_snapshot
 from tars_settings.fleet.queries import format_source
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.notes import local_notes
@@ -64,7 +64,7 @@ from tars_settings.text import author, list_names, plural, to_text
 )
 def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bool, save: str) -> Result:
     """List the settings of a service, or all services, or save the values to a file."""
-    with tars_settings.Fleet() as fleet:
+    with focused(tars_settings.Fleet(), ALL if save else service) as fleet:
         snapshot = require_snapshot(fleet, service) if service else fleet.snapshot()
         if save:
             return _save(snapshot, service, terms, save, reveal=reveal)
@@ -162,7 +162,7 @@ def _select(keys: Sequence[str], values: Mapping[str, Any]) -> dict[str, Any]:
 @reveal_option
 def get(service: str, key: str, reveal: bool) -> Result:
     """Return one value or dict entry, or a table of the fields of a nested model."""
-    with tars_settings.Fleet() as fleet:
+    with focused(tars_settings.Fleet(), service, discovers_scopes=False) as fleet:
         (key,) = fleet.find_keys(service, [key]).values()
         snapshot = require_snapshot(fleet, service, key)
         keys = [other for other in snapshot.report(service_of(service)).settings if overlap(other, key)]
@@ -206,7 +206,7 @@ def _get_entry(snapshot: FleetSnapshot, scope: str, setting: Setting, key: str, 
 @reveal_option
 def explain(service: str, key: str, reveal: bool) -> Result:
     """Return the provenance of a value, from the journals or from a live worker."""
-    with tars_settings.Fleet() as fleet:
+    with focused(tars_settings.Fleet(), service) as fleet:
         keys = list(fleet.find_keys(service, [key] if key else []).values())
         snapshot = require_snapshot(fleet, service, *keys)
         in_use = ask_worker(fleet, service, keys)

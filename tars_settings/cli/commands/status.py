@@ -12,10 +12,10 @@ from tars_settings.cli.options import (
     service_argument,
 )
 from tars_settings.cli.output import Result, Table, format_time
-from tars_settings.fleet.fleet import require_snapshot
+from tars_settings.fleet.fleet import focused, require_snapshot
 from tars_settings.fleet.snapshot.advice import advise
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.protocol.names import service_of
+from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.status import is_frozen
 from tars_settings.text import list_names, plural
 
@@ -31,12 +31,10 @@ MAX_NAMES = 3
 @option("--prometheus", is_flag=True, help="Print metrics for Prometheus.")
 def status(service: str, forget: bool, prometheus: bool) -> Result:
     """Report worker health and temporary overrides. Exits with 1 if there is a problem."""
-    with tars_settings.Fleet() as fleet:
-        snapshot = require_snapshot(fleet, service)
-        if forget:
-            fleet.forget(worker for worker in snapshot.workers(service) if not worker.is_online)
-            snapshot = fleet.snapshot()
-        problems = list(fleet.problems)
+    focus = ALL if forget else service  # Forgetting also cleans up the schemas and the roster of all services.
+    snapshot, problems = _read(service, focus, forget=forget)
+    if focus != ALL and any(value.for_s for value in snapshot.assignments(ALL)):
+        snapshot, problems = _read(service, ALL)  # These values are listed, and any service may declare them secret.
     if prometheus:
         return format_metrics(snapshot, service, problems)
     workers, temporary = _describe_workers(snapshot, service), describe_temporary_values(snapshot, service)
@@ -62,6 +60,16 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
         problems,
         exit_code=0 if is_ok else 1,
     )
+
+
+def _read(service: str, focus: str, *, forget: bool = False) -> tuple[FleetSnapshot, list[str]]:
+    """Return a snapshot of the part of the fleet around *focus*, and the problems of that part."""
+    with focused(tars_settings.Fleet(), focus) as fleet:
+        snapshot = require_snapshot(fleet, service)
+        if forget:
+            fleet.forget(worker for worker in snapshot.workers(service) if not worker.is_online)
+            snapshot = fleet.snapshot()
+        return snapshot, list(fleet.problems)
 
 
 def _list_advice(snapshot: FleetSnapshot, service: str) -> list[str]:

@@ -1,0 +1,143 @@
+"""The round trips and bytes of commands, and what must stay correct when a command reads only one service."""
+
+from collections.abc import Callable, Iterator
+from copy import copy
+from pathlib import Path
+from typing import Any
+
+import pytest
+from pydantic import SecretStr
+
+from tars_settings import Settings
+from tars_settings.mask import MASK
+from tars_settings.protocol.crypto import Cipher, FleetKey
+from tars_settings.protocol.status import Status, encode_status
+from tests.support.brokers import Mosquitto
+from tests.support.command_line import TOPICS, Person, TtsSettings
+from tests.support.counting_proxy import Traffic, count_traffic
+from tests.support.limited_broker import limit
+from tests.support.waiting import wait_until
+
+Join = Callable[..., Any]
+Measure = Callable[..., Traffic]
+
+
+class DoorSettings(Settings, service="door"):
+    voice: SecretStr = SecretStr("")
+
+
+@pytest.fixture
+def ben(ann: Person, tmp_path: Path) -> Person:
+    """A reader on another host, with an empty cache."""
+    return Person("ben", tmp_path, ann.fleet)
+
+
+@pytest.fixture
+def measure(ann: Person, broker: Mosquitto, join: Join) -> Iterator[Measure]:
+    """Runs a command of Ann's through the proxy. The fleet has one worker, in the group berlin."""
+    join("kitchen", TARS_SETTINGS_GROUPS="berlin")
+    ann.type("push", "stt-worker", "silence_s=2")
+    with count_traffic(broker.port) as traffic:
+        far = copy(ann)
+        far.environment = ann.environment | ann.fleet | {"TARS_SETTINGS_BROKER": f"mqtt://127.0.0.1:{traffic.port}"}
+
+        def measure(*arguments: str) -> Traffic:
+            traffic.reset()
+            far.type(*arguments)
+            return copy(traffic)
+
+        yield measure
+
+
+@pytest.mark.parametrize(
+    ("command", "round_trips"),
+    [
+        ("get stt-worker silence_s", 4),
+        ("get stt-worker vad_threshold", 4),
+        ("status", 4),
+        ("status stt-worker", 4),
+        ("push stt-worker silence_s={}", 7),
+        ("push stt-worker@berlin silence_s={}", 7),
+    ],
+)
+def test_round_trips_of(command: str, round_trips: int, measure: Measure) -> None:
+    # A process that stalls between two requests makes the proxy count one too many, so it gets more attempts.
+    assert any(measure(*command.format(value).split()).round_trips <= round_trips for value in range(3, 7))
+
+
+def test_workers_of_other_services_cost_no_bytes(ann: Person, broker: Mosquitto, measure: Measure) -> None:
+    def size(command: str, value: int) -> int:
+        return measure(*command.format(value).split()).size
+
+    commands = "get stt-worker silence_s", "push stt-worker silence_s={}"
+    before = {command: size(command, 3) for command in commands}
+    cipher = Cipher(FleetKey.parse(ann.fleet["TARS_SETTINGS_FLEET_KEY"]), TOPICS)
+    for topic in (TOPICS.status("door", f"w{number}") for number in range(40)):
+        broker.publish(topic, cipher.encrypt(topic, encode_status(Status("ready"))))
+    for command in commands:  # A push is repeated if a busy worker acknowledges late.
+        assert any(size(command, value) <= 1.1 * before[command] for value in range(4, 7))
+
+
+def test_values_of_other_services_cost_get_no_bytes_and_push_no_subscriptions(ann: Person, measure: Measure) -> None:
+    before = measure("get", "stt-worker", "silence_s").size
+    for number in range(3):
+        ann.type("push", f"door-{number}", "volume=1", "--force")
+    assert measure("get", "stt-worker", "silence_s").size <= 1.1 * before
+    assert not any(b"door" in request for request in measure("push", "stt-worker", "silence_s=3").requests)
+
+
+def test_get_on_a_new_host_finds_the_group_that_overrides_a_default(ann: Person, ben: Person, join: Join) -> None:
+    join("kitchen", TARS_SETTINGS_GROUPS="berlin")
+    ann.type("push", "stt-worker@berlin", "silence_s=2")
+    assert "The default is overridden for stt-worker@berlin." in ben.type("get", "stt-worker", "silence_s")
+
+
+def test_a_new_host_gets_the_value_although_the_broker_keeps_no_order(
+    ann: Person, ben: Person, broker: Mosquitto, join: Join
+) -> None:
+    join("kitchen")
+    ann.type("push", "stt-worker", "silence_s=2")
+    with limit(broker.port, delay_s=0.3, late_s=0.75) as port:
+        ben.environment["TARS_SETTINGS_BROKER"] = f"mqtt://127.0.0.1:{port}"
+        assert ben.read("get", "stt-worker", "silence_s") == 2
+
+
+def test_a_value_in_all_stays_masked_if_only_another_service_declares_it_secret(
+    ann: Person, ben: Person, join: Join
+) -> None:
+    join("kitchen", TtsSettings)
+    ann.type("push", "_all", "voice=hunter2", "--for", "1h")  # Nothing signs it as secret yet.
+    join("front", DoorSettings)
+    assert [value["value"] for value in ben.read("status", "tts-worker")["temporary_values"]] == [MASK]
+    ann.type("push", "_all", "voice=hunter3")
+    assert ben.read("get", "tts-worker", "voice") == MASK
+
+
+def test_a_command_about_one_service_loses_no_history_of_another(ann: Person, ben: Person, join: Join) -> None:
+    join("kitchen")
+    join("hall", TtsSettings)
+    for number in range(12):  # More than the broker retains.
+        ann.type("push", "tts-worker", f"voice=v{number}")
+        if number == 5:
+            ben.type("status")
+    ben.type("get", "stt-worker", "silence_s")
+    ben.type("status", "stt-worker")
+    assert len(ben.read("history", "tts-worker")) == 12
+
+
+def test_a_command_about_one_service_restores_all_that_the_broker_has_lost(
+    ann: Person, broker: Mosquitto, join: Join
+) -> None:
+    join("kitchen")
+    for scope in ("stt-worker@gone", "door"):
+        ann.type("push", scope, "silence_s=2", "--force")
+    lost = [topic for topic in broker.retained() if TOPICS.parse_journal(topic)]
+    for topic in lost:
+        broker.publish(topic, b"")
+    ann.type("get", "stt-worker", "silence_s")
+    wait_until(lambda: broker.retained().keys() >= set(lost))
+
+
+def test_a_misspelled_service_gets_a_suggestion(ben: Person, join: Join) -> None:
+    join("kitchen")
+    assert "Did you mean stt-worker?" in ben.run("get", "stt-wroker", "silence_s").output
