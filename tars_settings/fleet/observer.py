@@ -17,7 +17,7 @@ from tars_settings.fleet.snapshot.index import WorkerIndex
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker as Worker  # A released import path.
 from tars_settings.protocol.crypto import ReplyKey
-from tars_settings.protocol.events import Event, Publish, Received, Written
+from tars_settings.protocol.events import Event, Publish, Received, ScopesAdded, Written
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.query import Answer, open_answer
 from tars_settings.protocol.status import hash_schema, parse_status
@@ -94,7 +94,7 @@ class Observer(ClientHandler):
         self._is_full = False
         self._new_scopes: set[str] = set()
         self._found_scopes: set[str] = set()
-        """All scopes that the wildcard has discovered. The client's lock guards the set."""
+        """All scopes that the wildcard has discovered. The client's lock guards both sets."""
         self.reply_key = ReplyKey()
         """The address and key for query responses to this process."""
         self.answers: dict[str, Answer | None] = {}
@@ -139,7 +139,15 @@ class Observer(ClientHandler):
         The signs are that no status has arrived, or that a discovered scope has no journal.
         """
         with self.client.signal.lock:
-            return not self._workers or not all(map(self.store.journals, self._found_scopes))
+            scopes = filter(self.focus.includes, self._found_scopes)
+            return not self._workers or not all(map(self.store.journals, scopes))
+
+    def widen(self, focus: Focus, cached_scopes: Iterable[str]) -> None:
+        """Follow a larger part of the fleet. It is complete after the next catch-up."""
+        with self.client.signal.lock:
+            self.focus = focus
+            # `pending_messages` adds them after the new wildcards. An earlier catch-up could end before their messages.
+            self._new_scopes |= set(filter(focus.includes, self._found_scopes.union(cached_scopes))) - self.store.scopes
 
     def left_since(self, start_s: float) -> list[Worker]:
         """Return the workers of `departures`, each with its last status before it left."""
@@ -178,7 +186,9 @@ class Observer(ClientHandler):
         return (self._topics.answer("+", self.reply_key.address),)
 
     def observe(self, event: Event) -> None:
-        """Add an event to the recordings of its topic."""
+        """Add an event to the recordings of its topic, and let the archive see the cached journals of new scopes."""
+        if isinstance(event, ScopesAdded):  # The catch-up may replace them with journals that lack their pushes.
+            self.update_settings()
         if isinstance(event, Received | Written):
             for recording in (it for it in self.recordings if it.topic == event.topic):
                 if isinstance(event, Written):
@@ -188,15 +198,13 @@ class Observer(ClientHandler):
 
     def receive(self, message: Received) -> None:
         """Record a query response, a status, a schema, or the existence of a scope."""
-        topic, journal = message.topic, self._topics.parse_journal(message.topic)
-        if journal and not self.focus.includes(journal.scope):
-            return
-        content = self._cipher.decrypt(topic, message.payload)
-        if journal:
+        topic, content = message.topic, self._cipher.decrypt(message.topic, message.payload)
+        if journal := self._topics.parse_journal(topic):
             if content:  # An unauthorized client can publish to any topic.
-                self._new_scopes.add(journal.scope)
                 with self.client.signal.lock:
                     self._found_scopes.add(journal.scope)
+                    if self.focus.includes(journal.scope):
+                        self._new_scopes.add(journal.scope)
         elif topic.endswith(self.reply_key.address):
             answer = open_answer(content or b"", self.reply_key)
             if answer:
@@ -253,9 +261,10 @@ class Observer(ClientHandler):
 
     def pending_messages(self) -> Iterable[Publish]:
         """Subscribe to newly discovered scopes. An operator has no messages of its own to announce."""
-        if self._new_scopes:
-            self.client.add_scopes(self._new_scopes)
-            self._new_scopes = set()
+        with self.client.signal.lock:
+            scopes, self._new_scopes = self._new_scopes, set()
+        if scopes:
+            self.client.add_scopes(scopes)
         return ()
 
 

@@ -41,8 +41,8 @@ class Session:
         self.roster = Roster(Replica(config.fleet_dir / "record.db", sync=sync), topics.trust)
         archive = JournalArchive(config.fleet_dir / "log", sync=sync)
         self._backup_problems = restore_lines(backup, config.fleet_key, topics, replica, archive) if backup else []
-        cached = topics.scopes_in(replica.load())  # The broker may have lost these scopes.
-        scopes = {*filter(focus.includes, cached), *scopes_above(focus.scope)}
+        self._cached_scopes = topics.scopes_in(replica.load())  # The broker may have lost these scopes.
+        scopes = {*filter(focus.includes, self._cached_scopes), *scopes_above(focus.scope)}
         self.client = Client(address, "operator", config.fleet_key, topics, scopes, replica, runtime)
         self.observer = Observer(self.client, LocalHistory(archive, self.roster, replica), focus)
         self.publisher = Publisher(self.observer, config)
@@ -68,30 +68,28 @@ class Session:
                 "no fleet on this broker matches your fleet key. Check the broker URL. "
                 "If the broker has lost its data, start a worker or import a backup"
             )
-        self._discover_if_needed()
-        self._has_found_loss = self.publisher.start()
+        self._widen_if_needed()
+        self.publisher.start()
         self.roster.load(self.observer.store.cipher, self.keys.writers, self.snapshot().worker_scopes())
         if is_restore and not self.client.signal.wait(self.publisher.is_stored, TIMEOUT_S):
             raise BrokerError("the broker did not store the messages from the backup", "run `tars-settings doctor`")
 
-    @property
-    def needs_whole_fleet(self) -> bool:
-        """Whether the focus has turned out to be too narrow.
-
-        If its scope has no workers, the error suggests other names. If the broker has lost messages, other services
-        probably need a repair too.
-        """
-        focus = self.observer.focus
-        return focus != WHOLE_FLEET and (self._has_found_loss or not self.snapshot().workers(focus.scope))
-
-    def _discover_if_needed(self) -> None:
-        """Look for more scopes if an online worker uses a journal that this session has not read."""
+    def _widen_if_needed(self) -> None:
+        """Read more of the fleet if the focus has turned out to be too narrow."""
         focus, snapshot = self.observer.focus, self.snapshot()
-        if focus.discovers_scopes:
+        if focus == WHOLE_FLEET:
             return
-        known = set(snapshot.pushes.store.journal_ids(snapshot.pushes.store.scopes))
-        if any(it.is_online and not known.issuperset(it.status.journals) for it in snapshot.workers(focus.scope)):
-            self.observer.focus = Focus(focus.scope)
+        store, workers = snapshot.pushes.store, snapshot.workers(focus.scope)
+        known = set(store.journal_ids(store.scopes))
+        # Without workers, an error suggests other names. After a loss, other services probably need a repair too.
+        if not workers or not self.publisher.is_stored() or self.client.peer.repaired_topics:
+            wider = WHOLE_FLEET
+        elif focus.discovers_scopes or all(known.issuperset(it.status.journals) for it in workers if it.is_online):
+            return
+        else:
+            wider = Focus(focus.scope)
+        with self.client.signal.lock:
+            self.observer.widen(wider, self._cached_scopes)
             self.client.catch_up(TIMEOUT_S)
 
     def require_fresh_server(self, *scopes: str) -> None:

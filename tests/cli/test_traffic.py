@@ -113,15 +113,17 @@ def test_a_value_in_all_stays_masked_if_only_another_service_declares_it_secret(
     assert ben.read("get", "tts-worker", "voice") == MASK
 
 
-def test_a_command_about_one_service_loses_no_history_of_another(ann: Person, ben: Person, join: Join) -> None:
+@pytest.mark.parametrize("service", ["stt-worker", "unknown"])  # The second one makes it read the whole fleet.
+def test_a_command_about_one_service_loses_no_history_of_another(
+    service: str, ann: Person, ben: Person, join: Join
+) -> None:
     join("kitchen")
     join("hall", TtsSettings)
     for number in range(12):  # More than the broker retains.
         ann.type("push", "tts-worker", f"voice=v{number}")
         if number == 5:
             ben.type("status")
-    ben.type("get", "stt-worker", "silence_s")
-    ben.type("status", "stt-worker")
+    ben.run("get", service, "silence_s")
     assert len(ben.read("history", "tts-worker")) == 12
 
 
@@ -138,6 +140,11 @@ def test_a_command_about_one_service_restores_all_that_the_broker_has_lost(
     wait_until(lambda: broker.retained().keys() >= set(lost))
 
 
-def test_a_misspelled_service_gets_a_suggestion(ben: Person, join: Join) -> None:
+@pytest.mark.parametrize("command", ["get", "explain"])
+@pytest.mark.parametrize(("typo", "service"), [("stt-wroker", "stt-worker"), ("doorbel", "doorbell")])
+def test_a_misspelled_service_gets_a_suggestion(
+    command: str, typo: str, service: str, ann: Person, ben: Person, join: Join
+) -> None:
     join("kitchen")
-    assert "Did you mean stt-worker?" in ben.run("get", "stt-wroker", "silence_s").output
+    ann.type("push", "doorbell", "volume=1", "--force")
+    assert f"Did you mean {service}?" in ben.run(command, typo, "silence_s").output

@@ -271,7 +271,9 @@ def test_of_two_hosts_that_push_one_setting_with_one_key_the_loser_learns_which_
     def write_and_read_both(client: Client, *arguments: Any) -> None:
         write(client, *arguments)
         client.catch_up(10)  # The broker has this journal,
-        both_have_written.wait(10)
+        with suppress(threading.BrokenBarrierError):
+            both_have_written.wait(10)
+            both_have_written.abort()  # Only one of the hosts may have to publish again.
         client.catch_up(10)  # and here is that of the other host.
 
     with fleet.operator("one") as one, fleet.operator("two") as two, ThreadPoolExecutor() as pool:
