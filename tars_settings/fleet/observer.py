@@ -17,7 +17,8 @@ from tars_settings.fleet.snapshot.index import WorkerIndex
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker as Worker  # A released import path.
 from tars_settings.protocol.crypto import ReplyKey
-from tars_settings.protocol.events import Event, Publish, Received, Written
+from tars_settings.protocol.events import Event, Publish, Received, ScopesAdded, Written
+from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.query import Answer, open_answer
 from tars_settings.protocol.status import hash_schema, parse_status
 from tars_settings.protocol.store import JournalStore
@@ -43,6 +44,24 @@ class Departure(Struct, frozen=True):
     """Whether the worker announced a clean exit. If so, its status covers every push that it received (H6)."""
 
 
+class Focus(Struct, frozen=True):
+    """The part of the fleet that a session reads: the service of *scope*, and `_all`. By default, the whole fleet."""
+
+    scope: str = ALL
+    discovers_scopes: bool = True
+    """Whether to look for scopes that this host has not cached.
+
+    That downloads the journals of all services, because no MQTT wildcard matches only `service@...`.
+    """
+
+    def includes(self, scope: str) -> bool:
+        """Return whether the session follows a scope once it knows of it."""
+        return ALL in (self.scope, scope) or service_of(scope) == service_of(self.scope)
+
+
+WHOLE_FLEET = Focus()
+
+
 class Recording:
     """The distinct payloads that arrive on one journal topic. The client's lock guards them."""
 
@@ -56,8 +75,9 @@ class Recording:
 class Observer(ClientHandler):
     """Receives what workers publish. That data is unsigned, so it is informational and never decides a value."""
 
-    def __init__(self, client: Client, history: LocalHistory) -> None:
+    def __init__(self, client: Client, history: LocalHistory, focus: Focus = WHOLE_FLEET) -> None:
         self.client = client
+        self.focus = focus
         self._history = history
         history.log.follow(client.peer.confirmed_store)
         self._cipher = client.peer.store.cipher
@@ -75,6 +95,8 @@ class Observer(ClientHandler):
         """How many statuses and schemas have arrived."""
         self._is_full = False
         self._new_scopes: set[str] = set()
+        self._found_scopes: set[str] = set()
+        """All scopes that the wildcard has discovered. The client's lock guards both sets."""
         self.reply_key = ReplyKey()
         """The address and key for query responses to this process."""
         self.answers: dict[str, Answer | None] = {}
@@ -113,6 +135,22 @@ class Observer(ClientHandler):
         with self.client.signal.lock:
             return self.client.peer.store
 
+    def may_miss_messages(self) -> bool:
+        """Return whether the last catch-up may have overtaken messages, on a broker without order across topics.
+
+        The signs are that no status has arrived, or that a discovered scope has no journal.
+        """
+        with self.client.signal.lock:
+            scopes = filter(self.focus.includes, self._found_scopes)
+            return not self._workers or not all(map(self.store.journals, scopes))
+
+    def widen(self, focus: Focus, cached_scopes: Iterable[str]) -> None:
+        """Follow a larger part of the fleet. It is complete after the next catch-up."""
+        with self.client.signal.lock:
+            self.focus = focus
+            # `pending_messages` adds them after the new wildcards. An earlier catch-up could end before their messages.
+            self._new_scopes |= set(filter(focus.includes, self._found_scopes.union(cached_scopes))) - self.store.scopes
+
     def left_since(self, start_s: float) -> list[Worker]:
         """Return the workers of `departures`, each with its last status before it left."""
         return [departure.worker for departure in self.departures(start_s)]
@@ -140,15 +178,19 @@ class Observer(ClientHandler):
 
         The peer then subscribes to each journal by its exact topic.
         """
-        topics = self._topics
-        return topics.status("+", "+"), topics.schema("+", "+"), topics.journal("+", "+")
+        topics, focus = self._topics, self.focus
+        service = "+" if focus.scope == ALL else service_of(focus.scope)
+        reports = topics.status(service, "+"), topics.schema(service, "+")
+        return (*reports, topics.journal("+", "+")) if focus.discovers_scopes else reports
 
     def optional_topics(self) -> Collection[str]:
         """Return the topic for query responses to this process."""
         return (self._topics.answer("+", self.reply_key.address),)
 
     def observe(self, event: Event) -> None:
-        """Add an event to the recordings of its topic."""
+        """Add an event to the recordings of its topic, and let the archive see the cached journals of new scopes."""
+        if isinstance(event, ScopesAdded):  # The catch-up may replace them with journals that lack their pushes.
+            self.update_settings()
         if isinstance(event, Received | Written):
             for recording in (it for it in self.recordings if it.topic == event.topic):
                 if isinstance(event, Written):
@@ -161,7 +203,10 @@ class Observer(ClientHandler):
         topic, content = message.topic, self._cipher.decrypt(message.topic, message.payload)
         if journal := self._topics.parse_journal(topic):
             if content:  # An unauthorized client can publish to any topic.
-                self._new_scopes.add(journal.scope)
+                with self.client.signal.lock:
+                    self._found_scopes.add(journal.scope)
+                    if self.focus.includes(journal.scope):
+                        self._new_scopes.add(journal.scope)
         elif topic.endswith(self.reply_key.address):
             answer = open_answer(content or b"", self.reply_key)
             if answer:
@@ -219,9 +264,10 @@ class Observer(ClientHandler):
 
     def pending_messages(self) -> Iterable[Publish]:
         """Subscribe to newly discovered scopes. An operator has no messages of its own to announce."""
-        if self._new_scopes:
-            self.client.add_scopes(self._new_scopes)
-            self._new_scopes = set()
+        with self.client.signal.lock:
+            scopes, self._new_scopes = self._new_scopes, set()
+        if scopes:
+            self.client.add_scopes(scopes)
         return ()
 
 

@@ -14,10 +14,10 @@ from tars_settings.fleet.history.archive import JournalArchive
 from tars_settings.fleet.history.journals import LocalHistory
 from tars_settings.fleet.history.roster import Roster
 from tars_settings.fleet.keys import Keys
-from tars_settings.fleet.observer import Observer
+from tars_settings.fleet.observer import WHOLE_FLEET, Focus, Observer
 from tars_settings.fleet.push.publisher import TIMEOUT_S, Publisher
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.protocol.names import Topics, is_scope, service_of
+from tars_settings.protocol.names import Topics, is_scope, scopes_above, service_of
 from tars_settings.protocol.trust import Writer
 from tars_settings.storage.replica import Replica
 
@@ -32,21 +32,23 @@ class Session:
     or ConfigurationError, and then leaves no connection behind.
     """
 
-    def __init__(self, config: CompleteConfig, backup: Sequence[bytes], runtime: Runtime) -> None:
+    def __init__(
+        self, config: CompleteConfig, backup: Sequence[bytes], runtime: Runtime, focus: Focus = WHOLE_FLEET
+    ) -> None:
         self.config = config
         address, topics, sync = BrokerAddress.parse(config.broker), Topics(config.prefix), runtime.sync_to_disk
         replica = Replica(config.fleet_dir / MESSAGES_FILE, sync=sync)
         self.roster = Roster(Replica(config.fleet_dir / "record.db", sync=sync), topics.trust)
         archive = JournalArchive(config.fleet_dir / "log", sync=sync)
         self._backup_problems = restore_lines(backup, config.fleet_key, topics, replica, archive) if backup else []
-        scopes = topics.scopes_in(replica.load())  # The broker may have lost these scopes.
+        self._cached_scopes = topics.scopes_in(replica.load())  # The broker may have lost these scopes.
+        scopes = {*filter(focus.includes, self._cached_scopes), *scopes_above(focus.scope)}
         self.client = Client(address, "operator", config.fleet_key, topics, scopes, replica, runtime)
-        self.observer = Observer(self.client, LocalHistory(archive, self.roster, replica))
+        self.observer = Observer(self.client, LocalHistory(archive, self.roster, replica), focus)
         self.publisher = Publisher(self.observer, config)
         self.keys = Keys(self.observer, config, self.roster, self.require_fresh_server)
         self._guard = FreshnessGuard(runtime, topics, self._probe_scopes)
         self.observer.accept_server = self._guard.check
-        self.client.start(self.observer)
         try:
             self._synchronize(is_restore=bool(backup))
         except BaseException:
@@ -55,7 +57,9 @@ class Session:
 
     def _synchronize(self, *, is_restore: bool) -> None:
         probed = self._probe_scopes()
-        self.client.catch_up(TIMEOUT_S)  # Discovers the scopes, whose journals the publisher then reads.
+        with self.client.signal.lock:  # If the thread got ahead of the request, it would read everything twice.
+            self.client.start(self.observer)
+            self.client.catch_up(TIMEOUT_S)  # Restarts by itself to include the scopes that it discovers.
         if self._guard.unchecked and (granted := [scope for scope in self._probe_scopes() if scope not in probed]):
             self._probe(granted)  # A new host learns its grants only from the catch-up.
         self._guard.warn_if_unchecked()
@@ -64,10 +68,29 @@ class Session:
                 "no fleet on this broker matches your fleet key. Check the broker URL. "
                 "If the broker has lost its data, start a worker or import a backup"
             )
+        self._widen_if_needed()
         self.publisher.start()
         self.roster.load(self.observer.store.cipher, self.keys.writers, self.snapshot().worker_scopes())
         if is_restore and not self.client.signal.wait(self.publisher.is_stored, TIMEOUT_S):
             raise BrokerError("the broker did not store the messages from the backup", "run `tars-settings doctor`")
+
+    def _widen_if_needed(self) -> None:
+        """Read more of the fleet if the focus has turned out to be too narrow."""
+        focus, snapshot = self.observer.focus, self.snapshot()
+        if focus == WHOLE_FLEET:
+            return
+        store, workers = snapshot.pushes.store, snapshot.workers(focus.scope)
+        known = set(store.journal_ids(store.scopes))
+        # Without workers, an error suggests other names. After a loss, other services probably need a repair too.
+        if not workers or not self.publisher.is_stored() or self.client.peer.repaired_topics:
+            wider = WHOLE_FLEET
+        elif focus.discovers_scopes or all(known.issuperset(it.status.journals) for it in workers if it.is_online):
+            return
+        else:
+            wider = Focus(focus.scope)
+        with self.client.signal.lock:
+            self.observer.widen(wider, self._cached_scopes)
+            self.client.catch_up(TIMEOUT_S)
 
     def require_fresh_server(self, *scopes: str) -> None:
         """Block until the server is proven fresh, or replaced by one that is. Call this before changing *scopes*.
