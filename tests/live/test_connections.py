@@ -99,7 +99,7 @@ def test_problems_that_alternate_are_logged_once(
 ) -> None:
     attempts = []
 
-    def fail(connection: Connection, timeout_s: float) -> None:
+    def fail(*_: object) -> None:
         attempts.append(1)
         raise BrokerError(f"no {'answer' if len(attempts) % 2 else 'route'}")
 
