@@ -60,6 +60,9 @@ class Session:
         with self.client.signal.lock:  # If the thread got ahead of the request, it would read everything twice.
             self.client.start(self.observer)
             self.client.catch_up(TIMEOUT_S)  # Restarts by itself to include the scopes that it discovers.
+        if self.observer.store.trust.document is None and self.snapshot().worker_scopes():
+            # While a client's socket is full, mosquitto 2.0.11 holds retained messages until its next subscription.
+            self.client.catch_up(TIMEOUT_S)
         if self._guard.unchecked and (granted := [scope for scope in self._probe_scopes() if scope not in probed]):
             self._probe(granted)  # A new host learns its grants only from the catch-up.
         self._guard.warn_if_unchecked()

@@ -19,7 +19,9 @@ WORKERS = 60
 
 
 @contextmanager
-def proxy(broker_port: int, pass_status: Callable[[], bool]) -> Iterator[int]:
+def proxy(
+    broker_port: int, pass_status: Callable[[], bool], pass_trust: Callable[[], bool] = lambda: True
+) -> Iterator[int]:
     """Yield the port of a proxy that calls *pass_status* before each status. After False, the link stalls for good."""
 
     def handle(client: socket.socket) -> None:
@@ -35,6 +37,8 @@ def proxy(broker_port: int, pass_status: Callable[[], bool]) -> Iterator[int]:
             is_open = True
             while True:
                 header, body = read_packet(stream)
+                if b"/_trust" in body and not pass_trust():
+                    continue
                 if is_open := is_open and (b"/worker-" not in body or pass_status()):
                     client.sendall(packet(header, body))
 
@@ -48,6 +52,21 @@ def _workers(fleet: BrokerFleet) -> None:
         invent_worker(fleet.environment(), fleet.broker, f"worker-{number}", Status("ready"))
     with fleet.operator():  # With a cached trust document, a partial read looks like a valid fleet.
         pass
+
+
+def test_a_new_host_asks_again_for_a_trust_document_that_a_backlog_held_back(fleet: BrokerFleet) -> None:
+    """While a client's socket is full, mosquitto 2.0.11 keeps retained messages until the next subscription."""
+    backlog_end_s = [time.monotonic() + 3]
+
+    def extend_backlog() -> bool:
+        backlog_end_s.append(time.monotonic() + 3)
+        return True
+
+    with (
+        proxy(fleet.broker.port, extend_backlog, lambda: time.monotonic() > backlog_end_s[-1]) as port,
+        fleet.operator("new", port) as operator,
+    ):
+        assert len(operator.workers()) == WORKERS
 
 
 def test_an_operator_on_a_slow_link_sees_every_worker(fleet: BrokerFleet) -> None:
