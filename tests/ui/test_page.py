@@ -134,7 +134,7 @@ def test_the_answer_of_a_late_worker_replaces_that_it_has_not_answered(
     expect(result).to_contain_text("hallway: has not acknowledged yet")
     os.kill(workers["hallway"].pid, signal.SIGCONT)
     expect(page.get_by_role("status")).to_have_text("3 of 3 workers applied it")
-    expect(result).not_to_contain_text("hallway")
+    expect(result).not_to_contain_text("has not acknowledged")
     page.keyboard.press("Escape")
     expect(result).to_have_count(0)
 
