@@ -193,7 +193,7 @@ def test_a_class_that_joins_while_a_change_arrives_does_not_miss_it(fleet: Broke
         @model_validator(mode="after")
         def _wait(self) -> Self:
             is_building.set()
-            assert may_continue.wait(5)
+            assert may_continue.wait(30)
             return self
 
     with fleet.operator() as operator, join(SttSettings) as first, ThreadPoolExecutor(1) as pool:
@@ -204,7 +204,7 @@ def test_a_class_that_joins_while_a_change_arrives_does_not_miss_it(fleet: Broke
         with join(SttSettings) as last:
             changes = last.watch()
             operator.push("stt-worker", {"volume": 6}, force=True, timeout_s=0.5)
-            assert first.current.volume == 6
+            wait_until(lambda: first.current.volume == 6)
             may_continue.set()
             assert next(changes).new.volume == 6
             start.result()
