@@ -59,12 +59,14 @@ def unreported_warnings(settings: Sequence[Setting]) -> Iterator[str]:
 
 
 def disconnected_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:
-    """Yield a warning if frozen workers, or the offline worker that *scope* names, may not hold the printed values."""
+    """Yield a warning if frozen workers, or the worker that *scope* names, may not hold the printed values."""
     workers = snapshot.workers(scope)
     if frozen := [worker.name for worker in workers if is_frozen(worker.status)]:
         yield f"Frozen by TARS_SETTINGS_FOLLOW, and may hold other values: {list_names(frozen, MAX_NAMES)}."
     elif any(s.assignment for s in settings) and _is_worker(snapshot, scope) and not any(w.is_online for w in workers):
         yield f"{scope} is offline, and may hold other values than those pushed to it."
+    elif any(w.name == scope and w.is_online and not snapshot.is_up_to_date(w) for w in workers):
+        yield f"{scope} has not acknowledged the latest push, and may hold other values."
 
 
 def value_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:

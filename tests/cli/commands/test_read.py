@@ -23,7 +23,7 @@ from tars_settings.fleet import observer
 from tars_settings.protocol.status import Status
 from tars_settings.testing import InMemoryFleet
 from tests.support.brokers import Mosquitto
-from tests.support.command_line import OldSttSettings, Person, TtsSettings, invent_worker
+from tests.support.command_line import OldSttSettings, Person, TtsSettings, invent_worker, read_status
 from tests.support.waiting import wait_for_worker, wait_until
 
 Join = Callable[..., Any]
@@ -342,3 +342,15 @@ def test_a_value_that_is_missing_says_how_to_push_it(tars_fleet: InMemoryFleet) 
         fetch(BotSettings)
     assert "token" not in str(caught.value).partition("[")[0]
     assert "Input should be a valid list (revision 2 of bot)" in str(caught.value)
+
+
+@pytest.mark.parametrize("command", ["get", "list", "explain"])
+def test_reading_a_worker_that_has_missed_a_push_warns(
+    ann: Person, broker: Mosquitto, join: Join, command: str
+) -> None:
+    join("kitchen")
+    ann.type("push", "stt-worker", "vad_threshold=0.6")
+    status = read_status(ann.fleet, broker, "stt-worker", "kitchen")
+    invent_worker(ann.fleet, broker, "paused", Status("ready", schemas=status.schemas, at=status.at))
+    assert "stt-worker@paused has not acknowledged" in ann.type(command, "stt-worker@paused", "vad_threshold")
+    assert "has not acknowledged" not in ann.type(command, "stt-worker@kitchen", "vad_threshold")
