@@ -54,16 +54,16 @@ def history(service: str, since: str, by: str, search: str, reveal: bool) -> Res
         problems = fleet.problems  # For example, an older push may have replaced a later one.
     scopes = [service] if service else snapshot.scopes()
     pushes = [push for scope in scopes for push in masked_history(snapshot, scope, reveal) if matches(push)]
-    gaps = [] if service else [gap for scope in scopes for gap in snapshot.history_gaps(scope)]
+    gaps = [gap for scope in scopes for gap in snapshot.history_gaps(scope)]
     # Show the groups' overrides too: another operator may be running a canary.
     values = describe_temporary_values(snapshot, service) if service else []
     temporary = [value for value in values if value["scope"].startswith(f"{service}@")]
     columns: tuple[str, ...] = ("REVISION", "TIME", "BY", "CHANGES", "REASON")
-    rows, notes = [_to_row(snapshot, push) for push in pushes], []
+    rows = [_to_row(snapshot, push) for push in pushes]
     if not service:
         pushes.sort(key=lambda push: push.at, reverse=True)
         columns, rows = ("SERVICE", *columns), [(push.scope, *_to_row(snapshot, push)) for push in pushes]
-        notes = [_describe_gaps(gaps)] if gaps else []
+    notes = [_describe_gaps(gaps)] if gaps else []
     nothing = f"Nothing was pushed to {service}." if service and not (since or by or search) else "No pushes found."
     text = [Table(columns, rows) if rows else nothing, *format_temporary_values(snapshot, temporary)]
     return Result(pushes, text, [*notes, *problems])

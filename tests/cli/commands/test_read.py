@@ -354,3 +354,12 @@ def test_reading_a_worker_that_has_missed_a_push_warns(
     invent_worker(ann.fleet, broker, "paused", Status("ready", schemas=status.schemas, at=status.at))
     assert "stt-worker@paused has not acknowledged" in ann.type(command, "stt-worker@paused", "vad_threshold")
     assert "has not acknowledged" not in ann.type(command, "stt-worker@kitchen", "vad_threshold")
+
+
+def test_the_history_of_one_service_reports_its_gaps(ann: Person, tmp_path: Path) -> None:
+    with patch.dict(os.environ, ann.environment), Fleet() as operator:
+        for values in [{"silence_s": 2}, *({"chunk_bytes": number} for number in range(25))]:
+            operator.push("stt-worker", values, force=True, timeout_s=0)
+    newcomer = Person("ben", tmp_path, ann.fleet)
+    assert "may be incomplete. Missing: stt-worker " in newcomer.type("history", "stt-worker")
+    assert "may be incomplete" not in ann.type("history", "stt-worker")
