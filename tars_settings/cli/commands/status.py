@@ -45,10 +45,11 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
     shown = [worker | {"state": "frozen"} if worker["worker"] in frozen else worker for worker in workers]
     rows = [(worker["worker"], _state(worker), note) for worker in shown for note in worker["notes"] or [""]]
     summary = f"{plural(len(workers), 'worker')}: {online_count:,} online, {problem_count:,} with problems."
+    no_workers = "There are no workers yet." if service == ALL else f"{service} has no workers."
     return Result(
         {"workers": workers, "temporary_values": temporary, "problems": problems},
         [
-            summary if workers else "There are no workers yet.",
+            summary if workers else no_workers,
             *(
                 [Table(("WORKER", "STATE", "NOTE"), rows)]
                 if len(workers) <= MAX_LISTED_WORKERS

@@ -363,3 +363,10 @@ def test_the_history_of_one_service_reports_its_gaps(ann: Person, tmp_path: Path
     newcomer = Person("ben", tmp_path, ann.fleet)
     assert "may be incomplete. Missing: stt-worker " in newcomer.type("history", "stt-worker")
     assert "may be incomplete" not in ann.type("history", "stt-worker")
+
+
+@pytest.mark.in_memory
+def test_the_status_of_a_service_without_workers_does_not_call_the_fleet_empty(ann: Person, join: Join) -> None:
+    join("kitchen")
+    ann.type("push", "tts-worker", "voice=joe", "--force")
+    assert ann.type("status", "tts-worker") == "tts-worker has no workers.\n"
