@@ -370,3 +370,15 @@ def test_the_status_of_a_service_without_workers_does_not_call_the_fleet_empty(a
     join("kitchen")
     ann.type("push", "tts-worker", "voice=joe", "--force")
     assert ann.type("status", "tts-worker") == "tts-worker has no workers.\n"
+
+
+def test_a_push_stays_in_the_local_cache_if_the_reader_closes_the_pipe(ann: Person, broker: Mosquitto) -> None:
+    reader, writer = os.pipe()
+    os.close(reader)
+    script = "from tars_settings.cli import start; start()"  # The console script skips interpreter shutdown.
+    command = [sys.executable, "-c", script, "push", "stt-worker", "silence_s=3", "--force"]
+    process = subprocess.Popen(command, env={**os.environ, **ann.environment}, stdout=writer)
+    os.close(writer)
+    assert process.wait(30) == 1
+    broker.restart(empty=True)
+    assert ann.type("get", "stt-worker", "silence_s", "--reveal").startswith("3")
