@@ -1,0 +1,44 @@
+"""Styled text for terminals. Styles are semantic, and the text must say the same without them."""
+
+import os
+from typing import IO, Literal
+
+from msgspec import Struct
+
+from tars_settings.text import printable
+
+Style = Literal["plain", "strong", "dim", "good", "bad", "warning", "active"]
+
+_CODES: dict[Style, int] = {"strong": 1, "dim": 2, "bad": 31, "good": 32, "warning": 33, "active": 34}
+
+
+class Span(Struct, frozen=True):
+    """A piece of text in one style."""
+
+    text: str
+    style: Style = "plain"
+
+
+class Line:
+    """A line of output, or a table cell, that consists of plain strings and spans."""
+
+    def __init__(self, *parts: "str | Span | Line") -> None:
+        self.spans: list[Span] = []
+        for part in parts:
+            self.spans += part.spans if isinstance(part, Line) else [Span(part) if isinstance(part, str) else part]
+
+    def __str__(self) -> str:
+        return "".join(span.text for span in self.spans)
+
+    def render(self, *, colour: bool) -> str:
+        """Return the text with control characters escaped, and with ANSI styles if *colour* is set."""
+        return "".join(_paint(printable(span.text), span.style if colour else "plain") for span in self.spans)
+
+
+def has_colour(stream: IO[str]) -> bool:
+    """Return whether output to a stream is styled: it is a capable terminal, and `NO_COLOR` is not set."""
+    return stream.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
+
+
+def _paint(text: str, style: Style) -> str:
+    return f"\x1b[{_CODES[style]}m{text}\x1b[0m" if text and style in _CODES else text
