@@ -30,7 +30,7 @@ from tars_settings.settings.model import (
     skipped_init,
 )
 from tars_settings.settings.provenance import LocalValues
-from tars_settings.settings.redact import Redactor, iter_field_secrets
+from tars_settings.settings.redact import Redactor, iter_field_secrets, iter_source_secrets
 from tars_settings.settings.schema_builder import encode_schema
 from tars_settings.settings.state.assigned import overwritten_keys
 from tars_settings.settings.state.object_tree import are_equal
@@ -170,6 +170,9 @@ class Binding(Generic[S]):
             self._set_problem("assigned values", problem)
         if self.snapshot:
             self._remember_secrets(self.snapshot.settings, snapshot.settings)
+        if local.by_source is not self._local.by_source:
+            replaced = set(iter_source_secrets(self._model, self._local)) - set(iter_source_secrets(self._model, local))
+            self._previous_secrets.extend(replaced)
         if self._in_use is None:
             self._in_use = snapshot.settings if self.instance is None else self.instance.__provenance__.before_join
         self._on_update(snapshot.settings)
@@ -242,8 +245,8 @@ class Binding(Generic[S]):
         """Return a message from the application with secrets masked. Exception messages often contain passwords."""
         if not self.snapshot:
             return mask_passwords(text)
-        values, assignments = vars(self.snapshot.settings), self.snapshot.assignments
-        return str(Redactor(self._model, values, assignments, self._previous_secrets).mask(text))
+        redactor = Redactor.for_settings(self.snapshot.settings, self.snapshot.assignments, self._previous_secrets)
+        return str(redactor.mask(text))
 
     def save(self, last_known_good: "LastKnownGood") -> None:
         """Save the applied assignments as the last-known-good values. Raises StorageError."""

@@ -1,8 +1,6 @@
 """A worker's local values before validation, from which `check` reproduces its startup. Secrets stay on the worker."""
 
-import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import suppress
 from typing import Any
 
 from msgspec import UNSET
@@ -12,19 +10,16 @@ from pydantic_settings.sources import DefaultSettingsSource
 
 from tars_settings.config import PREFIX
 from tars_settings.live.binding import Binding
-from tars_settings.mask import mask_value
 from tars_settings.protocol.query import LocalInput
 from tars_settings.settings.fields import (
     fields_of,
-    is_secret,
     key_of_variable,
-    path_to,
     settings_classes_in,
     variable_keys,
 )
 from tars_settings.settings.model import Settings
 from tars_settings.settings.provenance import DOTENV, ENVIRONMENT, SECRETS_DIR, SOURCE_NAMES, LocalValues
-from tars_settings.settings.redact import Redactor, secret_name, to_json_data
+from tars_settings.settings.redact import Redactor, is_secret_input, to_json_data
 
 
 def list_local_inputs(
@@ -45,9 +40,10 @@ def list_local_inputs(
         settings = binding.snapshot.settings
         model, local = type(settings), settings.__provenance__.local
         is_operator = is_operator or any(map(may_read, fields_of(model)))
-        redactors += [Redactor(model, values) for values in (vars(settings), *local.by_source.values())]
+        redactors += [Redactor.for_settings(settings), *(Redactor(model, it) for it in local.by_source.values())]
         for it in _iter_inputs(model, local, binding.environ, wanted):
-            is_public = it.value == "" or (it.key and may_read(it.key) and not _is_secret(model, it.key, it.value))
+            is_readable = it.key and may_read(it.key)
+            is_public = it.value == "" or (is_readable and not is_secret_input(model, it.key, it.source, it.value))
             found.append(it if is_public else replace(it, value=UNSET))
     read = {(it.source, it.variable) for it in found if it.key}
     found = [it for it in found if it.key or (it.source, it.variable) not in read]
@@ -86,11 +82,3 @@ def _iter_inputs(
         for field in fields_of(model).values():
             if field.inputs and (name := field.input_in(values)) in values:
                 yield LocalInput(source, field.name, value=to_json_data(values[name]))
-
-
-def _is_secret(model: type[Settings], key: str, value: Any) -> bool:
-    path, forms = path_to(model, key), [value]
-    with suppress(ValueError, TypeError, RecursionError):
-        forms.append(json.loads(value))  # The entries of a JSON object can have secret names.
-    name = secret_name(path, key)
-    return is_secret(path[-1].annotation) or any(mask_value(form, key=name) != form for form in forms)

@@ -3,7 +3,7 @@
 import json
 import threading
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from tars_settings.config import FleetConfig
@@ -11,7 +11,6 @@ from tars_settings.connection.client import Client
 from tars_settings.limits import MAX_STATUS_ITEMS
 from tars_settings.live.binding import Binding, log_error
 from tars_settings.live.local_inputs import list_local_inputs
-from tars_settings.mask import MASK, mask_value
 from tars_settings.protocol.epochs import order_of
 from tars_settings.protocol.events import Received
 from tars_settings.protocol.merge import Assignment
@@ -19,11 +18,9 @@ from tars_settings.protocol.query import Answer, InUse, Query, parse_query, seal
 from tars_settings.protocol.status import Refusal
 from tars_settings.protocol.trust import Writer
 from tars_settings.schema.model import describe, parse_schema
-from tars_settings.settings.explain import FLEET, Explanation, explain
-from tars_settings.settings.fields import path_to
+from tars_settings.settings.explain import Origin, build_explanation, format_origin
 from tars_settings.settings.model import Settings
-from tars_settings.settings.provenance import SECRETS_DIR
-from tars_settings.settings.redact import Redactor, secret_name, to_json_data
+from tars_settings.settings.redact import Redactor, to_json_data
 from tars_settings.settings.validation.aliases import field_key
 from tars_settings.settings.validation.snapshot import Snapshot
 
@@ -132,31 +129,19 @@ def _dry_run(
 
 
 def _explain_all(settings: Settings, keys: Iterable[str], *, with_hidden: bool) -> Iterable[InUse]:
-    redactor = Redactor(type(settings), vars(settings))
+    redactor = Redactor.for_settings(settings)
     for key in keys:
         own_key = field_key(type(settings), key)
         try:
-            explanation = explain(settings, own_key)
+            explanation = build_explanation(settings, own_key, redactor)
         except KeyError:  # The key belongs to another class.
             continue
-        path = path_to(type(settings), own_key)
-        name, is_public = secret_name(path, own_key), path[-1].is_public
-        in_use, *hidden = [
-            mask_value(value if is_pushed else redactor.mask(value), key=name)
-            for value, is_pushed in _list_values(explanation, is_public=is_public)
-        ]
-        hides = tuple(f"{json.dumps(value)} from {it}" for value, it in zip(hidden, explanation.hidden, strict=True))
-        yield InUse(key, in_use, str(explanation.winner or "unknown"), hides if with_hidden else ())
+        in_use, *hidden = map(to_json_data, (explanation.value, *(origin.value for origin in explanation.hidden)))
+        source, *others = [_encode_origin(origin) for origin in explanation.origins] or ["unknown"]
+        hides = tuple(f"{json.dumps(value)} from {other}" for value, other in zip(hidden, others, strict=True))
+        yield InUse(key, in_use, source, hides if with_hidden else ())
 
 
-def _list_values(explanation: Explanation, *, is_public: bool) -> Iterator[tuple[Any, bool]]:
-    """Yield the effective and the overridden values as JSON data, each with whether it may contain pushed data.
-
-    Pushed strings must not be scanned for secrets: an operator could push guesses and see which one gets masked.
-    A value from a secrets directory is masked whatever its type and name, unless the setting *is_public*.
-    """
-    sources = [origin.source for origin in explanation.origins] or ["unknown"]
-    values = [explanation.value, *(origin.value for origin in explanation.hidden)]
-    for value, source in zip(map(to_json_data, values), sources, strict=True):
-        parts = sources if isinstance(value, dict) else [source]  # Dicts are merged across sources.
-        yield MASK if SECRETS_DIR in parts and not is_public else value, FLEET in parts
+def _encode_origin(origin: Origin) -> str:
+    """Return `InUse.source`. It appears in `--json` output, so it keeps the wording that every version sends."""
+    return format_origin(origin, f"push {origin.epoch} to {origin.place}")

@@ -4,7 +4,6 @@ import os
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from functools import partial
 from itertools import groupby
 from operator import attrgetter
 from typing import Any
@@ -13,13 +12,14 @@ from dotenv import dotenv_values
 from pydantic_core import PydanticUndefined
 
 from tars_settings.limits import LATEST_UNIX_S
+from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment, build_origins, look_up, merge, origins_at
 from tars_settings.protocol.names import join_names, keys_above, overlap
 from tars_settings.settings.fields import Field, input_at, path_to, require_field, variables
 from tars_settings.settings.local_files import LocalFiles
 from tars_settings.settings.model import FleetSettingsSource, Settings
 from tars_settings.settings.provenance import ASSIGNMENT, DOTENV, ENVIRONMENT, SECRETS_DIR, SOURCE_NAMES, Provenance
-from tars_settings.settings.redact import mask_setting
+from tars_settings.settings.redact import Redactor, is_from_secret_source, mask_setting, to_json_data
 from tars_settings.settings.state.assigned import assigned_paths
 from tars_settings.text import author
 
@@ -49,11 +49,16 @@ class Origin:
     reason: str = ""
 
     def __str__(self) -> str:
-        if self.source != FLEET:
-            return f"{self.source}: {self.place}" if self.place else self.source
-        time = datetime.fromtimestamp(min(self.at, LATEST_UNIX_S), UTC).strftime("%Y-%m-%d %H:%M UTC")
-        reason = " ".join(self.reason.split())
-        return f"fleet, push {self.epoch} to {self.place} by {author(self)}, {time}" + (f": {reason}" if reason else "")
+        return format_origin(self, f"revision {self.epoch} of {self.place}")
+
+
+def format_origin(origin: Origin, push: str) -> str:
+    """Return a description of an origin. *push* is how it refers to the push, if the value comes from the fleet."""
+    if origin.source != FLEET:
+        return f"{origin.source}: {origin.place}" if origin.place else origin.source
+    time = datetime.fromtimestamp(min(origin.at, LATEST_UNIX_S), UTC).strftime("%Y-%m-%d %H:%M UTC")
+    reason = " ".join(origin.reason.split())
+    return f"fleet, {push} by {author(origin)}, {time}" + (f": {reason}" if reason else "")
 
 
 @dataclass(frozen=True)
@@ -91,6 +96,11 @@ def explain(settings: Settings, key: str) -> Explanation:
     Raises:
         KeyError: the class has no such setting.
     """
+    return build_explanation(settings, key, Redactor.for_settings(settings))
+
+
+def build_explanation(settings: Settings, key: str, redactor: Redactor) -> Explanation:
+    """Like `explain`, with a *redactor* for the settings that several calls can share."""
     require_field(type(settings), key)
     path = path_to(type(settings), key)
     value = input_at(settings, [[field.name] for field in path])
@@ -102,8 +112,25 @@ def explain(settings: Settings, key: str) -> Explanation:
     if found and found[0].source == _DEFAULT:
         # If another source sets part of a nested model, the other parts use the nested class's defaults.
         found[0] = replace(found[0], value=value)
-    mask = partial(mask_setting, path, key)
-    return Explanation(key, mask(value), tuple(replace(origin, value=mask(origin.value)) for origin in found))
+    sources = [origin.source for origin in found]
+
+    def mask(value: Any, source: str) -> Any:
+        is_merged = isinstance(to_json_data(value), dict)  # Dicts and models are merged across sources.
+        return _mask(path, key, value, sources if is_merged else [source], redactor)
+
+    origins = tuple(replace(origin, value=mask(origin.value, origin.source)) for origin in found)
+    return Explanation(key, mask(value, sources[0] if sources else ""), origins)
+
+
+def _mask(path: Sequence[Field], key: str, value: Any, sources: Sequence[str], redactor: Redactor) -> Any:
+    """Return a value with its secrets masked, given the *sources* that may have contributed to it."""
+    if any(is_from_secret_source(path[-1], source) for source in sources):
+        return MASK
+    masked = mask_setting(path, key, value)
+    if FLEET in sources:  # If pushed strings were scanned, an operator could push guesses and see which gets masked.
+        return masked
+    data = to_json_data(masked)
+    return masked if (scanned := redactor.mask(data)) == data else scanned
 
 
 def _iter_origins(settings: Settings, key: str, path: list[Field]) -> Iterator[Origin]:

@@ -18,7 +18,7 @@ from tars_settings.protocol.names import is_name
 from tars_settings.settings.constructor import STEP, Call, capture_arguments
 from tars_settings.settings.fields import declare_restart, fields_of, settings_classes_in
 from tars_settings.settings.local_files import LOCAL_FILES, LocalFiles, LocalFilesSource, record_local_files
-from tars_settings.settings.provenance import LocalValues, Provenance
+from tars_settings.settings.provenance import LocalValues, Provenance, local_values_of
 from tars_settings.settings.redact import Redactor
 from tars_settings.settings.state.object_tree import detached
 from tars_settings.settings.testing_state import objects, overrides
@@ -103,7 +103,7 @@ class Settings(BaseSettings, _SourceValues):
     code, so call `model_copy(deep=True)` before changing them.
     """
 
-    __slots__ = ("__arguments__", "__called_with__", "__copied__", "__provenance__", STEP)
+    __slots__ = ("__arguments__", "__called_with__", "__copied__", "__copied_local__", "__provenance__", STEP)
     # These are instance attributes, but without ClassVar, type checkers would treat them as fields.
     __arguments__: ClassVar[Mapping[str, Any]]
     __called_with__: ClassVar[Call]
@@ -253,6 +253,7 @@ def _remember_original(original: S, copy: S) -> S:
     kept = {name: value for name, value in arguments.items() if name.startswith("_env_file")}
     provenance = getattr(original, "__provenance__", None)
     object.__setattr__(copy, "__arguments__", kept)
+    object.__setattr__(copy, "__copied_local__", local_values_of(original))  # Tells which of its values are secret.
     object.__setattr__(
         copy, "__copied__", provenance.assignments if provenance else getattr(original, "__copied__", ())
     )
@@ -281,7 +282,8 @@ def _initialise(settings: Settings) -> Exception | None:
         else:
             BaseModel.__init__(settings, **local.values)
     except Exception as error:  # Validators can raise anything.
-        return error if config else Redactor(model, local.values).mask_error(error)  # `load_snapshot` masks its errors.
+        # `load_snapshot` masks its own errors.
+        return error if config else Redactor(model, local.values, local=local).mask_error(error)
     return None
 
 

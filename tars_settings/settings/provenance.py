@@ -67,3 +67,9 @@ class Provenance:
     """For a joined object, the snapshot that it was last updated from. Any difference is the application's doing."""
     before_join: Any = field(default=None, repr=False, compare=False)
     """For a joined object, a copy from before it was first joined. The application may have read any of its values."""
+
+
+def local_values_of(settings: object) -> LocalValues | None:
+    """Return the local values that an object was built from. For a copy, return those of the original."""
+    provenance: Provenance | None = getattr(settings, "__provenance__", None)
+    return provenance.local if provenance else getattr(settings, "__copied_local__", None)

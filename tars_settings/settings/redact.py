@@ -1,9 +1,11 @@
 """Masking secrets in values and errors."""
 
+import json
 import re
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, get_args
+from typing import TYPE_CHECKING, Any, Self, get_args
 
 from pydantic import BaseModel, ValidationError
 from pydantic_core import InitErrorDetails, PydanticCustomError, to_jsonable_python
@@ -11,12 +13,21 @@ from pydantic_core.core_schema import ErrorType
 
 from tars_settings.mask import MASK, has_secret_name, mask_passwords, mask_value
 from tars_settings.settings.fields import Field, all_types_in, fields_of, is_secret, path_to, types_in
+from tars_settings.settings.provenance import SECRETS_DIR, SOURCE_NAMES, LocalValues, local_values_of
 
 if TYPE_CHECKING:
     from tars_settings.protocol.merge import Assignment
 
 ErrorId = tuple[str, tuple[int | str, ...]]
 _ERROR_TYPES = frozenset(get_args(ErrorType))
+_SECRET_SOURCES = {
+    SECRETS_DIR,
+    "NestedSecretsSettingsSource",
+    "AWSSecretsManagerSettingsSource",
+    "AzureKeyVaultSettingsSource",
+    "GoogleSecretManagerSettingsSource",
+}
+"""The sources whose values are secret whatever their type and name, spelled as in `Origin.source`."""
 
 
 class Redactor:
@@ -25,7 +36,8 @@ class Redactor:
     *assignments* are the fleet's values. Pushed strings are left unmasked unless they are secrets themselves. Otherwise
     an operator could push a word list and see which word gets masked.
 
-    *previous_secrets* are replaced secrets that the application may still use.
+    *previous_secrets* are replaced secrets that the application may still use. *local* adds the values from secret
+    sources, such as a secrets directory.
     """
 
     def __init__(
@@ -34,12 +46,13 @@ class Redactor:
         values: Mapping[str, Any],
         assignments: "Iterable[Assignment]" = (),
         previous_secrets: Iterable[str] = (),
+        local: LocalValues | None = None,
     ) -> None:
         self._model = model
         self._assignments = tuple(assignments)
         # An older version of the class may declare a secret as a plain `str`.
         signed = (a.value for a in self._assignments if a.is_secret and isinstance(a.value, str))
-        secrets = {*iter_secrets(model, values), *signed, *previous_secrets}
+        secrets = {*iter_secrets(model, values), *signed, *previous_secrets, *iter_source_secrets(model, local)}
         forms = {form for text in secrets for form in (text, text.strip(), repr(text)[1:-1]) if form}
         # A short secret is masked only where it is a whole word. Otherwise `a` would be masked in every word.
         patterns = [re.escape(text) if len(text) > 3 else rf"(?<!\w){re.escape(text)}(?!\w)" for text in forms]
@@ -49,6 +62,13 @@ class Redactor:
         self._own_names = {name for field in fields_of(model).values() for name in (field.name, *field.inputs)}
         fields = [field for type_ in all_types_in(model) for field in fields_of(type_).values()]
         self._known_names = {name for field in fields for name in (field.name, *field.inputs)}
+
+    @classmethod
+    def for_settings(
+        cls, settings: BaseModel, assignments: "Iterable[Assignment]" = (), previous_secrets: Iterable[str] = ()
+    ) -> Self:
+        """Return a redactor for the secrets of a settings object, or of a copy of one."""
+        return cls(type(settings), vars(settings), assignments, previous_secrets, local_values_of(settings))
 
     def mask(self, value: Any) -> Any:
         """Return the value, with each secret in it masked."""
@@ -163,6 +183,40 @@ def _item_type(annotation: Any) -> Any:
 def iter_field_secrets(field: Field, value: Any, key: str) -> Iterator[str]:
     """Yield the secrets in a field's value as strings."""
     return iter_secrets(field.annotation, value, key if field.can_mask_by_name else "")
+
+
+def is_from_secret_source(field: Field, source: str) -> bool:
+    """Return whether a field's value is secret because of its source, such as a secrets directory."""
+    return source in _SECRET_SOURCES and not field.is_public
+
+
+def iter_source_secrets(model: type[BaseModel], local: LocalValues | None) -> Iterator[str]:
+    """Yield the local values that are secret because of their source, as strings. Overridden values are included."""
+    for class_name, values in local.by_source.items() if local else ():
+        if (source := SOURCE_NAMES.get(class_name, class_name)) in _SECRET_SOURCES:
+            yield from _iter_secrets_from(source, model, values)
+
+
+def _iter_secrets_from(source: str, annotation: Any, value: Any) -> Iterator[str]:
+    fields = [field for type_ in types_in(annotation) for field in fields_of(type_).values()]
+    if not (fields and isinstance(value, Mapping)):
+        yield from _strings(value)
+        return
+    by_name = {name: field for field in fields for name in (field.name, *field.inputs)}
+    for name, inner in value.items():
+        field = by_name.get(name) or Field(name, Any, ())
+        if is_from_secret_source(field, source):
+            yield from _iter_secrets_from(source, field.annotation, inner)
+
+
+def is_secret_input(model: type[BaseModel], key: str, source: str, value: Any) -> bool:
+    """Return whether the value that a local source supplies for a key is secret, or contains a secret."""
+    path, forms = path_to(model, key), [value]
+    if is_secret(path[-1].annotation) or is_from_secret_source(path[-1], source):
+        return True
+    with suppress(ValueError, TypeError, RecursionError):
+        forms.append(json.loads(value))  # The entries of a JSON object can have secret names.
+    return any(mask_value(form, key=secret_name(path, key)) != form for form in forms)
 
 
 def secret_name(path: Sequence[Field], key: str) -> str:

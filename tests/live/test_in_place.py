@@ -51,7 +51,7 @@ def test_every_module_that_has_the_object_sees_a_push(tars_fleet: InMemoryFleet)
         assert (settings.audio.gain, audio.gain) == (3, 1), "the program could not assign a field of a frozen model"
         assert settings.words is words
         assert settings.model_extra == {"more": 7}
-        assert str(explain(settings, "a")).startswith("a = 5\n  from fleet, push 1 to app")
+        assert str(explain(settings, "a")).startswith("a = 5\n  from fleet, revision 1 of app")
         assert pickle.loads(pickle.dumps(copy_without_lock(settings))).a == copy.copy(settings).a == 5
         tars_fleet.push("app", unset=["a", "more"])
         assert (settings.a, settings.total, settings.model_extra) == (1, 2, {})

@@ -47,9 +47,9 @@ def test_all_sources_are_named_the_strongest_first(
         "  from argument",
         "  overrides '0.9' from environment: stt_VAD_threshold",
         "  overrides '0.8' from dotenv file: STT_VAD_THRESHOLD in .env",
-        "  overrides '0.7' from secrets directory: secrets/stt_vad_threshold",
-        "  overrides 0.3 from fleet, push 1 to stt-worker by ann (ops-1), 2026-01-02 03:04 UTC: noisy kitchen",
-        "  overrides 0.2 from fleet, push 1 to _all by ann (ops-1), 2026-01-02 03:04 UTC",
+        "  overrides '**********' from secrets directory: secrets/stt_vad_threshold",
+        "  overrides 0.3 from fleet, revision 1 of stt-worker by ann (ops-1), 2026-01-02 03:04 UTC: noisy kitchen",
+        "  overrides 0.2 from fleet, revision 1 of _all by ann (ops-1), 2026-01-02 03:04 UTC",
         "  overrides 0.5 from default",
     ]
     push = explanation.hidden[3]
@@ -62,7 +62,7 @@ def test_a_nested_value_has_a_source_of_its_own(fleet: StoredFleet, monkeypatch:
     settings = SttSettings()
     assert str(explain(settings, "login.user").winner) == "environment: STT_LOGIN__USER"
     assert str(explain(settings, "login.user").hidden[0]) == "default"
-    assert str(explain(settings, "login.password").winner).startswith("fleet, push 1 to stt-worker")
+    assert str(explain(settings, "login.password").winner).startswith("fleet, revision 1 of stt-worker")
 
 
 def test_secrets_are_masked(fleet: StoredFleet, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -59,6 +59,7 @@ class Attempt(Generic[S]):
         pins: Mapping[Path, Any] | None = None,
     ) -> None:
         self.kept = kept
+        self._local = local
         self.assignments = tuple(effective(assignments))
         whole_keys = whole_keys_of(self.assignments)
         self.input = build_input(model, merge_effective(self.assignments), local, whole_keys)
@@ -158,7 +159,7 @@ class Attempt(Generic[S]):
 
     @cached_property
     def _redactor(self) -> Redactor:
-        return Redactor(type(self.settings), self.input.values, self.assignments)
+        return Redactor(type(self.settings), self.input.values, self.assignments, local=self._local)
 
     @cached_property
     def _problems(self) -> list[_Problem]:

@@ -1,0 +1,111 @@
+"""A value from a secrets directory is masked whatever its type and name."""
+
+from pathlib import Path
+
+import pydantic_settings
+import pytest
+from pydantic import BaseModel, Field, ValidationError, field_validator, model_validator
+
+from tars_settings import Change, Fleet, FleetSettingsSource, Settings, SettingsConfigDict, explain
+from tars_settings.testing import InMemoryFleet
+from tests.support.waiting import wait_until
+
+
+class Database(BaseModel):
+    host: str = Field("localhost", json_schema_extra={"secret": False})
+    account: str = ""
+
+
+class App(Settings, service="app"):
+    model_config = SettingsConfigDict(secrets_dir="secrets")
+    licence: str = ""
+    region: str = Field("", json_schema_extra={"secret": False})
+    database: Database = Database()
+    banner: str = ""
+    limit: int = 1
+
+    @field_validator("licence")
+    @classmethod
+    def require_lower_case(cls, value: str) -> str:
+        if value != value.lower():
+            raise ValueError(f"{value} is not in lower case")
+        return value
+
+    @model_validator(mode="after")
+    def derive_banner(self) -> "App":
+        if self.limit > 5:
+            raise ValueError(f"the licence {self.licence} allows 5")
+        vars(self)["banner"] = f"licensed as {self.licence}"
+        return self
+
+
+@pytest.fixture(autouse=True)
+def secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.chdir(tmp_path)
+    (directory := tmp_path / "secrets").mkdir()
+    (directory / "licence").write_text("canary-1\n")
+    (directory / "region").write_text("north")
+    (directory / "database").write_text('{"host": "db-7", "account": "canary-2"}')
+    return directory
+
+
+@pytest.mark.parametrize("key", ["licence", "database", "database.account", "banner"])
+def test_explain_masks_the_value_and_what_is_derived_from_it(key: str) -> None:
+    settings = App()
+    assert (settings.licence, settings.database.account) == ("canary-1", "canary-2")
+    for it in (settings, settings.model_copy(), settings.model_copy(deep=True).model_copy(), App(licence="other")):
+        assert "canary" not in f"{explain(it, key)} {explain(it, key)!r}"
+
+
+def test_explain_shows_public_fields_and_values_from_other_sources() -> None:
+    settings = App(licence="other")
+    assert [explain(settings, key).value for key in ("licence", "region", "database.host")] == ["other", "north", "db-7"]
+
+
+@pytest.mark.skipif(not hasattr(pydantic_settings, "NestedSecretsSettingsSource"), reason="needs a newer version")
+def test_a_nested_secrets_directory_is_secret_too(tars_fleet: InMemoryFleet) -> None:
+    class Nested(App):
+        @classmethod
+        def settings_customise_sources(cls, settings_cls, file_secret_settings, **_):
+            nested = pydantic_settings.NestedSecretsSettingsSource(file_secret_settings)
+            return nested, FleetSettingsSource(settings_cls)
+
+    live = tars_fleet.join(Nested)
+    assert live.current.licence == "canary-1"
+    assert "canary" not in repr(explain(live.current, "licence"))
+
+
+def test_a_startup_error_is_masked(secrets: Path) -> None:
+    (secrets / "licence").write_text("CANARY")
+    with pytest.raises(ValidationError, match="not in lower case") as error:
+        App()
+    assert "CANARY" not in str(error.value)
+
+
+def test_rejections_and_responses_are_masked(tars_fleet: InMemoryFleet, caplog: pytest.LogCaptureFixture) -> None:
+    live = tars_fleet.join(App)
+    with Fleet() as fleet:
+        wait_until(lambda: fleet.refresh() or any(worker.status.answers for worker in fleet.workers("app")))
+        fleet.push("app", {"limit": 9}, force=True)
+        wait_until(lambda: "allows 5" in caplog.text and live.status.refused)
+        answers = repr(fleet.ask(fleet.workers("app")))
+    assert "north" in answers
+    assert "canary" not in f"{answers} {live.status} {caplog.text}"
+
+
+def test_changes_problems_and_logs_are_masked_even_after_a_rotation(
+    tars_fleet: InMemoryFleet, secrets: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    def fail(change: Change[App]) -> None:
+        shown.append(repr(change))
+        live.set_problem("licence", f"{change.old.licence} was replaced with {change.new.licence}")
+        raise RuntimeError(f"cannot replace {change.old.licence} with {change.new.licence}")
+
+    live, shown = tars_fleet.join(App), list[str]()
+    live.on_change(fail)
+    (secrets / "licence").write_text("canary-3")
+    live.reload()
+    wait_until(lambda: "cannot replace" in caplog.text)
+    assert "region='north'" in shown[0]
+    assert "was replaced" in str(live.status.problems)
+    assert "canary" not in f"{shown} {live.status} {caplog.text}"
