@@ -59,7 +59,11 @@ def test_explain_masks_the_value_and_what_is_derived_from_it(key: str) -> None:
 
 def test_explain_shows_public_fields_and_values_from_other_sources() -> None:
     settings = App(licence="other")
-    assert [explain(settings, key).value for key in ("licence", "region", "database.host")] == ["other", "north", "db-7"]
+    assert [explain(settings, key).value for key in ("licence", "region", "database.host")] == [
+        "other",
+        "north",
+        "db-7",
+    ]
 
 
 @pytest.mark.skipif(not hasattr(pydantic_settings, "NestedSecretsSettingsSource"), reason="needs a newer version")

@@ -11,7 +11,7 @@ import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from functools import lru_cache, partial
+from functools import partial
 from tokenize import TokenError
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
@@ -20,6 +20,7 @@ from pydantic import BaseModel
 
 from tars_settings.settings.fields import fields_of
 from tars_settings.settings.validation.source_code import function_source, module_source
+from tars_settings.settings.validation.statements import Statement, defined_names, outline
 
 FILES = "files"
 """The name of the entry for the options that select dotenv files and secrets directories."""
@@ -33,6 +34,7 @@ _UNPUBLISHED_BY_TYPE = {"dict": ("min_length", "max_length")} | dict.fromkeys(
     ("date", "time", "datetime", "timedelta"), _BOUNDS
 )
 _KEY_RULES = ("type", "expected", "members", "pattern", "min_length", "max_length", *_BOUNDS)
+_FILE_OPTIONS = {"env_file", "secrets_dir"}
 _READS_ENVIRONMENT = re.compile(r"getenv|environ\b|\b(config|env)[(.]")
 
 
@@ -73,16 +75,36 @@ def fingerprints(model: type[BaseModel]) -> dict[str, Fingerprint]:
     for name, hook in hooks.items():
         if _is_own(function := _unwrap(hook)):
             found[f"model:{name}"] = _fingerprint(model, [function])
-    files = []
+    files: list[str] = []
     for base in reversed(model.__mro__):
-        lines, statements = _parse(base.__module__)
-        for node in (node for node in statements.get(base.__name__, ()) if isinstance(node, ast.ClassDef)):
-            for item in node.body:
-                text = _text(lines, item.value) if isinstance(item, ast.AnnAssign) and item.value else ""
-                if _READS_ENVIRONMENT.search(text):
-                    found |= {f"default:{name}": Fingerprint(_digest([text])) for name in _names_in(item)}
-            files += [ast.unparse(it) for it in ast.walk(node) if _names_in(it) & {"env_file", "secrets_dir"}]
+        source = _own_source(base.__module__)
+        if _READS_ENVIRONMENT.search(source) or any(option in source for option in _FILE_OPTIONS):
+            for statement in outline(source).classes.get(base.__name__, ()):
+                found |= _environment_defaults(statement)
+                files += _file_options(statement)
     return found | ({FILES: Fingerprint(_digest(files))} if files else {})
+
+
+def _environment_defaults(statement: Statement) -> dict[str, Fingerprint]:
+    """Return the fingerprints of the fields that a class's statement defines with a default from the environment."""
+    if statement.depth > 1 or not _READS_ENVIRONMENT.search(statement.text):
+        return {}
+    items = statement.parse()
+    if not statement.depth:  # The body of a class can be on the line of its header.
+        items = [item for node in items if isinstance(node, ast.ClassDef) for item in node.body]
+    return {
+        f"default:{name}": Fingerprint(_digest([text]))
+        for item in items
+        if isinstance(item, ast.AnnAssign) and item.value
+        if _READS_ENVIRONMENT.search(text := statement.text_of(item.value))
+        for name in defined_names(item)
+    }
+
+
+def _file_options(statement: Statement) -> list[str]:
+    """Return the source of the options in a statement that select dotenv files and secrets directories."""
+    nodes = statement.parse() if any(option in statement.text for option in _FILE_OPTIONS) else ()
+    return [ast.unparse(it) for node in nodes for it in ast.walk(node) if defined_names(it) & _FILE_OPTIONS]
 
 
 def _definitions(model: type[BaseModel]) -> dict[str, Any]:
@@ -152,16 +174,14 @@ def _fingerprint(model: type[BaseModel], parts: Sequence[FunctionType | str]) ->
             texts.append(function_source(function))
         except (OSError, SyntaxError, TokenError):
             texts.append(repr(names))
-        lines, statements = _parse(function.__module__)
+        module_outline = outline(_own_source(function.__module__))
         modules = [it for name in names if isinstance(it := function.__globals__.get(name), ModuleType)]
         spaces = [function.__globals__, *map(vars, model.__mro__)]
         with suppress(ValueError):  # A closure variable may not have a value yet.
             spaces.append(inspect.getclosurevars(function).nonlocals)
         spaces += [vars(module) for module in modules if module.__name__.partition(".")[0] not in _LIBRARIES]
         for name in dict.fromkeys(names):
-            assigned = [
-                _text(lines, it) for it in statements.get(name, ()) if isinstance(it, ast.Assign | ast.AnnAssign)
-            ]
+            assigned = module_outline.assignments(name)
             texts += assigned
             for value in (_unwrap(space[name]) for space in spaces if name in space):
                 if _is_own(value) and value not in queue and len(queue) < limit:
@@ -184,34 +204,9 @@ def _iter_names(code: CodeType) -> Iterator[str]:
             yield from (item for item in items if isinstance(item, str))
 
 
-def _parse(module: str) -> tuple[list[str], dict[str, list[ast.AST]]]:
-    """Return the lines of one of the application's modules, and its top-level statements by the name they define."""
-    return _parse_source("" if module.partition(".")[0] in _LIBRARIES else module_source(module))
-
-
-@lru_cache(maxsize=16)
-def _parse_source(source: str) -> tuple[list[str], dict[str, list[ast.AST]]]:
-    statements: dict[str, list[ast.AST]] = {}
-    try:
-        body = ast.parse(source).body
-    except (SyntaxError, ValueError):
-        return [], statements
-    for node in body:
-        for name in _names_in(node):
-            statements.setdefault(name, []).append(node)
-    return source.split("\n"), statements
-
-
-def _names_in(node: ast.AST) -> set[str]:
-    """Return the names that a class, an assignment or a keyword argument defines."""
-    if isinstance(node, ast.ClassDef | ast.keyword):
-        return {node.name if isinstance(node, ast.ClassDef) else node.arg or ""}
-    targets = node.targets if isinstance(node, ast.Assign) else [node.target] if isinstance(node, ast.AnnAssign) else []
-    return {target.id for target in targets if isinstance(target, ast.Name)}
-
-
-def _text(lines: list[str], node: ast.stmt | ast.expr) -> str:
-    return "\n".join(lines[node.lineno - 1 : node.end_lineno])
+def _own_source(module: str) -> str:
+    """Return the source of one of the application's modules. Empty for a library."""
+    return "" if module.partition(".")[0] in _LIBRARIES else module_source(module)
 
 
 def _digest(texts: Iterable[str]) -> str:
