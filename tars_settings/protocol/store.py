@@ -181,7 +181,8 @@ class JournalStore:
         See `find_assignments` for *ended*.
         """
         writers = self.trust.writers
-        return [a for scope in scopes for a in find_assignments(scope, self.journals(scope), writers, ended)]
+        used = [(scope, journals) for scope in scopes if (journals := self.journals(scope))]
+        return [a for scope, journals in used for a in find_assignments(scope, journals, writers, ended)]
 
     def _add_trust(self, lines: Collection[Line]) -> frozenset[str]:
         trust = self.trust.with_lines([line for line in lines if not line.is_in(self.trust.lines)])

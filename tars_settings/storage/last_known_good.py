@@ -139,7 +139,8 @@ class LastKnownGood:
 
     def _read_sealed(self, name: str) -> tuple[bytes, bytes]:
         with self._path(name).open("rb") as file:
-            return file.read(SEAL_BYTES), file.read(MAX_FILE_BYTES)
+            # `read` allocates as many bytes as it is asked for.
+            return file.read(SEAL_BYTES), file.read(min(os.fstat(file.fileno()).st_size, MAX_FILE_BYTES))
 
     def _read(self, name: str, keys: Sequence[bytes]) -> bytes:
         seal, data = self._read_sealed(name)

@@ -137,9 +137,9 @@ class Attempt(Generic[S]):
     def dropped_keys(self) -> list[str]:
         """Return the pushed keys that valid settings lack, such as a field of another member of a union."""
         dropped = []
-        for assignment in self.assignments:
+        for assignment in (a for a in self.assignments if "." in a.key and not a.is_unset):
             *parents, name = names_in(assignment.key)
-            parent = value_at(self.settings, tuple(parents)) if parents and not assignment.is_unset else None
+            parent = value_at(self.settings, tuple(parents))
             if isinstance(parent, BaseModel) and children(parent) and name not in children(parent):
                 dropped.append(assignment.key)
         return dropped
