@@ -161,7 +161,7 @@ class Child:
             return False
         inputs = run.attempt.input.values
         values = {f.name: inputs[name] for f in fields_of(model).values() for name in f.inputs if name in inputs}
-        self._redactors.append(Redactor(model, inputs, run.attempt.assignments))
+        self._redactors.append(Redactor(model, inputs, run.attempt.assignments, local=run.local))
         source = model.model_construct(**values) if run.attempt.error else run.attempt.settings
         BaseModel.__setstate__(settings, BaseModel.__getstate__(source))
         object.__setattr__(settings, "__provenance__", Provenance(run.local))
