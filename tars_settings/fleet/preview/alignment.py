@@ -1,0 +1,73 @@
+"""Matching the items of two sequences in near-linear time.
+
+difflib takes quadratic time or worse, so it only sees short stretches. Longer ones are first split at runs of items
+that occur once on each side, as in patience diff. A stretch that cannot be split counts as replaced, which makes a diff
+longer but never incorrect.
+"""
+
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Hashable, Iterator, Sequence
+from difflib import SequenceMatcher
+
+MAX_COMPARISONS = 2_500
+"""The largest product of two lengths that difflib receives."""
+RUN_LENGTHS = (48, 12, 4, 1, 1)
+"""The length of the unique runs to split at, in each round."""
+
+Pair = tuple[int, int]
+
+
+def align(old: Sequence[Hashable], new: Sequence[Hashable]) -> list[Pair]:
+    """Return the index pairs of a common subsequence, in ascending order."""
+    return list(_align(old, new, range(len(old)), range(len(new)), RUN_LENGTHS))
+
+
+def gaps(pairs: Sequence[Pair], old: range, new: range) -> Iterator[tuple[range, range]]:
+    """Yield the unmatched indexes before each pair, and those after the last pair. Some gaps are empty."""
+    start = old.start, new.start
+    for i, j in (*pairs, (old.stop, new.stop)):
+        yield range(start[0], i), range(start[1], j)
+        start = i + 1, j + 1
+
+
+def _align(
+    old: Sequence[Hashable], new: Sequence[Hashable], left: range, right: range, lengths: Sequence[int]
+) -> Iterator[Pair]:
+    while left and right and old[left[0]] == new[right[0]]:
+        yield left[0], right[0]
+        left, right = left[1:], right[1:]
+    suffix = []
+    while left and right and old[left[-1]] == new[right[-1]]:
+        suffix.append((left[-1], right[-1]))
+        left, right = left[:-1], right[:-1]
+    if 0 < len(left) * len(right) <= MAX_COMPARISONS:
+        matcher = SequenceMatcher(None, [old[i] for i in left], [new[j] for j in right], autojunk=False)
+        yield from ((left[i + n], right[j + n]) for i, j, size in matcher.get_matching_blocks() for n in range(size))
+    elif left and right and lengths:
+        before, after = _unique_runs(old, left, lengths[0]), _unique_runs(new, right, lengths[0])
+        anchors = _longest_ascending([(i, after[run]) for run, i in before.items() if run in after])
+        for number, gap in enumerate(gaps(anchors, left, right)):
+            yield from _align(old, new, *gap, lengths[1:])
+            yield from anchors[number : number + 1]
+    yield from reversed(suffix)
+
+
+def _unique_runs(items: Sequence[Hashable], part: range, length: int) -> dict[Hashable, int]:
+    runs = [tuple(items[i : i + length]) for i in range(part.start, part.stop - length + 1)]
+    counts = Counter(runs)
+    return {run: i for i, run in enumerate(runs, part.start) if counts[run] == 1}
+
+
+def _longest_ascending(pairs: Sequence[Pair]) -> list[Pair]:
+    """Return the longest subsequence of pairs whose second indexes ascend."""
+    tails: list[Pair] = []
+    previous: dict[Pair, Pair | None] = {}
+    for pair in pairs:
+        place = bisect_left(tails, pair[1], key=lambda tail: tail[1])
+        previous[pair] = tails[place - 1] if place else None
+        tails[place : place + 1] = [pair]
+    result = tails[-1:]
+    while result and (before := previous[result[-1]]):
+        result.append(before)
+    return result[::-1]

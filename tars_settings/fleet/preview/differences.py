@@ -1,0 +1,191 @@
+"""The structural diff of two values of a setting.
+
+The real values decide what has changed, so masking cannot hide a change. Everything in the result comes from the masked
+values, including the names of list items and the word diff, so the result cannot reveal a secret.
+"""
+
+import json
+import re
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from typing import Any, Literal, NamedTuple
+
+from msgspec import UNSET, Struct
+
+from tars_settings.fleet.preview.alignment import Pair, align, gaps
+from tars_settings.fleet.preview.words import Passage, diff_words
+from tars_settings.mask import MASK
+from tars_settings.protocol.names import quote_name
+
+IDENTIFYING_FIELDS = ("name", "id", "key", "slug", "label", "title", "host", "url", "path")
+"""The fields that can identify the objects in a list, in order of preference. `*_name` and `*_id` follow."""
+
+_BARE_NAME = re.compile(r"[A-Za-z_][\w./@:%-]*", re.ASCII)
+_encode = partial(json.dumps, sort_keys=True)
+"""Unlike `==`, this distinguishes `1`, `1.0` and `True`."""
+
+
+class Difference(Struct, frozen=True, omit_defaults=True):
+    """One change within the value of a setting. Secrets are masked."""
+
+    key: str
+    """The key of the setting."""
+    label: str
+    """The changed part as people read it, such as `tools[unlock_door].enabled`."""
+    kind: Literal["added", "removed", "changed", "moved"]
+    path: tuple[str | int, ...] = ()
+    """The dict keys and list indexes that lead from the old value to the part. An added item has its new index."""
+    old: Any = UNSET
+    """Absent if the part was added."""
+    new: Any = UNSET
+    """Absent if the part was removed or moved."""
+    moved_to: int | None = None
+    """The new index of a moved list item."""
+    is_secret: bool = False
+    """Whether a masked part has changed. If so, `old` and `new` can be equal."""
+    passages: tuple[Passage, ...] = ()
+    """The word diff of a long or multi-line string. If empty, show `old` and `new` in full."""
+    old_source: str = ""
+    """Where the old value comes from, if not from the scope itself: `default`, or the scope it is inherited from."""
+    new_source: str = ""
+    """The same for the new value, which an unset uncovers."""
+
+
+class _Value(NamedTuple):
+    real: Any
+    shown: Any
+
+    def at(self, step: str | int) -> "_Value":
+        return _ABSENT if isinstance(step, str) and step not in self.real else _Value(self.real[step], self.shown[step])
+
+
+_ABSENT = _Value(UNSET, UNSET)
+
+
+class _Place(NamedTuple):
+    key: str
+    label: str
+    path: tuple[str | int, ...] = ()
+
+    def entry(self, name: str) -> "_Place":
+        text = f".{name}" if re.fullmatch(r"[\w-]+", name, re.ASCII) else f"[{json.dumps(name, ensure_ascii=False)}]"
+        return _Place(self.key, self.label + text, (*self.path, name))
+
+    def item(self, index: int, names: Sequence[str]) -> "_Place":
+        return _Place(self.key, f"{self.label}[{names[index] if names else index}]", (*self.path, index))
+
+
+def find_differences(key: str, old: Any, new: Any, mask: Callable[[Any], Any]) -> list[Difference]:
+    """Return every difference between two JSON values of a setting. Empty only if they are the same.
+
+    Args:
+        key: The key of the setting.
+        old: The unmasked old value, or `msgspec.UNSET` if there was none.
+        new: The unmasked new value, or `msgspec.UNSET` if there is none.
+        mask: Returns a value of this setting with its secrets masked, as `FleetSnapshot.mask` does.
+    """
+    before, after = (_ABSENT if value is UNSET else _Value(value, mask(value)) for value in (old, new))
+    return list(_compare(_Place(key, key), before, after))
+
+
+def key_of_part(difference: Difference) -> str:
+    """Return the dotted key of the changed part, or of the list that contains it."""
+    names = [difference.key]
+    for step in difference.path:
+        if isinstance(step, int):
+            break
+        names.append(quote_name(step))
+    return ".".join(names)
+
+
+def _compare(place: _Place, old: _Value, new: _Value) -> Iterator[Difference]:
+    difference = partial(Difference, place.key, place.label, path=place.path, old=old.shown, new=new.shown)
+    if old.real is UNSET or new.real is UNSET:
+        if old.real is not new.real:
+            is_secret = old.real != old.shown or new.real != new.shown
+            yield difference("added" if old.real is UNSET else "removed", is_secret=is_secret)
+    elif all(isinstance(value, dict) for value in (*old, *new)):
+        for name in {**old.real, **new.real}:
+            yield from _compare(place.entry(name), old.at(name), new.at(name))
+    elif all(isinstance(value, list | tuple) for value in (*old, *new)):
+        yield from _compare_lists(place, old, new)
+    elif _encode(old.real) != _encode(new.real):
+        is_same = _encode(old.shown) == _encode(new.shown)
+        has_words = not is_same and all(isinstance(text, str) and text != MASK for text in (old.shown, new.shown))
+        passages = diff_words(old.shown, new.shown) if has_words else ()
+        yield difference("changed", is_secret=is_same or _masked_parts(old) != _masked_parts(new), passages=passages)
+
+
+def _masked_parts(value: _Value) -> list[str]:
+    """Return what the masks stand for, to tell whether a password has changed together with the text around it."""
+    if value.real == value.shown:
+        return []
+    if not (isinstance(value.real, str) and isinstance(value.shown, str) and MASK in value.shown):
+        return [_encode(value.real)]
+    first, *middle, last = value.shown.split(MASK)
+    parts, position, end = [], len(first), len(value.real) - len(last)
+    for text in middle:
+        found = value.real.find(text, position, end)
+        if found < 0:
+            return [_encode(value.real)]
+        parts.append(value.real[position:found])
+        position = found + len(text)
+    return [*parts, value.real[position:end]]
+
+
+def _compare_lists(place: _Place, old: _Value, new: _Value) -> Iterator[Difference]:
+    old_names, new_names = _name_items(old, new)
+    before, after = old_names or list(map(_encode, old.real)), new_names or list(map(_encode, new.real))
+    kept = align(before, after)
+    unmatched = list(gaps(kept, range(len(before)), range(len(after))))
+    moved = _find_moves(before, after, unmatched)
+    arrived = set(moved.values())
+    for number, (left, right) in enumerate(unmatched):
+        removed, added = [i for i in left if i not in moved], [j for j in right if j not in arrived]
+        # Without names, an item that takes the place of another counts as its new version.
+        edited: list[Pair] = [] if old_names or new_names else list(zip(removed, added, strict=False))
+        for i, j in edited:
+            yield from _compare(place.item(i, old_names), old.at(i), new.at(j))
+        for i in removed[len(edited) :]:
+            yield from _compare(place.item(i, old_names), old.at(i), _ABSENT)
+        for j in added[len(edited) :]:
+            yield from _compare(place.item(j, new_names), _ABSENT, new.at(j))
+        for i in filter(moved.__contains__, left):
+            item = place.item(i, old_names)
+            yield Difference(item.key, item.label, "moved", item.path, old.shown[i], moved_to=moved[i])
+            yield from _compare(item, old.at(i), new.at(moved[i]))
+        for i, j in kept[number : number + 1] if old_names else ():
+            yield from _compare(place.item(i, old_names), old.at(i), new.at(j))
+
+
+def _find_moves(old: Sequence[str], new: Sequence[str], unmatched: Sequence[tuple[range, range]]) -> dict[int, int]:
+    """Map the old index of each unmatched item that is still in the list to its new index."""
+    places = defaultdict[str, deque[int]](deque)
+    for j in (j for _, right in unmatched for j in right):
+        places[new[j]].append(j)
+    return {i: places[old[i]].popleft() for left, _ in unmatched for i in left if places[old[i]]}
+
+
+def _name_items(old: _Value, new: _Value) -> tuple[list[str], list[str]]:
+    """Return the names of both lists' items, or two empty lists unless one field identifies them all."""
+    items = [*old.shown, *new.shown]
+    if items and all(isinstance(item, dict) for item in items):
+        for field in (*IDENTIFYING_FIELDS, *(name for name in items[0] if name.endswith(("_name", "_id")))):
+            if _identifies(field, old) and _identifies(field, new):
+                return [_name(field, item) for item in old.shown], [_name(field, item) for item in new.shown]
+    return [], []
+
+
+def _identifies(field: str, items: _Value) -> bool:
+    names = [item.get(field) for item in items.shown]
+    is_public = names == [item.get(field) for item in items.real]
+    return is_public and all(type(name) in (str, int) for name in names) and len(set(names)) == len(names)
+
+
+def _name(field: str, item: dict[str, Any]) -> str:
+    """Format an item's name so that it cannot be mistaken for an index."""
+    name = item[field]
+    if isinstance(name, int):
+        return f"{field}={name}"
+    return str(name) if _BARE_NAME.fullmatch(name) else json.dumps(name, ensure_ascii=False)
