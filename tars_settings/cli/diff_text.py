@@ -9,7 +9,7 @@ from typing import Any
 from msgspec import UNSET
 
 from tars_settings.cli.style import Line, Span, Style
-from tars_settings.fleet.preview.differences import Difference, key_of_part
+from tars_settings.fleet.preview.differences import TEMPORARY, Difference, key_of_part
 from tars_settings.fleet.preview.words import Passage
 from tars_settings.mask import MASK
 
@@ -39,14 +39,27 @@ def diff_lines(differences: Sequence[Difference], format_value: Formatter | None
     width = max((len(label) for label in labels if len(label) <= MAX_LABEL_WIDTH), default=0)
     lines = []
     for label, difference in zip(labels, differences, strict=True):
-        lines.append(
-            Line(" " * indent, _SIGNS[difference.kind], f" {label:{width}} ", _describe(difference, format_value))
-        )
+        lines.append(Line(" " * indent, _sign(difference), f" {label:{width}} ", _describe(difference, format_value)))
         has_lines = bool(difference.passages) and "\n" in difference.old + difference.new
         for passage in difference.passages:
             number = Span(f"line {passage.line}: " if has_lines else "", "dim")
             lines.append(Line(" " * (indent + 4), number, *_passage(passage, difference.old)))
     return lines
+
+
+def value_text(key: str, value: Any, format_value: Formatter | None = None) -> str:
+    """Format a value as JSON with invisible characters escaped, unless *format_value* has another text for it."""
+    if format_value and isinstance(value, str) and (text := format_value(key, value)) != value:
+        return _escape(text)
+    return _literal(value)
+
+
+def _sign(difference: Difference) -> Span:
+    """Return the sign of a line. A scope that starts or stops setting a value adds or removes it."""
+    was_set, is_set = (source in ("", TEMPORARY) for source in (difference.old_source, difference.new_source))
+    if difference.kind == "changed" and not difference.path and was_set != is_set:
+        return _SIGNS["added" if is_set else "removed"]
+    return _SIGNS[difference.kind]
 
 
 def _describe(difference: Difference, format_value: Formatter | None) -> Line:
@@ -56,14 +69,12 @@ def _describe(difference: Difference, format_value: Formatter | None) -> Line:
         return Line(f"{item}moved from index {difference.path[-1]} to {difference.moved_to}")
     old, new = _format_values(difference, format_value)
     if difference.passages:
-        old, new = "", ""
-    before = _side(old, difference.old_source, "bad")
-    after = _side(new, difference.new_source, "good")
-    if difference.passages:
+        sources = difference.old_source, difference.new_source
         text = Line(
-            "text changed", *([" from ", before] if before.spans else []), *([" to ", after] if after.spans else [])
+            "text changed", Span(f" ({' → '.join(it or 'pushed' for it in sources)})" if any(sources) else "", "dim")
         )
     else:
+        before, after = _side(old, difference.old_source, "bad"), _side(new, difference.new_source, "good")
         text = Line(before, " → " if before.spans and after.spans else "", after)
     return Line(text, Span(" (secret changed)" if difference.is_secret and difference.kind == "changed" else "", "dim"))
 
@@ -76,13 +87,7 @@ def _side(text: str, source: str, style: Style) -> Line:
 
 def _format_values(difference: Difference, format_value: Formatter | None) -> tuple[str, str]:
     """Return the old and the new value in the most readable form that tells them apart. An absent value is empty."""
-
-    def readable(value: Any) -> str:
-        is_text = format_value is not None and isinstance(value, str)
-        text = format_value(key_of_part(difference), value) if format_value and is_text else value
-        return _escape(text) if is_text and text != value else _literal(value)
-
-    old, new = readable(difference.old), readable(difference.new)
+    old, new = (value_text(key_of_part(difference), value, format_value) for value in (difference.old, difference.new))
     if old == new:
         old, new = _literal(difference.old), _literal(difference.new)
     return _distinguish(old, new)

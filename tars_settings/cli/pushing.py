@@ -1,24 +1,22 @@
-"""The steps that all writing commands share: pre-flight validation, preview, publishing and reporting."""
+"""The steps that all writing commands share: pre-flight validation, publishing and reporting."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
-from functools import partial
 from typing import Any
 
 from msgspec import Struct, structs
 
-from tars_settings.cli.display import format_note, format_value, notes_table
+from tars_settings.cli.display import format_note, notes_table
 from tars_settings.cli.output import Result, Table, confirm, format_duration, progress
 from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.credentials import load_operator_config
-from tars_settings.fleet.fleet import Fleet, ask_worker
+from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.push.result import PushResult
-from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.notes import Note, override_note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.protocol.names import KeySet, overlap
+from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.text import plural
 
@@ -63,39 +61,6 @@ def preflight(fleet: Fleet, scope: str, changes: Changes, *, force: bool = False
     if changes.keys and fleet.config.writer_key:  # Users without a writer key can still preview changes.
         fleet.try_signing(scope, **structs.asdict(changes))
     return findings
-
-
-def preview(fleet: Fleet, scope: str, changes: Changes) -> Result:
-    """Return a diff of the current and new value of each changed key."""
-    rows = describe_diff(fleet, scope, changes)
-    return Result(
-        {"scope": scope, "changes": rows}, [Table(("KEY", "NOW", "NEW"), diff_rows(fleet.snapshot(), scope, rows))]
-    )
-
-
-def describe_diff(fleet: Fleet, scope: str, changes: Changes) -> list[dict[str, Any]]:
-    """Return the diff of `preview` as data for `--json`, with secrets masked."""
-    snapshot = fleet.snapshot(scope)
-    settings = masked_settings(snapshot, scope, *changes.keys, in_use=ask_worker(fleet, scope, changes.keys))
-    current, new = {setting.info.key: setting.value for setting in settings}, snapshot.mask(scope, changes.values)
-    return [
-        {
-            "key": key,
-            "present": current.get(key, {other: value for other, value in current.items() if overlap(other, key)}),
-            "new": new.get(key),
-            "is_unset": key not in new,
-        }
-        for key in changes.keys
-    ]
-
-
-def diff_rows(snapshot: FleetSnapshot, scope: str, changes: Iterable[Mapping[str, Any]]) -> list[tuple[Any, ...]]:
-    """Convert a diff to `(key, current, new)` table rows."""
-    text = partial(format_value, snapshot, scope)
-    return [
-        (c["key"], text(c["key"], c["present"]), "(unset)" if c["is_unset"] else text(c["key"], c["new"]))
-        for c in changes
-    ]
 
 
 def push_and_wait(

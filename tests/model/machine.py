@@ -15,6 +15,8 @@ from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
 
 from tars_settings import PushError, explain
 from tars_settings.errors import ObjectionError
+from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.preview.plan import preview_push
 from tars_settings.testing import InMemoryFleet
 from tests.model.hosts import Host, holds, to_key
 from tests.model.reference import UNSET, Entry, Scope, flatten, is_under, look_up, overlaps, overlay
@@ -205,6 +207,7 @@ class FleetMachine(RuleBasedStateMachine):
             return False  # The operator would take it for the same command again.
         values = {key: value for key, value in spelled.items() if value is not UNSET}
         force |= any(host.is_renamed for host in self.hosts)  # Otherwise an old name is taken for a typo.
+        preview = preview_push(self.fleet.snapshot(), scope, Changes(values, [*spelled.keys() - values], for_s=ttl))
         try:
             result = self.fleet.push(scope, values, unset=spelled.keys() - values.keys(), for_s=ttl, force=force)
         except PushError as error:
@@ -218,6 +221,7 @@ class FleetMachine(RuleBasedStateMachine):
             return False
         own.push(result.epoch, list(entries.values()))
         self._check_push(scope, result)
+        self._check_preview(preview, result, has_unset=len(values) < len(spelled))
         return True
 
     def _fill(self, pattern, thousands):
@@ -288,6 +292,22 @@ class FleetMachine(RuleBasedStateMachine):
         assert result.online == {f"app@{host.name}" for host in self._online(scope)}
         for host in self._online(scope):
             self._check_report(host, scope, push, result, before[host.name])
+
+    def _check_preview(self, preview, result, has_unset):
+        """Unless a worker rejects a value, the preview predicts its report, which `_check_report` has verified."""
+        for host in self._online(result.scope):
+            name = f"app@{host.name}"
+            if host.live.status.refused or not self._twin(host):
+                continue
+            predicted = {caveat.kind for caveat in preview.impact.caveats if name in caveat.workers}
+            reported = {remark.kind for remark in result.notes if remark.worker == name}
+            if has_unset or "merged" in predicted:  # A push does not report the local values that an unset uncovers.
+                assert predicted - {"restart"} or not reported - {"restart"}, f"{name} does not get the change"
+            elif "hidden" in reported:  # The report of such a worker omits overriding scopes.
+                assert "hidden" in predicted
+            else:
+                assert predicted - {"restart"} == reported - {"restart"}, f"incorrect prediction for {name}"
+                assert "restart" in predicted or "restart" not in reported, f"{name} needs a restart"
 
     def _check_report(self, host, scope, push, result, before):
         """Everything that a push reports about a worker is true."""

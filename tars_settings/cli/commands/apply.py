@@ -14,8 +14,9 @@ from tars_settings.cli.options import (
     reason_option,
     timeout_option,
 )
-from tars_settings.cli.output import EXIT_DIFFERENT, Result, Table
-from tars_settings.cli.pushing import describe_diff, diff_rows, preflight, push_and_wait, retrying_fleet
+from tars_settings.cli.output import EXIT_DIFFERENT, Result
+from tars_settings.cli.preview import preview, with_differences
+from tars_settings.cli.pushing import preflight, push_and_wait, retrying_fleet
 from tars_settings.errors import PushError, StorageError
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import Changes
@@ -24,6 +25,7 @@ from tars_settings.fleet.snapshot.masking import masked_keys
 from tars_settings.fleet.snapshot.notes import status_notes
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import KeySet, is_scope, overlap
+from tars_settings.text import plural
 
 
 @command("apply", example="tars-settings apply settings/ --dry-run")
@@ -60,11 +62,11 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, forc
             yield _show(fleet, path, differences, notes)
             return
         for scope, changes in differences.items():
-            exit_codes = []
+            exit_codes, before = list[int](), fleet.snapshot(scope)
             options = {"reason": reason, "seen_epoch": snapshot.last_epoch(scope), "timeout_s": timeout_s}
             for result in push_and_wait(fleet, scope, changes, problems[scope], **options):
+                yield result if exit_codes else with_differences(result, before, scope, changes)
                 exit_codes.append(result.exit_code)
-                yield result
             if any(exit_codes):
                 raise PushError(f"stopped after {scope}. Fix the files, or run the command again to continue")
         worker_notes = (note for worker in fleet.workers() for note in status_notes(worker))
@@ -75,14 +77,13 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, forc
 
 
 def _show(fleet: Fleet, path: str, differences: Mapping[str, Changes], notes: Sequence[str]) -> Result:
-    changes = {scope: describe_diff(fleet, scope, different) for scope, different in differences.items()}
-    rows = [(scope, *row) for scope in changes for row in diff_rows(fleet.snapshot(), scope, changes[scope])]
-    return Result(
-        [{"scope": scope, "changes": changes[scope]} for scope in changes],
-        [Table(("SERVICE", "KEY", "NOW", "NEW"), rows) if rows else f"The fleet matches {path}."],
-        notes,
-        exit_code=EXIT_DIFFERENT if rows else 0,
-    )
+    previews = [preview(fleet, scope, changes, differences) for scope, changes in differences.items()]
+    if not previews:
+        return Result([], [f"The fleet matches {path}."], notes)
+    count = sum(len(changes.keys) for changes in differences.values())
+    summary = f"{plural(count, 'setting')} to change in {plural(len(previews), 'scope')}. Nothing was pushed."
+    lines = [line for result in previews for line in result.text]
+    return Result([result.data for result in previews], [*lines, "", summary], notes, exit_code=EXIT_DIFFERENT)
 
 
 def _compare(

@@ -20,6 +20,7 @@ from tars_settings.cli.options import (
     service_argument,
 )
 from tars_settings.cli.output import UNCHANGED, Result, confirm, warn
+from tars_settings.cli.preview import with_differences
 from tars_settings.cli.pushing import preflight, push_and_wait
 from tars_settings.errors import PushError, TarsSettingsError
 from tars_settings.fleet.fleet import ask_worker, require_snapshot
@@ -69,6 +70,7 @@ def edit(service: str, reason: str) -> Iterator[Result]:
                         yield Result(None, [UNCHANGED])
                         return
                     findings = preflight(fleet, service, changes)
+                    snapshot = fleet.snapshot(service)
                     results = push_and_wait(fleet, service, changes, findings, seen_epoch=seen_epoch)
                     first = next(results)  # Raises on a conflict with another operator, before anything is pushed.
                     break
@@ -77,7 +79,7 @@ def edit(service: str, reason: str) -> Iterator[Result]:
                     if not confirm("Edit the file again?", default=True):
                         raise PushError(UNCHANGED) from None
                     seen_epoch = fleet.last_epoch(service)  # The user has now seen the conflicting changes.
-        yield first
+        yield with_differences(first, snapshot, service, changes)
         yield from results
 
 

@@ -22,7 +22,7 @@ from tars_settings.cli.options import (
     timeout_option,
 )
 from tars_settings.cli.output import UNCHANGED, Result, confirm, is_interactive, warn
-from tars_settings.cli.pushing import preflight, preview, push_and_wait, retrying_fleet
+from tars_settings.cli.pushing import preflight, push_and_wait, retrying_fleet
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.fleet import focused
 from tars_settings.fleet.history.log import Changes
@@ -30,6 +30,8 @@ from tars_settings.fleet.push.conflicts import check_expected
 from tars_settings.fleet.snapshot.diff import diff_values
 from tars_settings.protocol.names import ALL, KeySet
 from tars_settings.protocol.temporary import CANCEL_TTL_S
+
+dry_run_option = option("--dry-run", is_flag=True, help="Show the diff and the affected workers without pushing.")
 
 
 @command("push", example='tars-settings push stt-worker threshold=0.6 --reason "noisy kitchen"')
@@ -60,7 +62,7 @@ from tars_settings.protocol.temporary import CANCEL_TTL_S
     help="Roll out to these groups first, in order. Repeat to add stages.",
 )
 @option("--bake", "--after", "bake", metavar="DURATION", help="Bake time per canary group. [default: 10m]")
-@option("--dry-run", is_flag=True, help="Show the current and new values without pushing.")
+@dry_run_option
 @option(
     "--expect-revision",
     "--expect-epoch",
@@ -119,13 +121,19 @@ def push(
                 from tars_settings.fleet.rollout import Rollout  # Rarely needed, so imported lazily.
 
                 Rollout(fleet, service, new, timeout_s).check(*groups)
-            yield preview(fleet, service, new)
+            yield _preview(fleet, service, new)
         elif is_rollout:
             from tars_settings.cli.rollout import run_rollout  # Rarely needed, so imported lazily.
 
             yield from run_rollout(fleet, service, new, groups, after_s, findings, timeout_s, force=force)
         else:
             yield from push_and_wait(fleet, service, new, findings, expect_epoch=expect_epoch, timeout_s=timeout_s)
+
+
+def _preview(fleet: tars_settings.Fleet, service: str, changes: Changes) -> Result:
+    from tars_settings.cli.preview import preview  # A plain push does not need it, so imported lazily.
+
+    return preview(fleet, service, changes)
 
 
 def _parse_groups(service: str, canary: Sequence[str], *, has_bake_time: bool) -> list[str]:
@@ -162,9 +170,12 @@ def _parse_ttl(text: str) -> int:
 )
 @option("--all", "all_", is_flag=True, help="Remove all values that were pushed to this service or group.")
 @option("--for", "for_", metavar="DURATION", default="", help="Restore the values after this TTL, e.g. 10m or 2h.")
+@dry_run_option
 @reason_option
 @force_option
-def unset(service: str, keys: Sequence[str], all_: bool, for_: str, reason: str, force: bool) -> Iterator[Result]:
+def unset(
+    service: str, keys: Sequence[str], all_: bool, for_: str, dry_run: bool, reason: str, force: bool
+) -> Iterator[Result]:
     """Remove pushed values from a scope."""
     reject_values(service, keys)
     if bool(keys) == all_:
@@ -178,8 +189,11 @@ def unset(service: str, keys: Sequence[str], all_: bool, for_: str, reason: str,
         if not any(map(KeySet(current).overlaps, keys)):
             yield Result(None, [f"Nothing to do: {service} does not set {', '.join(keys) or 'anything'}."])
             return
+        if dry_run:
+            yield _preview(fleet, service, changes)
+            return
         if all_ and is_interactive() and not force:
-            yield preview(fleet, service, changes)
+            yield _preview(fleet, service, changes)
             if not confirm("Remove these values?"):
                 yield Result(None, [UNCHANGED])
                 return
@@ -196,8 +210,9 @@ def unset(service: str, keys: Sequence[str], all_: bool, for_: str, reason: str,
     help="The revision to roll back, as shown by `history`. [default: latest]",
 )
 @option("--to", metavar="REVISION", type=int, help="Restore all values to their state at this revision.")
+@dry_run_option
 @option("--yes", is_flag=True, help="Skip the confirmation prompt.")
-def rollback(service: str, epoch: int | None, to: int | None, yes: bool) -> Iterator[Result]:
+def rollback(service: str, epoch: int | None, to: int | None, dry_run: bool, yes: bool) -> Iterator[Result]:
     """Roll back one push, or restore the values of an earlier revision."""
     if epoch is not None and to is not None:
         raise UsageError(f"{epoch} and --to {to} cannot be combined: pass only one")
@@ -205,9 +220,12 @@ def rollback(service: str, epoch: int | None, to: int | None, yes: bool) -> Iter
         snapshot = fleet.snapshot(service)
         undo, last = snapshot.plan_rollback(service, epoch, to), snapshot.history(service)[0]
         is_repeated = epoch is None and to is None and last.is_rollback
+        if dry_run:
+            preflight(fleet, service, undo, force=True)
+            yield _preview(fleet, service, undo)
+            return
         if is_interactive() and not yes and not is_repeated:
-            # Rolling back a temporary push expires its values, which uncovers the earlier ones.
-            yield preview(fleet, service, Changes(unset=undo.keys) if undo.for_s else undo)
+            yield _preview(fleet, service, undo)
             if not confirm("Push these values?"):
                 yield Result(None, [UNCHANGED])
                 return

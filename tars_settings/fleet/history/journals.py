@@ -1,6 +1,7 @@
 """All pushes known at one moment, from the current journals and from this host's archive."""
 
 from collections.abc import Callable, Iterable, Mapping
+from copy import copy
 from functools import cached_property
 from typing import NamedTuple
 
@@ -38,10 +39,22 @@ class Journals:
         self._followed = local.log.followed or store
         self._histories: dict[object, list[PastPush]] = {}
         self._revisions: dict[str, int] = {}
+        self._planned: dict[str, list[Assignment]] = {}
 
     def assignments(self, scopes: Iterable[str]) -> list[Assignment]:
         """Return the unexpired assignments of the given scopes, in scope order."""
-        return self.store.assignments(scopes, self.ended)
+        return [a for scope in scopes for a in self._planned.get(scope) or self.store.assignments([scope], self.ended)]
+
+    def with_planned(self, planned: Iterable[Assignment]) -> "Journals":
+        """Return a view whose `assignments` end with those of unpublished pushes. Its history is unchanged."""
+        added: dict[str, list[Assignment]] = {}
+        for assignment in planned:
+            if assignment.scope not in added:
+                added[assignment.scope] = self.assignments([assignment.scope])
+            added[assignment.scope].append(assignment)
+        view = copy(self)
+        view._planned = self._planned | added
+        return view
 
     def last_epoch(self, scope: str) -> int:
         """Return the latest revision of a scope, or 0 if nothing was pushed to it."""

@@ -20,6 +20,10 @@ from tars_settings.protocol.names import quote_name
 
 IDENTIFYING_FIELDS = ("name", "id", "key", "slug", "label", "title", "host", "url", "path")
 """The fields that can identify the objects in a list, in order of preference. `*_name` and `*_id` follow."""
+DEFAULT = "default"
+"""The source of a value that comes from the settings class."""
+TEMPORARY = "temporary"
+"""The source of a value that the scope itself sets with a TTL."""
 
 _BARE_NAME = re.compile(r"[A-Za-z_][\w./@:%-]*", re.ASCII)
 _encode = partial(json.dumps, sort_keys=True)
@@ -47,7 +51,7 @@ class Difference(Struct, frozen=True, omit_defaults=True):
     passages: tuple[Passage, ...] = ()
     """The word diff of a long or multi-line string. If empty, show `old` and `new` in full."""
     old_source: str = ""
-    """Where the old value comes from, if not from the scope itself: `default`, or the scope it is inherited from."""
+    """`default`, `temporary`, or the scope that the old value is inherited from. Empty for the scope's own value."""
     new_source: str = ""
     """The same for the new value, which an unset uncovers."""
 

@@ -33,6 +33,18 @@ def add_env_overrides(
     return replace(result, hidden=hidden)
 
 
+def infer_shadows(
+    snapshot: FleetSnapshot, scope: str, keys: Collection[str], scopes: Iterable[str], refused: Collection[Refusal]
+) -> list[Shadow]:
+    """Return the shadowed values of a worker that applies *scopes*. Those of *keys* keep their pushed spelling."""
+    pushed = snapshot.pushes.assignments(scopes)
+    accepted = [a for a in pushed if not any(refusal.covers(a.scope, a.epoch, a.key) for refusal in refused)]
+    renamed = effective(snapshot.with_current_names(accepted, scope))
+    names = snapshot.current_names(scope, keys)
+    as_pushed = {names.get(key, key): key for key in keys}
+    return [Shadow(a.scope, as_pushed.get(a.key, a.key), by.scope, by.epoch) for a, by in shadowed_values(renamed)]
+
+
 def add_shadowing(
     result: PushResult, snapshot: FleetSnapshot, keys: Collection[str], departed: Iterable[Worker] = ()
 ) -> PushResult:
@@ -44,12 +56,7 @@ def add_shadowing(
     @cache  # Many workers share the same groups.
     def infer(scopes: tuple[str, ...], refused: tuple[Refusal, ...]) -> list[Shadow]:
         """Return the shadowed values for a worker that does not report them, as versions before 0.5.0 do not."""
-        pushed = (assignment for scope in scopes for assignment in snapshot.pushes.assignments([scope]))
-        accepted = [a for a in pushed if not any(refusal.covers(a.scope, a.epoch, a.key) for refusal in refused)]
-        renamed = effective(snapshot.with_current_names(accepted, result.scope))
-        names = snapshot.current_names(result.scope, keys)
-        as_pushed = {names.get(key, key): key for key in keys}
-        return [Shadow(a.scope, as_pushed.get(a.key, a.key), by.scope, by.epoch) for a, by in shadowed_values(renamed)]
+        return infer_shadows(snapshot, result.scope, keys, scopes, refused)
 
     @cache
     def describe(shadow: Shadow) -> str:

@@ -107,7 +107,7 @@ class ScopeSchema:
         """Yield a warning for each key that refers to different settings in two classes of one application."""
         for key, hashes in product(keys, {worker.status.schemas for worker in self.workers}):
             names = {part.variable for part in self._find_parts(hashes, key)} - {""}
-            for schema in (self._classes[hash_] for hash_ in hashes if hash_ in self._classes):
+            for schema in self.schemas_of(hashes):
                 names |= {name for name, part in schema.properties.items() if part.common == key != name}
             if len(names) > 1:
                 yield f"{key} is {' and '.join(sorted(names))} in two classes of {self._service}, and sets both."
@@ -140,6 +140,10 @@ class ScopeSchema:
         """Return whether the application whose classes have these schema hashes defines a setting."""
         return any(self._find_parts(hashes, key))
 
+    def schemas_of(self, hashes: Iterable[str]) -> list[Schema]:
+        """Return the schemas of the application whose classes have these hashes."""
+        return [self._classes[hash_] for hash_ in hashes if hash_ in self._classes]
+
     def is_required(self, key: str) -> bool:
         """Return whether a setting has no default in any class that defines it."""
         schemas = [schema for schema in self.schemas if schema.find(key)]
@@ -152,7 +156,7 @@ class ScopeSchema:
 
     def _find_parts(self, hashes: Iterable[str], key: str) -> Iterator[Schema]:
         """Yield a setting's schema from each of one application's classes that defines it."""
-        return (part for hash_ in hashes if hash_ in self._classes for part in self._classes[hash_].find(key))
+        return (part for schema in self.schemas_of(hashes) for part in schema.find(key))
 
     @cached_property
     def _classes(self) -> dict[str, Schema]:

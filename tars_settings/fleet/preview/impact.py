@@ -1,0 +1,218 @@
+"""Predicts which workers would apply a push, from the pushed values and from the workers' latest reports.
+
+Only a worker can run its validators, so a rejection is not predicted.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import cache
+from typing import Any, Literal, NamedTuple
+
+from msgspec import UNSET, Struct
+from msgspec.structs import replace
+
+from tars_settings.fleet.push.shadowing import infer_shadows
+from tars_settings.fleet.snapshot.diff import is_same
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.usage import ASSIGNMENT
+from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.merge import Assignment, look_up, merge
+from tars_settings.protocol.names import KeySet, is_at_or_above, keys_above, overlap, quote_name
+from tars_settings.protocol.status import Status, is_frozen
+from tars_settings.schema.lookup import find_keys
+from tars_settings.schema.model import Schema
+
+MAX_OVERRIDING_SCOPES = 3
+"""If more scopes than this override a key, they share one `Caveat`."""
+
+Kind = Literal["frozen", "unknown", "stronger", "hidden", "local", "merged", "offline", "unreported", "restart"]
+KEEPING_KINDS: tuple[Kind, ...] = ("frozen", "unknown", "stronger", "hidden", "local", "merged")
+"""The kinds of caveat whose workers do not count as getting the change."""
+
+
+class Caveat(Struct, frozen=True, omit_defaults=True):
+    """Workers that would not use a new value immediately, or might not, for the same reason."""
+
+    kind: Kind
+    """
+    - `frozen`: they receive no live updates.
+    - `unknown`: they do not define the setting.
+    - `stronger`: a group or worker override takes precedence.
+    - `hidden`: a local source, such as the environment, takes precedence.
+    - `local`: without the pushed value, they use a value from a local source.
+    - `merged`: a local source sets entries of the same dict, and workers do not report which.
+    - `offline`: they get the push when they reconnect, and do not report their classes or local settings until then.
+    - `unreported`: they do not report their local settings, as before version 0.5.0.
+    - `restart`: they read the setting only at startup.
+    """
+    workers: tuple[str, ...]
+    key: str = ""
+    """Empty if the caveat concerns the whole push."""
+    source: str = ""
+    """The overriding scope, or the kind of local source. Empty if it is unknown or differs between the workers."""
+    value: Any = UNSET
+    """The masked value of the overriding scope, if there is one such value."""
+
+
+class Impact(Struct, frozen=True):
+    """How many workers would get a push, and why the others would not."""
+
+    workers: int
+    """The number of known workers in the scope."""
+    online: int
+    """The number of online workers that get every change, including those that then need a restart."""
+    offline: int
+    """The number of offline workers that get every change when they reconnect."""
+    caveats: tuple[Caveat, ...]
+
+
+class _Cause(NamedTuple):
+    kind: Kind
+    key: str = ""
+    source: str = ""
+
+
+def find_impact(before: FleetSnapshot, after: FleetSnapshot, scope: str, push: Sequence[Assignment]) -> Impact:
+    """Return the impact of *push*, whose assignments are in *after* but not in *before*."""
+    predictor, workers = _Predictor(before, after, scope, push), before.workers(scope)
+    affected, receiving = defaultdict[_Cause, list[str]](list), list[Worker]()
+    for worker in workers:
+        causes = predictor.predict(worker)
+        for cause in causes:
+            affected[cause].append(worker.name)
+        if not any(cause.kind in KEEPING_KINDS for cause in causes):
+            receiving.append(worker)
+    online = sum(worker.is_online for worker in receiving)
+    return Impact(len(workers), online, len(receiving) - online, tuple(_to_caveats(after, scope, affected)))
+
+
+def _to_caveats(after: FleetSnapshot, scope: str, affected: Mapping[_Cause, Sequence[str]]) -> Iterator[Caveat]:
+    by_key = defaultdict[_Cause, list[_Cause]](list)
+    for cause in sorted(affected, key=lambda it: (*KEEPING_KINDS, it.kind).index(it.kind)):
+        by_key[cause._replace(source="")].append(cause)
+    for (kind, key, _), causes in by_key.items():
+        if kind == "stronger" and len(causes) > MAX_OVERRIDING_SCOPES:
+            yield Caveat(kind, tuple(sorted({name for cause in causes for name in affected[cause]})), key)
+            continue
+        name = after.current_names(scope, [key]).get(key, key) if kind == "stronger" else key
+        for cause in causes:
+            value = look_up(merge(after.assignments(cause.source)), name) if kind == "stronger" else UNSET
+            masked = value if value is UNSET else after.mask(cause.source, {name: value})[name]
+            yield Caveat(kind, tuple(affected[cause]), key, cause.source, masked)
+
+
+class _Predictor:
+    """Finds the causes for each worker. Most workers of a large fleet are alike, so each kind is examined once."""
+
+    def __init__(self, before: FleetSnapshot, after: FleetSnapshot, scope: str, push: Sequence[Assignment]) -> None:
+        self._before, self._after, self._scope = before, after, scope
+        self._report = before.report(scope)
+        self._keys = {it.key for it in push}
+        self._values = {it.key: it.value for it in push if not (it.is_unset or it.is_ended)}
+        # A cancellation has no effect wherever an unset would have none.
+        unsets = [replace(it, is_ended=False, is_unset=True) for it in push if it.is_ended]
+        self._contested = FleetSnapshot(after.pushes.with_planned(unsets), after.reports) if unsets else after
+        self._assignments = cache(after.assignments)
+        self._causes = cache(self._find_causes)
+
+    def predict(self, worker: Worker) -> Sequence[_Cause]:
+        status = worker.status
+        if is_frozen(status):
+            return [_Cause("frozen")]
+        scopes = tuple(it for it in worker.scopes if it == self._scope or self._assignments(it))
+        relevant = Status(
+            "ready" if worker.is_online else "offline",
+            schemas=status.schemas,
+            refused=status.refused,
+            hidden=tuple(key for key in status.hidden if key not in status.assigned),
+            restart=status.restart,
+            local=status.local,
+        )
+        return self._causes(scopes, relevant)
+
+    def _find_causes(self, scopes: tuple[str, ...], status: Status) -> list[_Cause]:
+        schemas = self._report.schemas_of(status.schemas)
+        names = find_keys(schemas, self._keys)
+        causes = [_Cause("offline" if status.state == "offline" else "unreported")] if status.local is None else []
+        unknown = {key for key in self._keys if schemas and not _find(schemas, names[key])}
+        causes += [_Cause("unknown", key) for key in self._values if key in unknown]
+        if len(contested := scopes[scopes.index(self._scope) :]) > 1:
+            causes += [
+                _Cause("stronger", shadow.key, shadow.by)
+                for shadow in infer_shadows(self._contested, self._scope, self._keys, contested, status.refused)
+                if shadow.scope == self._scope and shadow.key in self._keys - unknown
+            ]
+
+        @cache
+        def pushed_values(snapshot: FleetSnapshot) -> dict[str, Any]:
+            return merge(snapshot.with_current_names(snapshot.pushes.assignments(scopes), self._scope))
+
+        for key in sorted(self._keys - unknown):
+            name = names[key]
+            if key in self._values:
+                leaves = _leaves(name, self._values[key])
+                found = [cause for leaf, value in leaves for cause in _local_causes(leaf, value, status, schemas)]
+            else:
+                found = list(_uncovered_causes(name, status, lambda: pushed_values(self._after)))
+            overridden = KeySet(cause.key for cause in found if cause.kind == "hidden")
+            causes += found
+            for setting in _restart_only(schemas, name):
+                if not overridden.overlaps(setting):
+                    default = next((part.default for part in _find(schemas, setting)), UNSET)
+                    old, new = (look_up(pushed_values(it), setting) for it in (self._before, self._after))
+                    old, new = (default if value is UNSET else value for value in (old, new))
+                    is_changed = old is not new and (new is UNSET or not is_same(old, new))
+                    if is_changed or KeySet(status.restart).overlaps(setting):
+                        causes.append(_Cause("restart", setting))
+        return list(dict.fromkeys(causes))
+
+
+def _find(schemas: Iterable[Schema], key: str) -> list[Schema]:
+    return [part for schema in schemas for part in schema.find(key)]
+
+
+def _leaves(key: str, value: Any) -> Iterator[tuple[str, Any]]:
+    if isinstance(value, dict) and value:
+        for name, inner in value.items():
+            yield from _leaves(f"{key}.{quote_name(name)}", inner)
+    else:
+        yield key, value
+
+
+def _local_causes(key: str, value: Any, status: Status, schemas: Sequence[Schema]) -> Iterator[_Cause]:
+    """Yield the reasons, apart from other pushes, why a worker would not use one pushed leaf value."""
+    parts = _find(schemas, key)
+    if not parts and any(part.has_fields for part in _find(schemas, key.rpartition(".")[0])):
+        if find_keys(schemas, [key])[key] == key:
+            yield _Cause("unknown", key)
+        return
+    groups = [group for group in status.local or () if not group.overridable and group.source != ASSIGNMENT]
+    local = next(((other, group.source) for group in groups for other in group.keys if overlap(other, key)), None)
+    if key in status.hidden or any(part.local for part in parts):
+        yield _Cause("hidden", key, local[1] if local else "")
+    elif local and is_at_or_above(key, local[0]) and value != {}:
+        yield _Cause("hidden", key, local[1])
+    elif local:
+        yield _Cause("merged", *local)
+
+
+def _uncovered_causes(key: str, status: Status, pushed_values: Callable[[], Mapping[str, Any]]) -> Iterator[_Cause]:
+    """Yield the local values that a worker would use after a key is unset."""
+    for group in status.local or ():
+        for other in (other for other in group.keys if overlap(other, key) and group.source != ASSIGNMENT):
+            if not group.overridable or look_up(pushed_values(), max(key, other, key=len)) is UNSET:
+                yield _Cause("local" if is_at_or_above(key, other) else "merged", other, group.source)
+
+
+def _restart_only(schemas: Sequence[Schema], key: str) -> Iterator[str]:
+    """Yield the key, or the fields below it, that an application reads only at startup."""
+    parts = _find(schemas, key)
+    if fields := {name: part for parent in parts for name, part in parent.settings(f"{key}.")}:
+        yield from (name for name, part in fields.items() if part.restart and not part.has_fields)
+        return
+    for upper in keys_above(key):  # A dict entry has the flag of the field that contains it.
+        parent, _, name = upper.rpartition(".")
+        owners = _find(schemas, parent) if parent else schemas
+        if any(name in option.properties for owner in owners for option in owner.options):
+            yield from [key] if any(part.restart for part in _find(schemas, upper)) else ()
+            return
