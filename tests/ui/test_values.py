@@ -167,3 +167,16 @@ def test_a_switch_that_can_have_no_value_offers_all_three(page: Page, workers: d
     expect(control(page, "loud").get_by_role("option")).to_have_text(["no value", "on", "off"])
     control(page, "loud").select_option("off")
     assert push_and_read(page, workers)["loud"] is False
+
+
+def test_the_history_shows_each_changed_part_of_a_dict(page: Page, ben: Fleet) -> None:
+    ben.push("stt-worker", {"ids": {"id": 2**53 + 1, "old": 1}})
+    ben.push("stt-worker", {"ids": {"id": 2**53 + 3, "new": 1}}, reason="renumbered")
+    entry = page.get_by_role("listitem").filter(has_text="renumbered").last
+    for text in (f"ids.id{2**53 + 1} → {2**53 + 3}", "ids.old− 1", "ids.new+ 1"):  # noqa: RUF001
+        expect(entry).to_contain_text(text)
+
+
+def test_the_review_shows_reordered_lines(page: Page) -> None:
+    control(page, "words").fill("computer\nhey, tars\nrobot")
+    expect(page.get_by_role("form").locator("ins")).to_have_text(["+ computer", "+ hey, tars", "+ robot"])

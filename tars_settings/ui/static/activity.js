@@ -94,13 +94,19 @@ function problemOf(setting, { error }) {
 
 const RESET = Symbol("the inherited value");
 
+/** Return the numbers of equal items at the start and at the end of two arrays. */
+function commonEnds(old, now) {
+  let start = 0, end = 0;
+  while (start < Math.min(old.length, now.length) && old[start] === now[start]) start += 1;
+  while (end < Math.min(old.length, now.length) - start && old.at(-1 - end) === now.at(-1 - end)) end += 1;
+  return [start, end];
+}
+
 /** Elide the common leading and trailing words of two long strings. */
 function shortenEqualWords(from, to) {
   const [old, now] = [from, to].map((text) => text.split(" "));
   if (Math.min(old.length, now.length) < LONG_TEXT) return [from, to];
-  let start = 0, end = 0;
-  while (start < Math.min(old.length, now.length) && old[start] === now[start]) start += 1;
-  while (end < Math.min(old.length, now.length) - start && old.at(-1 - end) === now.at(-1 - end)) end += 1;
+  const [start, end] = commonEnds(old, now);
   const [before, after] = [start > 1 && "…", end > 1 && "…"];
   return [old, now].map((words) =>
     [before, ...words.slice(Math.max(0, start - 1), words.length - Math.max(0, end - 1)), after].filter(Boolean).join(" "));
@@ -117,8 +123,9 @@ function difference(info, from, to) {
     return info.secret && text !== null ? "••••••••" : h("bdi", { class: "value" }, toLabel(info, text));
   };
   const [old, now] = [from, to].map((text) => (typeof text === "string" ? text.split("\n") : []));
-  const removed = old.filter((line) => !now.includes(line));
-  const added = now.filter((line) => !old.includes(line));
+  // Only the common leading and trailing lines are elided, so that no change or reordering can be lost.
+  const [start, end] = commonEnds(old, now);
+  const [removed, added] = [old, now].map((lines) => lines.slice(start, lines.length - end));
   const areLines = !info.secret && old.length && now.length && old.length + now.length > 2 && removed.length + added.length;
   return h("li", { key: info.key },
     h("strong", { translate: "no" }, info.key),
@@ -127,12 +134,24 @@ function difference(info, from, to) {
       : h("p", {}, from !== undefined && [h("del", {}, label(from)), " → "], h("ins", {}, label(to))));
 }
 
+/** Render one changed part of a list or dict: see `Difference` in fleet/preview/differences.py. */
+function changedPart({ label, kind, path, old, new: now, moved_to: movedTo, is_secret: isSecret }) {
+  const value = (tag, text) => h(tag, {}, h("bdi", { class: "value" }, text));
+  const details = {
+    added: () => ["+ ", value("ins", now)],
+    removed: () => ["− ", value("del", old)],
+    changed: () => [value("del", old), " → ", value("ins", now), isSecret && " (secret changed)"],
+    moved: () => `moved from index ${path.at(-1)} to ${movedTo}`,
+  };
+  return h("li", { key: `${kind} ${label}` }, h("strong", { translate: "no" }, label), h("p", {}, details[kind]()));
+}
+
 /** Render a push's changes. A TTL of 1 s cancels a temporary override: see `CANCEL_TTL_S` in protocol/temporary.py. */
-function changes({ values = {}, former = {}, unset = [], for_s: forS }) {
+function changes({ values = {}, former = {}, unset = [], differences = {}, for_s: forS }) {
   return h("ul", {},
-    Object.entries(values).map(([key, text]) => (forS === 1
+    Object.entries(values).flatMap(([key, text]) => (forS === 1
       ? h("li", { key }, h("strong", {}, key), ": override cancelled")
-      : difference(infoOf(key), former[key], text))),
+      : Object.hasOwn(differences, key) ? differences[key].map(changedPart) : difference(infoOf(key), former[key], text))),
     unset.map((key) => difference(infoOf(key), former[key], RESET)));
 }
 

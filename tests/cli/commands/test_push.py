@@ -210,7 +210,7 @@ def test_on_a_terminal_rollback_shows_what_it_signs(ann: Person, join: Join) -> 
     ann.type("push", "stt-worker", "vad_threshold=0.1")
     ann.type("push", "stt-worker", "vad_threshold=0.2")
     shown = ann.type_on_terminal("rollback", "stt-worker", answers={"Push these values?": "n"})
-    assert ["vad_threshold", "0.2", "0.1"] in [line.split() for line in shown.splitlines()]
+    assert "  ~ vad_threshold: 0.2 → 0.1" in shown.splitlines()
     assert kitchen.current.vad_threshold == 0.2
 
 
