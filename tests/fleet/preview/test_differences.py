@@ -189,6 +189,7 @@ def test_a_changed_secret_is_reported_without_any_trace_of_its_value(template: s
 
     [difference] = change("hunter2", "hunter3")
     assert difference.is_secret
+    assert MASK not in difference.label
     assert [difference] == change("a" * 90, "b")
     assert str(diff_lines([difference])[0]).endswith("(secret changed)")
     assert change("hunter2", "hunter2") == []

@@ -202,3 +202,11 @@ def test_the_preview_of_a_large_fleet_is_short(ann: Person, join: Join, tars_fle
         "! 1,500 workers: level overridden by group or worker overrides (app@w0, app@w1, app@w10 and 1497 more)",
         "! 3,000 workers: local overrides are not reported (app@w0, app@w1, app@w10 and 2997 more)",
     ]
+
+
+def test_a_worker_that_overrides_a_value_needs_no_restart(ann: Person, join: Join) -> None:
+    join("env", App, APP_DATABASE__POOL="3")
+    assert dry_run(ann, "push", "app", "database.pool=6")[2:] == [
+        "! app@env: database.pool overridden by the environment"
+    ]
+    assert ann.read("push", "app", "database.pool=6")["restart"] == []
