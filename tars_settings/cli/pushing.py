@@ -9,6 +9,7 @@ from msgspec import Struct, structs
 
 from tars_settings.cli.display import format_note, format_value, notes_table
 from tars_settings.cli.output import Result, Table, confirm, format_duration, progress
+from tars_settings.cli.style import Line, Span, Style
 from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.credentials import load_operator_config
@@ -156,10 +157,15 @@ def report(result: PushResult, *notes: str, answers: Iterable[Note] | None = Non
         advice.append("If workers are running, run `tars-settings doctor` to find out why they are not reporting.")
     if not (result.is_ok or result.replaced or result.overwritten or result.is_final):
         advice.append(f"To roll back, run: tars-settings rollback {result.scope} {result.epoch}")
-    text: list[str | Table] = [
-        f"Nothing to push: {result.scope} already has these values from revision {result.epoch}, and {result.summary}."
+    is_everywhere = result.applied and not result.notes
+    style: Style = "bad" if not result.is_ok else "good" if is_everywhere else "warning"
+    start = (
+        f"Nothing to push: {result.scope} already has these values from revision {result.epoch}, and "
         if result.is_unchanged
-        else f"Revision {result.epoch} of {result.scope}: {result.summary}.",
+        else f"Revision {result.epoch} of {result.scope}: "
+    )
+    text: list[Line | Table] = [
+        Line(start, Span(result.summary, style), "."),
         notes_table("NOTE", result.notes if answers is None else answers),
     ]
     return Result(result.to_dict(), text, list(dict.fromkeys((*notes, *advice))), exit_code=0 if result.is_ok else 1)

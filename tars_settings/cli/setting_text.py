@@ -1,17 +1,23 @@
 """How `list`, `get` and `explain` present a value that workers may not hold."""
 
+import time
 from collections.abc import Iterator, Sequence
 
 from tars_settings.cli.display import format_origin, format_value
+from tars_settings.cli.output import format_duration
+from tars_settings.cli.style import Line, Span, Style
 from tars_settings.fleet.queries import format_source
 from tars_settings.fleet.snapshot.settings import Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import MASK
-from tars_settings.protocol.names import ALL, KeySet, service_of
+from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.names import ALL, KeySet, overlap, service_of
 from tars_settings.protocol.status import is_frozen
-from tars_settings.text import list_names, plural
+from tars_settings.text import author, list_names, plural
 
 MAX_NAMES = 5
+MAX_OVERRIDES, MAX_OVERRIDE_LENGTH = 2, 12
+"""More or longer overrides of a setting are listed by scope, without their values."""
 
 
 def format_setting(snapshot: FleetSnapshot, scope: str, setting: Setting) -> str:
@@ -28,17 +34,64 @@ def format_setting(snapshot: FleetSnapshot, scope: str, setting: Setting) -> str
     return format_value(snapshot, scope, setting.info.key, setting.value)
 
 
-def format_set_by(setting: Setting) -> str:
-    """Format the source of a setting's value, followed by the workers that do not use that value."""
+def style_setting(snapshot: FleetSnapshot, scope: str, setting: Setting) -> Span:
+    """Return the text of `format_setting`. A pushed value stands out, unless workers reject it."""
+    style: Style = "strong" if setting.assignment else "plain"
     if setting.source:
-        return format_source(setting.source)
-    rejected = f"rejected by {_share(setting.refused, setting)}" if setting.refused else ""
-    if not setting.assignment and _is_local_everywhere(setting):
-        return "; ".join(filter(None, (", ".join(setting.local_sources) or "local configuration", rejected)))
-    verb = "overridden" if setting.assignment and not isinstance(setting.value, dict) else "set"
-    origin = "" if setting.required and not setting.assignment else format_origin(setting.assignment)
+        style = "warning"
+    elif setting.assignment and setting.refused:
+        style = "bad"
+    return Span(format_setting(snapshot, scope, setting), style)
+
+
+def format_set_by(scope: str, setting: Setting, overrides: Sequence[Span] = (), *, is_compact: bool = False) -> Line:
+    """Format the source of a setting's value, followed by the workers and scopes that do not use that value.
+
+    The compact form says nothing about a default, and gives the age of a push instead of its time.
+    """
+    if setting.source:
+        return Line(Span(format_source(setting.source), "warning"))
+    push = setting.assignment
+    origin = "" if setting.required and not push else format_origin(push)
+    if is_compact:
+        origin = _format_recent_origin(scope, push) if push else ""
+    verb = "overridden" if push and not isinstance(setting.value, dict) else "set"
     local = f"{verb} on {_share(setting.set_locally, setting)}" if setting.set_locally else ""
-    return "; ".join(filter(None, (origin, local, rejected)))
+    if not push and _is_local_everywhere(setting):
+        origin, local = "", ", ".join(setting.local_sources) or "local configuration"
+    rejected = f"rejected by {_share(setting.refused, setting)}" if setting.refused else ""
+    spans = [s for s in (Span(origin, "dim"), Span(local, "warning"), *overrides, Span(rejected, "bad")) if s.text]
+    return Line(*(Line(Span("; " if index else "", "dim"), span) for index, span in enumerate(spans)))
+
+
+def _format_recent_origin(scope: str, push: Assignment) -> str:
+    age_s = time.time() - push.at
+    unit_s = next((unit_s for unit_s in (86400, 3600, 60) if age_s >= unit_s), 0)
+    age = f"{format_duration(age_s // unit_s * unit_s)} ago" if unit_s else "just now"
+    temporary = f"for {format_duration(push.for_s)}" if push.for_s else ""
+    return ", ".join(filter(None, (author(push), age, temporary, "" if push.scope == scope else push.scope)))
+
+
+def format_overrides(
+    snapshot: FleetSnapshot, scope: str, setting: Setting, overrides: Sequence[Assignment], *, reveal: bool
+) -> list[Span]:
+    """Format the values that groups and workers have for a setting. *overrides* are from `snapshot.overrides`."""
+    key = setting.info.key
+    # A temporary value follows the permanent one that it replaces.
+    pushes = list({(push.scope, push.key): push for push in overrides if overlap(push.key, key)}.values())
+    names = {push.scope: push.scope.removeprefix(f"{service_of(scope)}@") for push in pushes}
+    spans = []
+    for push in pushes[:MAX_OVERRIDES]:
+        value = push.value if reveal else snapshot.mask(push.scope, {push.key: push.value})[push.key]
+        text = MASK if setting.info.secret and not reveal else format_value(snapshot, push.scope, key, value)
+        if push.key == key and 0 < len(text) <= MAX_OVERRIDE_LENGTH:
+            refusals = (refusal for worker in snapshot.workers(push.scope) for refusal in worker.status.refused)
+            is_rejected = any(refusal.covers(push.scope, push.epoch, key) for refusal in refusals)
+            text = f"{names[push.scope]}: {text}"
+            spans.append(Span(f"{text} (rejected)", "bad") if is_rejected else Span(text, "warning"))
+    if len(spans) < len(pushes):
+        return [Span(f"other values pushed to {list_names(list(names.values()), MAX_OVERRIDES)}", "warning")]
+    return spans
 
 
 def rejection_warnings(scope: str, settings: Sequence[Setting]) -> Iterator[str]:

@@ -66,7 +66,7 @@ _SCRIPT_PATHS = {
 def show_script() -> Result:
     """Return the completion script for the current shell."""
     shell = _detect_shell()
-    return Result(None, SCRIPTS[shell].splitlines()) if shell in SCRIPTS else _unsupported(shell)
+    return Result(None, SCRIPTS[shell].splitlines(), is_verbatim=True) if shell in SCRIPTS else _unsupported(shell)
 
 
 def install_script() -> Result:

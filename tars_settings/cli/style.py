@@ -1,6 +1,7 @@
 """Styled text for terminals. Styles are semantic, and the text must say the same without them."""
 
 import os
+from contextlib import suppress
 from typing import IO, Literal
 
 from msgspec import Struct
@@ -8,6 +9,9 @@ from msgspec import Struct
 from tars_settings.text import printable
 
 Style = Literal["plain", "strong", "dim", "good", "bad", "warning", "active"]
+
+DEFAULT_WIDTH = 80
+"""For a terminal that does not report its size."""
 
 _CODES: dict[Style, int] = {"strong": 1, "dim": 2, "bad": 31, "good": 32, "warning": 33, "active": 34}
 
@@ -20,9 +24,13 @@ class Span(Struct, frozen=True):
 
 
 class Line:
-    """A line of output, or a table cell, that consists of plain strings and spans."""
+    """A line of output, or a table cell, that consists of plain strings and spans.
 
-    def __init__(self, *parts: "str | Span | Line") -> None:
+    If the line wraps on a terminal, *indent* is the column at which it continues.
+    """
+
+    def __init__(self, *parts: "str | Span | Line", indent: int | None = None) -> None:
+        self.indent = indent
         self.spans: list[Span] = []
         for part in parts:
             self.spans += part.spans if isinstance(part, Line) else [Span(part) if isinstance(part, str) else part]
@@ -33,6 +41,28 @@ class Line:
     def render(self, *, colour: bool) -> str:
         """Return the text with control characters escaped, and with ANSI styles if *colour* is set."""
         return "".join(_paint(printable(span.text), span.style if colour else "plain") for span in self.spans)
+
+
+def styled(text: str, style: Style) -> Line:
+    """Return a line in one style."""
+    return Line(Span(text, style))
+
+
+def error_line(message: object) -> Line:
+    """Return an error message with its prefix."""
+    return Line(Span("Error:", "bad"), f" {message}")
+
+
+def terminal_width(stream: IO[str]) -> int | None:
+    """Return the width of a stream's terminal, which `COLUMNS` overrides, or None if it is not a terminal."""
+    if not stream.isatty():
+        return None
+    with suppress(KeyError, ValueError):
+        if (columns := int(os.environ["COLUMNS"])) > 0:
+            return columns
+    with suppress(OSError, ValueError):
+        return os.get_terminal_size(stream.fileno()).columns or DEFAULT_WIDTH
+    return DEFAULT_WIDTH
 
 
 def has_colour(stream: IO[str]) -> bool:

@@ -26,7 +26,7 @@ def export(file: str) -> Result:
     with tars_settings.Fleet() as fleet:
         lines = fleet.export()
     if is_standard_output(file):
-        return Result([json.loads(line) for line in lines], lines)
+        return Result([json.loads(line) for line in lines], lines, is_verbatim=True)
     write_private_file(Path(file), b"".join(line + b"\n" for line in lines))
     text = f"{file} contains all settings, including secrets in plain text: store it securely."
     return Result({"file": file, "lines": len(lines)}, [text])

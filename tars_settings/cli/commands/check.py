@@ -9,18 +9,19 @@ from tars_settings.cli.command import argument, command
 from tars_settings.cli.compat_check.evidence import collect_evidence
 from tars_settings.cli.compat_check.process import check_in_child
 from tars_settings.cli.compat_check.verdict import Finding, Kind
-from tars_settings.cli.display import group_notes
+from tars_settings.cli.display import WORKER_COLUMN, group_notes
 from tars_settings.cli.output import EXIT_DIFFERENT, EXIT_UNVERIFIED, Result, Table
+from tars_settings.cli.style import Line, Span, Style, styled
 from tars_settings.cli.usage import UsageError
 
-_SECTIONS: dict[Kind, tuple[str, str]] = {
-    "problem": ("problems", "PROBLEM"),
-    "unverified": ("unverified", "CANNOT VERIFY"),
-    "lost": ("lost", "LOST VALUE"),
-    "old problem": ("old_problems", "OLD PROBLEM"),
-    "assumed": ("not_checked", "NOT CHECKED"),
+_SECTIONS: dict[Kind, tuple[str, str, Style]] = {
+    "problem": ("problems", "PROBLEM", "bad"),
+    "unverified": ("unverified", "CANNOT VERIFY", "warning"),
+    "lost": ("lost", "LOST VALUE", "warning"),
+    "old problem": ("old_problems", "OLD PROBLEM", "plain"),
+    "assumed": ("not_checked", "NOT CHECKED", "dim"),
 }
-"""The JSON field and the table heading for each kind of finding."""
+"""The JSON field, the table heading and the style for each kind of finding."""
 _EXIT_CODES: dict[Kind, int] = {"problem": 1, "unverified": EXIT_UNVERIFIED, "lost": EXIT_DIFFERENT}
 """The most severe first."""
 
@@ -56,13 +57,14 @@ def _report(service: str, workers: Mapping[str, Sequence[Finding]], exit_code: i
     found = [(worker, finding) for worker, findings in workers.items() for finding in findings]
     kinds = {finding.kind for _, finding in found}
     data: dict[str, object] = {"service": service}
-    text: list[str | Table] = []
-    for kind, (field, heading) in _SECTIONS.items():
+    text: list[Line | Table] = []
+    for kind, (field, heading, style) in _SECTIONS.items():
         rows = [(worker, finding) for worker, finding in found if finding.kind == kind]
         data[field] = [{"worker": worker, "key": finding.key, "note": finding.text} for worker, finding in rows]
-        text.append(Table(("WORKER", heading), group_notes((worker, finding.text) for worker, finding in rows)))
+        notes = group_notes((worker, Span(finding.text, style)) for worker, finding in rows)
+        text.append(Table((WORKER_COLUMN, heading), notes))
     data["not_set"] = sorted({finding.key for _, finding in found if finding.kind == "not set"})
     if kinds.isdisjoint(_EXIT_CODES):
-        text.append(f"This release accepts the values of {service}.")
+        text.append(styled(f"This release accepts the values of {service}.", "good"))
     hint = "Start the release on one worker first. To deploy without that proof, tolerate exit code 5."
     return Result(data, text, [hint] if exit_code == EXIT_UNVERIFIED and "unverified" in kinds else [], exit_code)

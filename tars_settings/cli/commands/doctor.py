@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from tars_settings.cli.command import command
 from tars_settings.cli.output import Result
+from tars_settings.cli.style import Line, Span
 from tars_settings.config import ENVIRONMENT_FILE, NAMES, PREFIX, CompleteConfig, FleetConfig
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
@@ -48,8 +49,9 @@ class Finding(Struct, frozen=True):
 def doctor() -> Iterator[Result]:
     """Yield one result per diagnostic check. A failed check exits with 3."""
     for finding in _diagnose():
-        mark = "ok     " if finding.is_ok else "PROBLEM"
-        yield Result(finding, [f"{mark}  {finding.subject}: {finding.text}"], exit_code=0 if finding.is_ok else 3)
+        mark = Span("ok     ", "good") if finding.is_ok else Span("PROBLEM", "bad")
+        line = Line(mark, "  ", Span(f"{finding.subject}:", "strong"), f" {finding.text}", indent=len(mark.text) + 2)
+        yield Result(finding, [line], exit_code=0 if finding.is_ok else 3)
 
 
 def _diagnose() -> Iterator[Finding]:

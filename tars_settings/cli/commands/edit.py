@@ -21,6 +21,7 @@ from tars_settings.cli.options import (
 )
 from tars_settings.cli.output import UNCHANGED, Result, confirm, warn
 from tars_settings.cli.pushing import preflight, push_and_wait
+from tars_settings.cli.style import error_line
 from tars_settings.errors import PushError, TarsSettingsError
 from tars_settings.fleet.fleet import ask_worker, require_snapshot
 from tars_settings.fleet.history.log import Changes
@@ -73,7 +74,7 @@ def edit(service: str, reason: str) -> Iterator[Result]:
                     first = next(results)  # Raises on a conflict with another operator, before anything is pushed.
                     break
                 except PushError as error:
-                    warn(f"Error: {error}")
+                    warn(error_line(error))
                     if not confirm("Edit the file again?", default=True):
                         raise PushError(UNCHANGED) from None
                     seen_epoch = fleet.last_epoch(service)  # The user has now seen the conflicting changes.

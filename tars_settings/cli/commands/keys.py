@@ -12,6 +12,8 @@ import tars_settings
 from tars_settings.cli.command import argument, command, option
 from tars_settings.cli.display import LOGIN_NOTE, describe_push
 from tars_settings.cli.output import UNCHANGED, Result, Table, confirm, is_interactive, warn
+from tars_settings.cli.style import Line, Span, styled
+from tars_settings.cli.table import Column
 from tars_settings.cli.usage import UsageError
 from tars_settings.errors import PushError
 from tars_settings.fleet.credentials import login_name
@@ -22,7 +24,7 @@ from tars_settings.protocol.crypto import FleetKey
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import to_name
 from tars_settings.protocol.reasons import format_reason
-from tars_settings.text import author, list_names
+from tars_settings.text import author, list_names, to_text
 
 FLEET_KEY = "TARS_SETTINGS_FLEET_KEY"
 ROOT_ID = "TARS_SETTINGS_ROOT_ID"
@@ -43,8 +45,8 @@ def list_keys() -> Result:
     """List the operators and their permissions."""
     with tars_settings.Fleet() as fleet:
         writers = fleet.keys.writers
-    rows = [(writer.name, " ".join(writer.grants), writer.key) for writer in writers]
-    return Result(writers, [Table(("NAME", "PERMISSIONS", "PUBLIC KEY"), rows)])
+    rows = [(Span(writer.name, "strong"), " ".join(writer.grants), Span(writer.key, "dim")) for writer in writers]
+    return Result(writers, [Table((Column("NAME", "keep"), "PERMISSIONS", Column("PUBLIC KEY", "keep")), rows)])
 
 
 @command("keys new", example="tars-settings keys new")
@@ -53,9 +55,9 @@ def new() -> Result:
     with tars_settings.Fleet() as fleet:
         key = fleet.keys.create()
         names = [writer.name for writer in fleet.keys.writers if writer.key == key]
-    text = [
+    text: list[str | Line] = [
         "Your key is ready. Ask the fleet owner to run:",
-        f"tars-settings keys add {to_name(login_name(), 'user')} {key}",
+        styled(f"tars-settings keys add {to_name(login_name(), 'user')} {key}", "strong"),
     ]
     return Result({"public_key": key}, [f"You can already change settings: your key is {names[0]}."] if names else text)
 
@@ -80,7 +82,7 @@ def add(name: str, public_key: str, grants: Sequence[str]) -> Result:
             except PushError as error:
                 notes.append(f"Check the name: {error}")
     grants = list(grants or ["*"])
-    return Result({"name": name, "grants": grants}, [f"{name} may change: {', '.join(grants)}"], notes)
+    return Result({"name": name, "grants": grants}, [styled(f"{name} may change: {', '.join(grants)}", "good")], notes)
 
 
 @command("keys remove", example="tars-settings keys remove ben")
@@ -100,7 +102,7 @@ def remove(name: str) -> Result:
         changed = [service for service in before.services() if after.values(service) != before.values(service)]
         problems = fleet.keys.problems
     notes = [f"Settings of {service} changed in the meantime: check its history." for service in changed]
-    text = f"{name} can no longer change settings."
+    text = styled(f"{name} can no longer change settings.", "good")
     return Result({"name": name, "changed": changed}, [text], [*notes, *problems, _read_access_note(name)])
 
 
@@ -129,7 +131,7 @@ def revoke(name: str, since: date | None) -> Iterator[Result]:
         notes = ["These values no longer apply. Push any that you want to keep."] if lost else []
         yield Result(
             [{"key": a.key, "value": value, **describe_push(a)} for a, value in lost],
-            [f"{name} can no longer change settings.", _lost_table("LOST VALUE", lost)],
+            [styled(f"{name} can no longer change settings.", "good"), _lost_table("LOST VALUE", lost)],
             [*notes, *fleet.keys.problems, _read_access_note(name)],
         )
 
@@ -157,8 +159,9 @@ def _mask(snapshot: FleetSnapshot, assignments: Iterable[Assignment]) -> list[tu
 
 
 def _lost_table(title: str, lost: Sequence[tuple[Assignment, Any]]) -> Table:
-    rows = [(a.scope, a.key, value, author(a), format_reason(a.reason)) for a, value in lost]
-    return Table(("SCOPE", "KEY", title, "BY", "REASON"), rows)
+    """Return a table of values. None is truncated, because the user may sign them after reading it."""
+    rows = [(a.scope, a.key, Span(to_text(value), "bad"), author(a), format_reason(a.reason)) for a, value in lost]
+    return Table((Column("SCOPE", "keep"), Column("KEY", "keep"), title, Column("BY", "keep"), "REASON"), rows)
 
 
 def _read_access_note(name: str) -> str:
@@ -189,7 +192,7 @@ def rotate(kind: str, finish: bool) -> Result:
 def _rotate_root(keys: Keys) -> Result:
     path = str(keys.rotate_root())
     environment = {ROOT_ID: keys.root_id}
-    text = [f"The new root key is in {path}. Keep a copy in a safe place.", SET_VARIABLE, *_show(environment)]
+    text = (f"The new root key is in {path}. Keep a copy in a safe place.", SET_VARIABLE, *_show(environment))
     return Result({"files": {path: "the new root key"}, "environment": environment}, [*text, "", *ROOT_STEPS])
 
 
@@ -236,8 +239,8 @@ def _finish_read_rotation(keys: Keys) -> Result:
     )
 
 
-def _show(environment: Mapping[str, str]) -> list[str]:
-    return ["", *(f"{name}={value}" for name, value in environment.items())]
+def _show(environment: Mapping[str, str]) -> list[str | Line]:
+    return ["", *(styled(f"{name}={value}", "strong") for name, value in environment.items())]
 
 
 @command("keys worker", example="tars-settings keys worker stt-worker")

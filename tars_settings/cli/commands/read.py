@@ -1,6 +1,6 @@
 """`list`, `get` and `explain`: the commands that read settings."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
@@ -22,17 +22,21 @@ from tars_settings.cli.options import (
     reveal_option,
     service_argument,
 )
-from tars_settings.cli.output import Result, Table, format_time
+from tars_settings.cli.output import Result, Table, format_time, is_terminal
 from tars_settings.cli.setting_text import (
     MAX_NAMES,
     default_warnings,
     disconnected_warnings,
+    format_overrides,
     format_set_by,
     format_setting,
     rejection_warnings,
+    style_setting,
     unreported_warnings,
     value_warnings,
 )
+from tars_settings.cli.style import Line, Span, styled
+from tars_settings.cli.table import Column, Overflow
 from tars_settings.cli.usage import UsageError
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.fleet import ask_worker, focused, require_snapshot
@@ -42,11 +46,13 @@ from tars_settings.fleet.snapshot.notes import local_notes
 from tars_settings.fleet.snapshot.settings import USAGE_FIELDS, Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import MASK
-from tars_settings.protocol.merge import look_up
+from tars_settings.protocol.merge import Assignment, look_up
 from tars_settings.protocol.names import ALL, is_at_or_above, overlap, quote_name, service_of
 from tars_settings.protocol.reasons import format_reason
 from tars_settings.schema.lookup import suggest
 from tars_settings.text import author, list_names, plural, to_text
+
+KEY_COLUMN, VALUE_COLUMN = Column("KEY", "keep"), Column("VALUE", "truncate")
 
 
 @command(
@@ -74,27 +80,13 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
             unused = {
                 scope: 0 for scope in filter(snapshot.has_values, snapshot.scopes()) if not snapshot.workers(scope)
             }
-            table = Table(("SERVICE", "WORKERS"), sorted({**unused, **services, **groups}.items()))
+            table = Table((Column("SERVICE", "keep"), "WORKERS"), sorted({**unused, **services, **groups}.items()))
             return Result(services, [table if services else "There are no services yet."])
         settings = masked_settings(snapshot, service, in_use=ask_worker(fleet, service), reveal=reveal)
     settings = _search(settings, terms)
     if terms and not settings:
         return Result([], [f"No setting of {service} matches {' '.join(terms)}."])
     simple = [s for s in settings if show_all or terms or s.assignment or not s.info.advanced]
-    columns: tuple[str, ...] = ("KEY", "VALUE", "TYPE", "SET BY", "DESCRIPTION")
-    rows: list[tuple[Any, ...]] = [
-        (
-            s.info.key,
-            format_setting(snapshot, service, s),
-            format_type(s.info),
-            format_set_by(s),
-            format_description(s.info),
-        )
-        for s in simple
-    ]
-    if service == ALL:
-        columns = ("SERVICES", *columns)
-        rows = [(", ".join(s.services), *row) for s, row in zip(simple, rows, strict=True)]
     hidden_count = len(settings) - len(simple)
     return Result(
         [
@@ -109,14 +101,50 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
             }
             for s in simple
         ],
-        [Table(columns, rows)],
+        [_settings_table(snapshot, service, simple, reveal=reveal, is_search=bool(terms))],
         [
             *rejection_warnings(service, simple),
             *unreported_warnings(simple),
             *disconnected_warnings(snapshot, service, simple),
-            *([f"Use --all to show {plural(hidden_count, 'advanced setting')}."] if hidden_count else []),
+            *(
+                [styled(f"Use --all to show {plural(hidden_count, 'advanced setting')}.", "dim")]
+                if hidden_count
+                else []
+            ),
         ],
     )
+
+
+def _settings_table(
+    snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting], *, reveal: bool, is_search: bool
+) -> Table:
+    """Return the table of `list`. A terminal shows types and descriptions if they fit, or for search results."""
+    is_compact = is_terminal()
+    overrides = defaultdict[str, list[Assignment]](list)
+    for push in snapshot.overrides(scope):
+        overrides[push.key.partition(".")[0]].append(push)
+    details: Overflow = "wrap" if is_search else "drop"
+    kind, set_by, description = Column("TYPE", details), Column("SET BY"), Column("DESCRIPTION", details)
+    services = Column("SERVICES")
+    if is_compact:
+        columns = [KEY_COLUMN, VALUE_COLUMN, set_by, services, kind, description]
+    else:
+        columns = [services, KEY_COLUMN, VALUE_COLUMN, kind, set_by, description]
+    if scope != ALL:
+        columns.remove(services)
+    rows = []
+    for s in settings:
+        others = format_overrides(snapshot, scope, s, overrides[s.info.key.partition(".")[0]], reveal=reveal)
+        cells = {
+            services: ", ".join(s.services),
+            KEY_COLUMN: s.info.key,
+            VALUE_COLUMN: style_setting(snapshot, scope, s),
+            kind: Span(format_type(s.info), "dim"),
+            set_by: format_set_by(scope, s, others, is_compact=is_compact),
+            description: Span(format_description(s.info), "dim"),
+        }
+        rows.append([cells[column] for column in columns])
+    return Table(columns, rows)
 
 
 def _search(settings: Sequence[Setting], terms: Sequence[str]) -> list[Setting]:
@@ -178,7 +206,7 @@ def get(service: str, key: str, reveal: bool) -> Result:
             value = setting.value if setting.info.key == key else _get_entry(snapshot, service, setting, key, notes)
             return Result(value, [to_text(value).encode()], notes)  # Bytes are not escaped when redirected.
     rows = [(s.info.key, format_setting(snapshot, service, s) if s in unconfirmed else s.value) for s in settings]
-    return Result({s.info.key: s.value for s in settings}, [Table(("KEY", "VALUE"), rows)], notes)
+    return Result({s.info.key: s.value for s in settings}, [Table((KEY_COLUMN, "VALUE"), rows)], notes)
 
 
 def _get_entry(snapshot: FleetSnapshot, scope: str, setting: Setting, key: str, notes: Sequence[str]) -> Any:
@@ -241,36 +269,25 @@ def explain(service: str, key: str, reveal: bool) -> Result:
     text = partial(format_value, snapshot, service)
     if in_use:
         used = Table(
-            ("KEY", "VALUE", "FROM"), [(s.key, text(s.key, s.value), format_source(s.source)) for s in in_use.values()]
+            (KEY_COLUMN, "VALUE" if key else VALUE_COLUMN, "FROM"),
+            [(s.key, text(s.key, s.value), Span(format_source(s.source), "dim")) for s in in_use.values()],
         )
         return Result(
             data,
             [
                 used,
                 *(
-                    f"{s.key} overrides {_format_overridden(snapshot, service, s.key, other)}"
+                    styled(f"{s.key} overrides {_format_overridden(snapshot, service, s.key, other)}", "warning")
                     for s in in_use.values()
                     for other in s.hides
                 ),
             ],
         )
-    rows = [
-        (
-            push.scope,
-            push.key,
-            text(push.key, push.value),
-            author(push),
-            format_time(push.at),
-            format_reason(push.reason),
-        )
-        for push in pushes
-    ]
-    rows += [("default", s.info.key, text(s.info.key, s.info.default), "", "", "") for s in settings if not s.required]
     return Result(
         data,
         [
-            *(f"{s.info.key} = {format_setting(snapshot, service, s)}" for s in settings),
-            Table(("SCOPE", "KEY", "VALUE", "BY", "TIME", "REASON"), rows),
+            *(Line(f"{s.info.key} = ", style_setting(snapshot, service, s)) for s in settings),
+            _layers_table(snapshot, service, pushes, settings),
             notes_table("NOTE", notes),
         ],
         [
@@ -279,6 +296,30 @@ def explain(service: str, key: str, reveal: bool) -> Result:
             *disconnected_warnings(snapshot, service, settings),
         ],
     )
+
+
+def _layers_table(
+    snapshot: FleetSnapshot, scope: str, pushes: Sequence[Assignment], settings: Sequence[Setting]
+) -> Table:
+    """Return the table of `explain`: the pushes, and then the defaults."""
+    text = partial(format_value, snapshot, scope)
+    columns = [Column("SCOPE", "keep"), KEY_COLUMN, VALUE_COLUMN, Column("BY", "keep"), Column("TIME", "keep")]
+    rows: list[list[str | Span]] = [
+        [
+            Span(push.scope, "active"),
+            push.key,
+            Span(text(push.key, push.value), "strong"),
+            Span(author(push), "dim"),
+            Span(format_time(push.at), "dim"),
+            format_reason(push.reason),
+        ]
+        for push in pushes
+    ]
+    rows += [["default", s.info.key, text(s.info.key, s.info.default), "", "", ""] for s in settings if not s.required]
+    if is_terminal() and len({row[1] for row in rows} | {s.info.key for s in settings}) == 1:
+        del columns[1]  # The line above the table has the key.
+        rows = [[first, *rest] for first, _, *rest in rows]
+    return Table([*columns, "REASON"], rows)
 
 
 def _format_overridden(snapshot: FleetSnapshot, scope: str, key: str, text: str) -> str:

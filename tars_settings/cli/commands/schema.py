@@ -43,7 +43,7 @@ def schema(service: str, env: bool) -> Result:
     if env:
         return _describe_variables(snapshot, service)
     content = _describe_service(snapshot.schema(service)) if service else _describe_files(snapshot)
-    return Result(content, json.dumps(content, indent=2).splitlines())
+    return Result(content, json.dumps(content, indent=2).splitlines(), is_verbatim=True)
 
 
 def _describe_service(schema: Schema) -> dict[str, Any]:
@@ -89,7 +89,7 @@ def _describe_variables(snapshot: FleetSnapshot, service: str) -> Result:
         line = write_variable(info.variable, "" if info.secret else info.default)
         has_text = (info.secret or info.default is not None) and "${" not in line
         lines += [f"# {printable(comment)}", f"# {line if has_text else info.variable}", ""]
-    return Result({info.variable: info.default for info in infos}, lines)
+    return Result({info.variable: info.default for info in infos}, lines, is_verbatim=True)
 
 
 def _mask_default(snapshot: FleetSnapshot, service: str, info: SettingInfo) -> SettingInfo:

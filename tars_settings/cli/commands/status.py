@@ -1,19 +1,27 @@
 """`status`: worker health and temporary overrides."""
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 import tars_settings
 from tars_settings.cli.command import command, option
-from tars_settings.cli.display import describe_temporary_values, format_temporary_values, group_notes
+from tars_settings.cli.display import (
+    WORKER_COLUMN,
+    describe_temporary_values,
+    format_temporary_values,
+    group_notes,
+    note_style,
+)
 from tars_settings.cli.formats.prometheus import format_metrics
 from tars_settings.cli.options import (
     service_argument,
 )
-from tars_settings.cli.output import Result, Table, format_time
+from tars_settings.cli.output import Result, Table, format_time, is_terminal
+from tars_settings.cli.style import Line, Span, styled
+from tars_settings.cli.table import PIPE_HINT, Column
 from tars_settings.fleet.fleet import focused, require_snapshot
-from tars_settings.fleet.snapshot.advice import advise
+from tars_settings.fleet.snapshot.advice import Advice, advise
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.status import is_frozen
@@ -22,7 +30,9 @@ from tars_settings.text import list_names, plural
 MAX_LISTED_WORKERS = 20
 """With more workers than this, only those with problems are listed."""
 MAX_ADVICE = 10
+"""The number of remedies on a terminal."""
 MAX_NAMES = 3
+STATE_COLUMN = Column("STATE", "keep", hides_repeats=True)
 
 
 @command("status", example="tars-settings status")
@@ -37,25 +47,19 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
         snapshot, problems = _read(service, ALL)  # These values are listed, and any service may declare them secret.
     if prometheus:
         return format_metrics(snapshot, service, problems)
-    workers, temporary = _describe_workers(snapshot, service), describe_temporary_values(snapshot, service)
+    advice = [advice for advice in advise(snapshot, snapshot.workers(service)) if advice.text]
+    workers, temporary = _describe_workers(snapshot, service, advice), describe_temporary_values(snapshot, service)
     is_ok = not (problems or any(worker["problems"] for worker in workers))
-    online_count = sum(worker["state"] != "offline" for worker in workers)
-    problem_count = sum(bool(worker["problems"]) for worker in workers)
     frozen = {worker.name for worker in snapshot.workers(service) if is_frozen(worker.status)}
     shown = [worker | {"state": "frozen"} if worker["worker"] in frozen else worker for worker in workers]
-    rows = [(worker["worker"], _state(worker), note) for worker in shown for note in worker["notes"] or [""]]
-    summary = f"{plural(len(workers), 'worker')}: {online_count:,} online, {problem_count:,} with problems."
+    is_listed = len(workers) <= MAX_LISTED_WORKERS
     no_workers = "There are no workers yet." if service == ALL else f"{service} has no workers."
     return Result(
         {"workers": workers, "temporary_values": temporary, "problems": problems},
         [
-            summary if workers else no_workers,
-            *(
-                [Table(("WORKER", "STATE", "NOTE"), rows)]
-                if len(workers) <= MAX_LISTED_WORKERS
-                else _problem_tables(shown)
-            ),
-            *_list_advice(snapshot, service),
+            _summarise(workers) if workers else no_workers,
+            *([_worker_table(shown)] if is_listed else _problem_tables(shown)),
+            *_list_advice([it for it in advice if is_listed or it.note.is_problem]),
             *format_temporary_values(snapshot, temporary),
         ],
         problems,
@@ -73,32 +77,65 @@ def _read(service: str, focus: str, *, forget: bool = False) -> tuple[FleetSnaps
         return snapshot, list(fleet.problems)
 
 
-def _list_advice(snapshot: FleetSnapshot, service: str) -> list[str]:
+def _summarise(workers: Sequence[Mapping[str, Any]]) -> Line:
+    online_count = sum(worker["state"] != "offline" for worker in workers)
+    problem_count = sum(bool(worker["problems"]) for worker in workers)
+    return Line(
+        Span(plural(len(workers), "worker"), "strong"),
+        f": {online_count:,} online, ",
+        Span(f"{problem_count:,} with problems", "bad" if problem_count else "good"),
+        ".",
+    )
+
+
+def _list_advice(advice: Sequence[Advice]) -> list[Line]:
     """Return how to clear the listed notes: one line for each remedy, with the workers that it applies to."""
-    workers = snapshot.workers(service)
     names = defaultdict[str, set[str]](set)
-    for note, advice in sorted(advise(snapshot, workers), key=lambda advice: not advice.note.is_problem):
-        if advice and (note.is_problem or len(workers) <= MAX_LISTED_WORKERS):
-            names[advice].add(note.worker)
-    return [f"{list_names(sorted(some), MAX_NAMES)}: {advice}." for advice, some in names.items()][:MAX_ADVICE]
+    for note, text in sorted(advice, key=lambda it: not it.note.is_problem):
+        names[text].add(note.worker)
+    lines = [Line(Span(f"{list_names(sorted(it), MAX_NAMES)}:", "strong"), f" {text}.") for text, it in names.items()]
+    if is_terminal() and len(lines) > MAX_ADVICE:
+        return [*lines[:MAX_ADVICE], styled(f"and {len(lines) - MAX_ADVICE} more. {PIPE_HINT}", "dim")]
+    return lines
+
+
+def _worker_table(workers: Sequence[Mapping[str, Any]]) -> Table:
+    """Return a table with a row for each note on a worker, and at least one row per worker."""
+    return Table((WORKER_COLUMN, STATE_COLUMN, "NOTE"), [row for worker in workers for row in _worker_rows(worker)])
+
+
+def _worker_rows(worker: Mapping[str, Any]) -> Iterator[tuple[str, Span, Span]]:
+    state = _state(worker)
+    notes = [Span(note, note_style(is_problem=note in worker["problems"])) for note in worker["notes"]]
+    if worker["state"] == "offline" and worker["since"]:
+        since = f"since {format_time(worker['since'])}"
+        if is_terminal():  # The time would widen the column for all workers.
+            notes.insert(0, Span(since, "dim"))
+        else:
+            state = Span(f"{state.text} {since}")
+    return ((worker["worker"], state, note) for note in notes or [Span("")])
 
 
 def _problem_tables(workers: Sequence[Mapping[str, Any]]) -> list[Table]:
     """Return a table of problems by worker, and a table of the affected groups."""
     problems = group_notes(
-        (worker["worker"], worker["state"], problem) for worker in workers for problem in worker["problems"]
+        (worker["worker"], _state(worker), Span(problem, "bad")) for worker in workers for problem in worker["problems"]
     )
     groups = [(f"{service_of(worker['worker'])}@{group}", worker) for worker in workers for group in worker["groups"]]
     numbers, affected = Counter(name for name, _ in groups), Counter(name for name, w in groups if w["problems"])
     return [
-        Table(("WORKER", "STATE", "PROBLEM"), problems),
+        Table((WORKER_COLUMN, STATE_COLUMN, "PROBLEM"), problems),
         Table(
-            ("GROUP", "WORKERS", "WITH PROBLEMS"), [(name, numbers[name], affected[name]) for name in sorted(affected)]
+            (Column("GROUP", "keep"), "WORKERS", "WITH PROBLEMS"),
+            [(name, numbers[name], Span(str(affected[name]), "bad")) for name in sorted(affected)],
         ),
     ]
 
 
-def _describe_workers(snapshot: FleetSnapshot, service: str) -> list[dict[str, Any]]:
+def _describe_workers(snapshot: FleetSnapshot, service: str, advice: Sequence[Advice]) -> list[dict[str, Any]]:
+    remedies = defaultdict[str, list[str]](list)
+    for note, text in advice:
+        remedies[note.worker].append(text)
     workers = []
     for worker in snapshot.workers(service):
         notes, problems = snapshot.notes(worker), snapshot.find_problems(worker)
@@ -112,11 +149,15 @@ def _describe_workers(snapshot: FleetSnapshot, service: str) -> list[dict[str, A
                 "notes": list(dict.fromkeys(map(str, notes))),
                 "release": worker.status.release,
                 "groups": worker.status.groups,
+                "remedies": list(dict.fromkeys(remedies[worker.name])),
             }
         )
     return workers
 
 
-def _state(worker: Mapping[str, Any]) -> str:
-    is_time_known = worker["state"] == "offline" and worker["since"]
-    return f"offline since {format_time(worker['since'])}" if is_time_known else worker["state"]
+def _state(worker: Mapping[str, Any]) -> Span:
+    """Return the state to display. A worker reports `ready` even while it rejects a value or has a problem."""
+    state = worker["state"]
+    if worker["problems"]:
+        return Span("unhealthy" if state == "ready" else state, "bad")
+    return Span(state, "good" if state == "ready" else "dim" if state == "offline" else "warning")

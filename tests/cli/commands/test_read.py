@@ -18,7 +18,6 @@ from msgspec.structs import replace
 from pydantic import AliasChoices, Field, ValidationError
 
 from tars_settings import Fleet, PushResult, Settings, fetch, join
-from tars_settings.cli import output
 from tars_settings.fleet import observer
 from tars_settings.protocol.status import Status
 from tars_settings.testing import InMemoryFleet
@@ -107,28 +106,6 @@ def test_list_shows_values_types_and_who_set_them(ann: Person, join: Join) -> No
         "Speech probability that opens the gate",
     ]
     assert re.split("  +", next_line)[3] == "default"
-
-
-@pytest.mark.in_memory
-def test_a_table_is_cut_before_it_floods_the_terminal(ann: Person, join: Join, monkeypatch: pytest.MonkeyPatch) -> None:
-    join("kitchen")
-    monkeypatch.setattr(output, "MAX_ROWS", 2)
-    assert ann.type("list", "stt-worker").splitlines()[3].startswith("and 4 more rows")
-
-
-def test_a_table_that_fits_needs_no_library(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
-    monkeypatch.setitem(sys.modules, "rich.console", None)
-    output.show(output.Result(None, [output.Table(("KEY",), [["volume"]])]), as_json=False)
-    assert capsys.readouterr().out == "KEY\nvolume\n"
-    wide = output.Result(None, [output.Table(("KEY",), [["x" * 200]])])
-    with pytest.raises(ModuleNotFoundError):
-        output.show(wide, as_json=False)
-    monkeypatch.setitem(sys.modules, "rich", None)
-    output.show(wide, as_json=False)
-    assert "x" * 200 in capsys.readouterr().out
 
 
 def test_get_prints_the_value_alone(ann: Person, join: Join) -> None:

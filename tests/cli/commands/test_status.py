@@ -23,7 +23,7 @@ def test_a_large_fleet_has_a_summary_with_equal_problems_together(ann: Person, b
     assert [" ".join(line.split()) for line in lines] == [
         "30 workers: 30 online, 6 with problems.",
         "WORKER STATE PROBLEM",
-        "stt-worker@g0 ready disk: almost full",
+        "stt-worker@g0 unhealthy disk: almost full",
         "and 5 more the same",
         "",
         "GROUP WORKERS WITH PROBLEMS",

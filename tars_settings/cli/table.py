@@ -1,0 +1,151 @@
+"""Table layout. For a pipe, every row is one complete line. For a terminal, the table is fitted to the width.
+
+To fit a table, optional columns are dropped first. Then the other columns shrink as their `Overflow` allows. What
+still does not fit moves under its row. No step splits a word.
+"""
+
+from collections.abc import Iterator, Sequence
+from itertools import zip_longest
+from typing import Literal
+
+from msgspec import Struct
+
+from tars_settings.cli.style import Line, Span
+from tars_settings.cli.wrapping import escape, measure, truncate, wrap
+from tars_settings.text import to_text
+
+PIPE_HINT = "To see all, add `| more`."
+GAP = "  "
+UNDER_ROW_INDENT = 4
+MIN_TRUNCATED_WIDTH = 16
+MIN_WRAPPED_WIDTH, MIN_PARAGRAPH_WIDTH = 24, 36
+"""How narrow a wrapped column may become, if its cells are a few words or whole sentences."""
+MAX_PADDED_WIDTH = 300
+"""In a pipe, a wider cell does not widen its column, or one large value would pad every row."""
+
+Overflow = Literal["keep", "wrap", "truncate", "drop"]
+"""What a narrow terminal does to a column. Identifiers use `keep`, and messages that must be read use `wrap`."""
+
+
+class Column(Struct, frozen=True):
+    """A heading, and how the cells below it adapt to a terminal."""
+
+    heading: str
+    overflow: Overflow = "wrap"
+    hides_repeats: bool = False
+    """Whether a cell is blank on a terminal if the row above is the same up to this column."""
+
+
+class Table(Struct, frozen=True):
+    """Columns and rows. A table without rows prints nothing."""
+
+    columns: Sequence[str | Column]
+    """A string is the heading of a column that wraps."""
+    rows: Sequence[Sequence[object]]
+    """A cell is a `Line`, a `Span`, or a value to format with `to_text`."""
+
+
+def format_plain(table: Table) -> list[str]:
+    """Return the headings and each row as one line, unstyled and complete."""
+    rows = [[column.heading for column in _columns(table)], *([str(cell) for cell in row] for row in _cells(table))]
+    widths = [
+        max(size for size in map(measure, cells) if size <= MAX_PADDED_WIDTH) for cells in zip(*rows, strict=True)
+    ]
+    return [str(_join(row, widths)) for row in rows]
+
+
+def fit(table: Table, width: int, ellipsis: str = "…") -> tuple[list[Line], str]:
+    """Return the lines of a table for a terminal, and a note on what they omit, which may be empty."""
+    columns = _columns(table)
+    rows = list(_hide_repeats(columns, _cells(table)))
+    sizes = [max(map(measure, cells)) for cells in zip(*rows, strict=True)]
+    shown = [index for index, size in enumerate(sizes) if size or not index]
+    full = {index: max(sizes[index], measure(columns[index].heading)) for index in shown}
+
+    dropped: list[str] = []
+    for index in reversed(shown.copy()):
+        if columns[index].overflow == "drop" and _total([full[other] for other in shown]) > width:
+            shown.remove(index)
+            dropped.insert(0, columns[index].heading)
+    widths = _share_width({index: _min_width(columns[index], full[index]) for index in shown}, full, width)
+
+    lines = [_join([Line(Span(columns[index].heading, "strong")) for index in widths], list(widths.values()))]
+    for row in rows:
+        lines += _fit_row({index: row[index] for index in shown}, columns, widths, width, ellipsis)
+    is_cut = any(columns[index].overflow == "truncate" and size < full[index] for index, size in widths.items())
+    omitted = [*dropped, *(["the end of long values"] if is_cut else [])]
+    return lines, f"Not shown: {', '.join(omitted)}. {PIPE_HINT}" if omitted else ""
+
+
+def _columns(table: Table) -> list[Column]:
+    return [Column(column) if isinstance(column, str) else column for column in table.columns]
+
+
+def _cells(table: Table) -> list[list[Line]]:
+    return [[escape(Line(c if isinstance(c, Line | Span) else to_text(c))) for c in row] for row in table.rows]
+
+
+def _hide_repeats(columns: Sequence[Column], rows: Sequence[Sequence[Line]]) -> Iterator[list[Line]]:
+    above: list[str] = []
+    for row in rows:
+        texts = [str(cell) for cell in row]
+        yield [
+            Line() if column.hides_repeats and texts[:count] == above[:count] else cell
+            for count, (column, cell) in enumerate(zip(columns, row, strict=True), 1)
+        ]
+        above = texts
+
+
+def _min_width(column: Column, full: int) -> int:
+    limits = {"truncate": MIN_TRUNCATED_WIDTH, "wrap": min(max(MIN_WRAPPED_WIDTH, full // 2), MIN_PARAGRAPH_WIDTH)}
+    return max(min(full, limits.get(column.overflow, full)), measure(column.heading))
+
+
+def _share_width(minimum: dict[int, int], full: dict[int, int], width: int) -> dict[int, int]:
+    """Return the width of each column that fits beside the first one. Spare room goes to the narrowest columns."""
+    widths = dict(minimum)
+    while len(widths) > 1 and _total(list(widths.values())) > width:
+        widths.popitem()
+    for _ in range(width - _total(list(widths.values()))):
+        if cramped := [index for index in widths if widths[index] < full[index]]:
+            widths[min(cramped, key=widths.__getitem__)] += 1
+    return widths
+
+
+def _fit_row(
+    row: dict[int, Line], columns: Sequence[Column], widths: dict[int, int], width: int, ellipsis: str
+) -> Iterator[Line]:
+    beside: list[list[Line]] = []
+    under = {index: cell for index, cell in row.items() if index not in widths and str(cell)}
+    for index, size in widths.items():
+        cell = row[index]
+        if columns[index].overflow == "truncate":
+            cell = truncate(cell, size, ellipsis)
+        lines = wrap(cell, size)
+        if beside and max(map(measure, lines)) > size:  # A long word, such as a URL or a command.
+            under[index], lines = cell, []
+        beside.append(lines)
+    for cells in zip_longest(*beside, fillvalue=Line()):
+        yield _join(cells, list(widths.values()))
+    for index, cell in sorted(under.items()):
+        start = Line(" " * UNDER_ROW_INDENT, Span(f"{columns[index].heading.lower()}:", "dim"), " ")
+        if columns[index].overflow == "keep":
+            yield Line(start, cell)
+        else:
+            yield from wrap(Line(start, cell), width)
+
+
+def _total(widths: Sequence[int]) -> int:
+    return sum(widths) + len(GAP) * (len(widths) - 1)
+
+
+def _join(cells: Sequence[str | Line], widths: Sequence[int]) -> Line:
+    """Align the cells of one line, without trailing padding."""
+    parts: list[str | Line] = []
+    padding = ""
+    for cell, width in zip(cells, widths, strict=True):
+        if str(cell):
+            parts += padding, cell
+            padding = ""
+        padding += " " * (width - measure(cell)) + GAP
+    return Line(*parts)

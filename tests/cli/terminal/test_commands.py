@@ -1,0 +1,146 @@
+"""What commands show on a pseudo-terminal."""
+
+import os
+import pty
+import re
+import shlex
+import subprocess
+import termios
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+from pydantic import Field, SecretStr
+
+from tars_settings import Settings
+from tests.support.command_line import Person, Workers
+
+SERVICE, GROUP, WORKER = "stt-worker", "stt-worker@ground-floor", "stt-worker@living-room-satellite"
+KEY, OTHER_KEY = "noise_floor_threshold_multiplier", "wake_event_fallback_delay_ms"
+FILTERS = "silenceremove=start_periods=1:start_silence=0.2,highpass=f=120,lowpass=f=3800,loudnorm=I=-18"
+REASON = "the dishwasher and the extractor fan keep opening the gate in the evening"
+BOLD, RED, GREEN, YELLOW = "\x1b[1m", "\x1b[31m", "\x1b[32m", "\x1b[33m"
+
+
+class Stt(Settings, service=SERVICE):
+    noise_floor_threshold_multiplier: float = Field(default=3, description="How far speech must exceed the noise")
+    wake_event_fallback_delay_ms: int = Field(default=250, ge=0, le=10_000)
+    preprocess_filters: str = FILTERS
+    openai_api_key: SecretStr | None = None
+
+
+class StrictStt(Stt, service=SERVICE):
+    noise_floor_threshold_multiplier: float = Field(default=3, le=4, description="How far speech must exceed the noise")
+
+
+@pytest.fixture(autouse=True)
+def _fleet(ann: Person, workers: Workers, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Two workers, one of which rejects a value."""
+    for name in ("NO_COLOR", "COLUMNS"):
+        monkeypatch.delenv(name, raising=False)
+    ann.environment |= {"TERM": "xterm", "COLUMNS": "", "PYTHONIOENCODING": "utf-8"}
+    workers.join("kitchen", Stt, TARS_SETTINGS_GROUPS="ground-floor")
+    workers.join("living-room-satellite", StrictStt)
+    ann.type("push", GROUP, f"{OTHER_KEY}=900", "openai_api_key=sesame")
+    ann.type("push", SERVICE, f"{KEY}=5", "--force", "--reason", REASON, exit_code=1)
+
+
+def on_terminal(person: Person, line: str, width: int = 80) -> str:
+    """Run a command with a terminal as its stdout and stderr, and return its output with the styles."""
+    terminal, end = pty.openpty()
+    termios.tcsetwinsize(end, (40, width))
+    process = person.start(*shlex.split(line), stdin=subprocess.DEVNULL, stdout=end, stderr=end)
+    os.close(end)
+    shown = b""
+    with suppress(OSError):  # Raised when the process has exited.
+        while data := os.read(terminal, 65536):
+            shown += data
+    os.close(terminal)
+    process.wait(20)
+    return re.sub(r"[^\n]*\r", "", shown.decode().replace("\r\n", "\n"))  # Status lines are overwritten.
+
+
+def unstyled(text: str) -> str:
+    return re.sub(r"\x1b\[\d+m", "", text)
+
+
+@pytest.mark.parametrize("width", [80, 120])
+def test_output_fits_and_names_stay_whole(ann: Person, tmp_path: Path, width: int) -> None:
+    bob = Person("bob", tmp_path, ann.fleet)
+    public_key = bob.read("keys", "new")["public_key"]
+    ann.type("keys", "add", "bob", public_key, f"{SERVICE}.{OTHER_KEY}")
+    bob.type("push", SERVICE, f"{OTHER_KEY}=300", "--for", "1h", "--reason", REASON)
+    (file := tmp_path / "fleet.json").write_text(f'{{"{SERVICE}": {{"{KEY}": 2}}}}')
+    ann.environment["PYTHONPATH"] = str(Path(__file__).parents[3])
+    expected = {
+        "list": [SERVICE, GROUP],
+        f"list {SERVICE}": [KEY, OTHER_KEY, f"tars-settings status {SERVICE}"],
+        f"list {SERVICE} noise": [KEY, "exceed"],
+        "list _all": [KEY, OTHER_KEY, SERVICE],
+        "status": [WORKER, KEY, OTHER_KEY, f"`tars-settings rollback {SERVICE} 1`", *REASON.split()],
+        f"explain {SERVICE} {KEY}": [KEY, WORKER, *REASON.split()],
+        f"explain {WORKER}": [KEY, OTHER_KEY],
+        "history": [KEY, OTHER_KEY, GROUP],
+        "doctor": [WORKER, KEY, f"`tars-settings rollback {SERVICE} 1`"],
+        "keys list": [public_key, f"{SERVICE}.{OTHER_KEY}"],
+        "check tests.cli.terminal.test_commands:StrictStt": [f"{SERVICE}@kitchen", KEY],
+        f"apply {file} --dry-run": [KEY],
+        f"push {SERVICE} {KEY}=2 --dry-run": [KEY],
+        f"push {SERVICE} {KEY}=6 --force": [WORKER, KEY, f"tars-settings rollback {SERVICE} "],
+        f"get {SERVICE} {KEY}s": [KEY, "Error:"],
+        "keys revoke bob": [OTHER_KEY, "`tars-settings keys rotate read`", *REASON.split()],
+    }
+    for line, names in expected.items():
+        shown = unstyled(on_terminal(ann, line, width))
+        assert [name for name in names if name not in shown] == [], f"{line}\n{shown}"
+        too_long = [row for row in shown.splitlines() if len(row) > width and " " in row.strip()]
+        assert too_long == [], f"{line}\n{shown}"
+
+
+def test_list_marks_rejections_and_overrides(ann: Person) -> None:
+    ann.type("push", SERVICE, f"{OTHER_KEY}=300")
+    shown = on_terminal(ann, f"list {SERVICE}", 120)
+    assert re.split("  +", unstyled(shown).splitlines()[0]) == ["KEY", "VALUE", "SET BY"]
+    for text in (f"{BOLD}300", f"{RED}5", f"{RED}rejected by 1 of 2 workers", f"{YELLOW}ground-floor: 900"):
+        assert text in shown
+    assert "Not shown: TYPE, DESCRIPTION, the end of long values." in shown
+    piped = ann.type("list", SERVICE)
+    assert all(text in piped for text in (FILTERS, "DESCRIPTION", "ground-floor: 900"))
+    assert "\x1b" not in piped
+
+
+def test_list_masks_a_secret_override(ann: Person) -> None:
+    assert "sesame" not in ann.type("list", SERVICE) + ann.type("list", "_all")
+    assert "ground-floor: sesame" in ann.type("list", SERVICE, "--reveal")
+
+
+def test_list_does_not_present_a_rejected_override_as_applied(ann: Person) -> None:
+    ann.type("push", WORKER, f"{KEY}=7", "--force", exit_code=1)
+    assert re.search(r"living-room-satellite: 7\S* \(rejected\)", ann.type("list", SERVICE))
+
+
+def test_a_worker_that_rejects_a_value_is_unhealthy_with_and_without_colour(ann: Person) -> None:
+    shown = on_terminal(ann, "status")
+    assert f"{RED}unhealthy" in shown
+    assert f"{GREEN}ready" in shown
+    ann.environment["NO_COLOR"] = "1"
+    assert on_terminal(ann, "status") == unstyled(shown)
+    assert re.search(f"{WORKER} +unhealthy", ann.type("status", exit_code=1))
+
+
+def test_status_json_keeps_the_reported_state_and_has_the_remedies(ann: Person) -> None:
+    kitchen, living_room = ann.read("status", exit_code=1)["workers"]
+    remedy = f"Push a valid value to {SERVICE}, or run `tars-settings rollback {SERVICE} 1`"
+    assert (kitchen["remedies"], living_room["remedies"], living_room["state"]) == ([], [remedy], "ready")
+
+
+def test_a_push_is_green_only_if_every_worker_uses_it(ann: Person) -> None:
+    assert f"{GREEN}2 of 2" in on_terminal(ann, f"push {SERVICE} {KEY}=2")
+    assert f"{YELLOW}2 of 2" in on_terminal(ann, f"push {SERVICE} {OTHER_KEY}=1")
+    assert f"{RED}1 of 2" in on_terminal(ann, f"push {SERVICE} {KEY}=9 --force")
+    assert on_terminal(ann, "get nothing key").startswith(f"{RED}Error:")
+
+
+@pytest.mark.parametrize("line", [f"schema {SERVICE}", f"get {SERVICE} preprocess_filters"])
+def test_files_and_values_are_not_wrapped(ann: Person, line: str) -> None:
+    assert on_terminal(ann, line, 30) == ann.type(*line.split())
