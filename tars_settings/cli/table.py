@@ -17,8 +17,9 @@ from tars_settings.text import to_text
 PIPE_HINT = "To see all, add `| more`."
 GAP = "  "
 UNDER_ROW_INDENT = 4
-MIN_TRUNCATED_WIDTH = 16
-MIN_WRAPPED_WIDTH, MIN_PARAGRAPH_WIDTH = 24, 36
+MIN_TRUNCATED_WIDTH, AMPLE_TRUNCATED_WIDTH = 16, 24
+"""A truncated column grows beyond the second width only when no other column has to wrap."""
+MIN_WRAPPED_WIDTH, MIN_PARAGRAPH_WIDTH = 24, 32
 """How narrow a wrapped column may become, if its cells are a few words or whole sentences."""
 MAX_PADDED_WIDTH = 300
 """In a pipe, a wider cell does not widen its column, or one large value would pad every row."""
@@ -67,7 +68,7 @@ def fit(table: Table, width: int, ellipsis: str = "…") -> tuple[list[Line], st
         if columns[index].overflow == "drop" and _total([full[other] for other in shown]) > width:
             shown.remove(index)
             dropped.insert(0, columns[index].heading)
-    widths = _share_width({index: _min_width(columns[index], full[index]) for index in shown}, full, width)
+    widths = _share_width(columns, {index: full[index] for index in shown}, width)
 
     lines = [_join([Line(Span(columns[index].heading, "strong")) for index in widths], list(widths.values()))]
     for row in rows:
@@ -101,14 +102,18 @@ def _min_width(column: Column, full: int) -> int:
     return max(min(full, limits.get(column.overflow, full)), measure(column.heading))
 
 
-def _share_width(minimum: dict[int, int], full: dict[int, int], width: int) -> dict[int, int]:
+def _share_width(columns: Sequence[Column], full: dict[int, int], width: int) -> dict[int, int]:
     """Return the width of each column that fits beside the first one. Spare room goes to the narrowest columns."""
-    widths = dict(minimum)
+    widths = {index: _min_width(columns[index], size) for index, size in full.items()}
+
+    def priority(index: int) -> tuple[bool, int]:
+        return columns[index].overflow == "truncate" and widths[index] >= AMPLE_TRUNCATED_WIDTH, widths[index]
+
     while len(widths) > 1 and _total(list(widths.values())) > width:
         widths.popitem()
     for _ in range(width - _total(list(widths.values()))):
         if cramped := [index for index in widths if widths[index] < full[index]]:
-            widths[min(cramped, key=widths.__getitem__)] += 1
+            widths[min(cramped, key=priority)] += 1
     return widths
 
 

@@ -45,6 +45,7 @@ def test_a_quick_step_shows_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_a_warning_replaces_the_status_line(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "stderr", terminal := Terminal())
+    monkeypatch.setenv("NO_COLOR", "1")
     with output.progress() as show:
         show("Reading from the broker")
         warn("Oops")

@@ -14,6 +14,7 @@ from pydantic import Field, SecretStr
 
 from tars_settings import Settings
 from tests.support.command_line import Person, Workers
+from tests.support.waiting import wait_until
 
 SERVICE, GROUP, WORKER = "stt-worker", "stt-worker@ground-floor", "stt-worker@living-room-satellite"
 KEY, OTHER_KEY = "noise_floor_threshold_multiplier", "wake_event_fallback_delay_ms"
@@ -34,11 +35,9 @@ class StrictStt(Stt, service=SERVICE):
 
 
 @pytest.fixture(autouse=True)
-def _fleet(ann: Person, workers: Workers, monkeypatch: pytest.MonkeyPatch) -> None:
+def _fleet(ann: Person, workers: Workers) -> None:
     """Two workers, one of which rejects a value."""
-    for name in ("NO_COLOR", "COLUMNS"):
-        monkeypatch.delenv(name, raising=False)
-    ann.environment |= {"TERM": "xterm", "COLUMNS": "", "PYTHONIOENCODING": "utf-8"}
+    ann.environment |= {"TERM": "xterm", "NO_COLOR": "", "COLUMNS": "", "PYTHONIOENCODING": "utf-8"}
     workers.join("kitchen", Stt, TARS_SETTINGS_GROUPS="ground-floor")
     workers.join("living-room-satellite", StrictStt)
     ann.type("push", GROUP, f"{OTHER_KEY}=900", "openai_api_key=sesame")
@@ -69,6 +68,7 @@ def test_output_fits_and_names_stay_whole(ann: Person, tmp_path: Path, width: in
     bob = Person("bob", tmp_path, ann.fleet)
     public_key = bob.read("keys", "new")["public_key"]
     ann.type("keys", "add", "bob", public_key, f"{SERVICE}.{OTHER_KEY}")
+    bob.type("push", SERVICE, f"{OTHER_KEY}=200", "--reason", REASON)
     bob.type("push", SERVICE, f"{OTHER_KEY}=300", "--for", "1h", "--reason", REASON)
     (file := tmp_path / "fleet.json").write_text(f'{{"{SERVICE}": {{"{KEY}": 2}}}}')
     ann.environment["PYTHONPATH"] = str(Path(__file__).parents[3])
@@ -116,7 +116,7 @@ def test_list_masks_a_secret_override(ann: Person) -> None:
 
 def test_list_does_not_present_a_rejected_override_as_applied(ann: Person) -> None:
     ann.type("push", WORKER, f"{KEY}=7", "--force", exit_code=1)
-    assert re.search(r"living-room-satellite: 7\S* \(rejected\)", ann.type("list", SERVICE))
+    assert re.search(r"living-room-satellite: 7 \(rejected\)", ann.type("list", SERVICE))
 
 
 def test_a_worker_that_rejects_a_value_is_unhealthy_with_and_without_colour(ann: Person) -> None:
@@ -128,6 +128,12 @@ def test_a_worker_that_rejects_a_value_is_unhealthy_with_and_without_colour(ann:
     assert re.search(f"{WORKER} +unhealthy", ann.type("status", exit_code=1))
 
 
+def test_status_says_since_when_a_worker_is_offline(ann: Person, workers: Workers) -> None:
+    workers.join("cellar", Stt).close()
+    wait_until(lambda: re.search(r"cellar +offline since \d{4}-", ann.run("status").stdout))
+    assert re.search(r"cellar +offline +since \d{4}-", unstyled(on_terminal(ann, "status")))
+
+
 def test_status_json_keeps_the_reported_state_and_has_the_remedies(ann: Person) -> None:
     kitchen, living_room = ann.read("status", exit_code=1)["workers"]
     remedy = f"Push a valid value to {SERVICE}, or run `tars-settings rollback {SERVICE} 1`"
@@ -136,7 +142,7 @@ def test_status_json_keeps_the_reported_state_and_has_the_remedies(ann: Person) 
 
 def test_a_push_is_green_only_if_every_worker_uses_it(ann: Person) -> None:
     assert f"{GREEN}2 of 2" in on_terminal(ann, f"push {SERVICE} {KEY}=2")
-    assert f"{YELLOW}2 of 2" in on_terminal(ann, f"push {SERVICE} {OTHER_KEY}=1")
+    assert f"{YELLOW}1 of 2" in on_terminal(ann, f"push {SERVICE} {OTHER_KEY}=1")
     assert f"{RED}1 of 2" in on_terminal(ann, f"push {SERVICE} {KEY}=9 --force")
     assert on_terminal(ann, "get nothing key").startswith(f"{RED}Error:")
 
