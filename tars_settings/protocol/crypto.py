@@ -12,16 +12,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 from nacl.bindings import crypto_aead_chacha20poly1305_ietf_decrypt as _open
 from nacl.bindings import crypto_aead_chacha20poly1305_ietf_encrypt as _seal
-from nacl.bindings import (
-    crypto_box_keypair,
-    crypto_box_seal,
-    crypto_box_seal_open,
-    crypto_hash_sha512,
-    crypto_sign,
-    crypto_sign_open,
-    crypto_sign_seed_keypair,
-)
+from nacl.bindings import crypto_box_keypair, crypto_box_seal, crypto_box_seal_open, crypto_hash_sha512
 from nacl.exceptions import CryptoError
+from nacl.signing import SigningKey, VerifyKey
 
 from tars_settings.errors import ConfigurationError
 from tars_settings.limits import MAX_CONTENT_BYTES
@@ -29,8 +22,6 @@ from tars_settings.protocol.names import ALL, Topics, is_name
 
 NONCE_BYTES = 12
 TAG_BYTES = 16
-PUBLIC_KEY_BYTES = 32
-SIGNATURE_BYTES = 64
 
 
 def short_hash(data: bytes) -> str:
@@ -97,8 +88,8 @@ class Signer:
     """An Ed25519 private key: a writer key, or the root key that signs trust documents."""
 
     def __init__(self, seed: bytes) -> None:
-        public_key, self._secret_key = crypto_sign_seed_keypair(seed)
-        self._seed, self.public_key = seed, public_key.hex()
+        self._key = SigningKey(seed)
+        self.public_key = self._key.verify_key.encode().hex()
         self.key_id = key_id(self.public_key)
 
     @classmethod
@@ -111,26 +102,21 @@ class Signer:
         return cls(seed)
 
     def __str__(self) -> str:
-        return "private:" + _to_base64(self._seed)
+        return "private:" + _to_base64(self._key.encode())
 
     def __repr__(self) -> str:
         return f"<Signer {self.key_id}>"
 
     def sign(self, purpose: str, fleet_id: str, body: bytes) -> str:
         """Return the hex signature of a message body (M3)."""
-        return crypto_sign(_signed_bytes(purpose, fleet_id, self.key_id, body), self._secret_key)[
-            :SIGNATURE_BYTES
-        ].hex()
+        return self._key.sign(_signed_bytes(purpose, fleet_id, self.key_id, body)).signature.hex()
 
 
 def verify(public_key: str, purpose: str, fleet_id: str, body: bytes, signature: str) -> bool:
     """Return whether *signature* is valid for this key, purpose, fleet and body (M3)."""
     try:
         message = _signed_bytes(purpose, fleet_id, key_id(public_key), body)
-        key, raw_signature = bytes.fromhex(public_key), bytes.fromhex(signature)
-        if (len(key), len(raw_signature)) != (PUBLIC_KEY_BYTES, SIGNATURE_BYTES):  # The binding checks neither.
-            return False
-        crypto_sign_open(raw_signature + message, key)
+        VerifyKey(bytes.fromhex(public_key)).verify(message, bytes.fromhex(signature))
     except (CryptoError, ValueError):
         return False
     return len(signature) == 128  # `fromhex` ignores whitespace.

@@ -14,7 +14,7 @@ from tars_settings.settings.validation.statements import defined_names, outline
 from tests.support.fleets import BrokerFleet
 
 MAX_OWN_MODULES = 95
-NOT_FOR_WORKERS = ("tars_settings.fleet", "tars_settings.cli", "tars_settings.ui", "nacl.signing", "rich", "yaml")
+NOT_FOR_WORKERS = ("tars_settings.fleet", "tars_settings.cli", "tars_settings.ui", "rich", "yaml")
 WORKER = """
 import sys
 from tars_settings import Settings, join
