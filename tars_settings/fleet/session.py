@@ -84,8 +84,11 @@ class Session:
             return
         store, workers = snapshot.pushes.store, snapshot.workers(focus.scope)
         known = set(store.journal_ids(store.scopes))
+        # The trust document is also republished if it is merely queued behind the statuses of a large service. Journals
+        # that needed no repair show that the broker has kept its data.
+        repaired = self.client.peer.repaired_topics - ({store.topics.trust} if known else set())
         # Without workers, an error suggests other names. After a loss, other services probably need a repair too.
-        if not workers or not self.publisher.is_stored() or self.client.peer.repaired_topics:
+        if not workers or not self.publisher.is_stored() or repaired:
             wider = WHOLE_FLEET
         elif focus.discovers_scopes or all(known.issuperset(it.status.journals) for it in workers if it.is_online):
             return

@@ -13,7 +13,7 @@ from tars_settings.mask import MASK
 from tars_settings.protocol.crypto import Cipher, FleetKey
 from tars_settings.protocol.status import Status, encode_status
 from tests.support.brokers import Mosquitto
-from tests.support.command_line import TOPICS, Person, TtsSettings
+from tests.support.command_line import TOPICS, Person, TtsSettings, invent_worker
 from tests.support.counting_proxy import Traffic, count_traffic
 from tests.support.limited_broker import limit
 from tests.support.waiting import wait_until
@@ -138,6 +138,20 @@ def test_a_command_about_one_service_restores_all_that_the_broker_has_lost(
         broker.publish(topic, b"")
     ann.type("get", "stt-worker", "silence_s")
     wait_until(lambda: broker.retained().keys() >= set(lost))
+
+
+@pytest.mark.parametrize("has_journal", [True, False])
+def test_a_late_trust_document_is_no_sign_of_data_loss_if_the_journals_are_there(
+    has_journal: bool, ann: Person, broker: Mosquitto
+) -> None:
+    ann.type("push", "stt-worker" if has_journal else "door", "silence_s=2", "--force")
+    invent_worker(ann.fleet, broker, "kitchen", Status("ready"))
+    broker.publish(TOPICS.trust, b"")  # To the operator, it could as well be queued behind thousands of statuses.
+    with count_traffic(broker.port) as traffic:
+        ann.environment |= {"TARS_SETTINGS_BROKER": f"mqtt://127.0.0.1:{traffic.port}"}
+        ann.run("status", "stt-worker")
+        reads_whole_fleet = any(TOPICS.status("+", "+").encode() in request for request in traffic.requests)
+    assert reads_whole_fleet != has_journal
 
 
 @pytest.mark.parametrize("command", ["get", "explain"])

@@ -42,7 +42,9 @@ class OldVersions:
 
     def rejections(self, worker: Worker, report: ScopeSchema, pushed: KeySet) -> list[Note]:
         """Return the part of `notes` that concerns the keys of a push, as rejections of that push."""
-        fields = {key.partition(".")[0] for key in pushed.overlapping(self._differing_keys(worker))}
+        if not (keys := self._differing_keys(worker)):
+            return []
+        fields = {key.partition(".")[0] for key in pushed.overlapping(keys)}
         message = f"version {worker.status.release} computes different dict entries: upgrade the worker"
         return [Note(worker.name, "refused", n.key, message) for n in self.notes(worker, report) if n.key in fields]
 
