@@ -14,7 +14,7 @@ from tars_settings.errors import ObjectionError
 from tars_settings.fleet.credentials import load_operator_config
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.push.result import PushResult
+from tars_settings.fleet.push.result import PushResult, WorkerKey
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.notes import Note, override_note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
@@ -28,7 +28,7 @@ class Findings(Struct, frozen=True):
 
     notes: tuple[str, ...] = ()
     """The objections that `--force` overrode."""
-    unvalidated: tuple[str, ...] = ()
+    unvalidated: tuple[WorkerKey, ...] = ()
     """As in `PushResult`."""
 
     def add_to(self, result: PushResult) -> PushResult:

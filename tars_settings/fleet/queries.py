@@ -16,14 +16,18 @@ from msgspec.structs import replace
 
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.observer import Observer
+from tars_settings.fleet.push.result import WorkerKey
+from tars_settings.fleet.push.shadowing import predict_shadowed
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.usage import overriding_source
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.mask import MASK
 from tars_settings.progress import blocking_step
 from tars_settings.protocol.crypto import Signer
+from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.query import Answer, Query, sign_query
-from tars_settings.text import list_names
+from tars_settings.text import list_names, plural
 
 MAX_ASKED = 8
 """The maximum number of workers to query. In a larger fleet, the first ones serve as a sample."""
@@ -125,69 +129,141 @@ def ask_local_inputs(
 
 def preflight(
     observer: Observer, signer: Signer, scope: str, values: Mapping[str, Any], unset: Iterable[str]
-) -> tuple[str, ...]:
-    """Validate a push on one worker of each kind. Return a worker's name for each kind that gave no verdict (Q6).
-
-    A value can crash a worker, so workers are queried one at a time, and none after a timeout. A worker does not
-    validate a value that its environment overrides, so the next worker of its kind takes over.
+) -> tuple[WorkerKey, ...]:
+    """Validate a push on one worker of each kind. Return what was not validated, as in `PushResult.unvalidated` (Q6).
 
     Raises ObjectionError if a worker rejects the push, or disconnects while validating it.
     """
-    snapshot, runtime = observer.snapshot(), observer.client.runtime
-    report, removed = snapshot.report(scope), tuple(unset)
-    kinds = _group_by_kind(snapshot, report.find_workers(values))
-    can_receive = all(map(observer.client.may_read, observer.optional_topics()))
-    unvalidated: list[str] = []
-    queue = deque[tuple[Worker, list[Worker]]]()
-    for kind in kinds:
-        if candidates := _select(observer, kind, PREFLIGHT_ID) if can_receive else []:
-            queue.append((candidates[0], candidates[1:]))
-        else:
-            unvalidated.append(kind[0].name)
-    validated_schemas = set[tuple[str, ...]]()
-    for _ in range(MAX_ASKED):
-        if not queue:
-            break
-        (worker, others), start_s = queue.popleft(), time.monotonic()
-        timeout_s = max(runtime.query_timeout_s, 0 if _is_overdue(snapshot, worker) else runtime.preflight_timeout_s)
-        fields = {"scope": scope, "values": values, "removed": removed}
-        answer = _exchange(observer, signer, [worker], timeout_s, PREFLIGHT_ID, fields).get(worker)
-        if answer is None:
-            if any(other.name == worker.name for other in observer.left_since(start_s)):
-                raise ObjectionError(f"{worker.name} went offline or restarted while validating the new values")
-            return (worker.name, *unvalidated, *(first.name for first, _ in queue))
-        if answer.refused:
-            raise ObjectionError(f"{worker.name} would reject {_describe_rejection(answer, report, values)}")
-        if not answer.hidden:
-            validated_schemas.add(worker.status.schemas)
-        elif others:
-            queue.append((others[0], others[1:]))
-    # In a fleet with many kinds, those that were queried are a sample for the others with the same classes.
-    return (*unvalidated, *(first.name for first, _ in queue if first.status.schemas not in validated_schemas))
+    return _Preflight(observer, signer, scope, values, tuple(unset)).run()
 
 
-def _group_by_kind(snapshot: FleetSnapshot, workers: Iterable[Worker]) -> list[list[Worker]]:
-    """Group the online workers by schemas, groups and journals. Different schemas come first.
+class _Preflight:
+    """The pre-flight validation of one push.
 
-    A worker that has missed a push may be dead. It is omitted if an up-to-date worker has its schemas and groups, and
-    otherwise comes last.
+    A value can crash a worker, so workers are queried one at a time, and none after a timeout. A worker does not
+    validate a value that it overrides, so each key needs another worker with the same classes, or a second query.
     """
-    kinds = defaultdict[object, list[Worker]](list)
-    for worker in workers:
-        if worker.is_online:
-            kinds[worker.status.schemas, worker.status.groups, worker.status.journals].append(worker)
-    current = defaultdict[object, list[list[Worker]]](list)
-    behind = defaultdict[object, list[Worker]](list)
-    covered = set()
-    for kind in kinds.values():
-        status = kind[0].status
-        if snapshot.is_up_to_date(kind[0]):
-            current[status.schemas].append(kind)
-            covered.add((status.schemas, status.groups))
-        else:
-            behind[status.schemas, status.groups] += kind
-    in_turn = filter(None, chain.from_iterable(zip_longest(*current.values())))
-    return [*in_turn, *(kind for key, kind in behind.items() if key not in covered)]
+
+    def __init__(
+        self, observer: Observer, signer: Signer, scope: str, values: Mapping[str, Any], removed: tuple[str, ...]
+    ) -> None:
+        self._observer, self._signer = observer, signer
+        self._scope, self._values, self._removed = scope, values, removed
+        self._snapshot = observer.snapshot()
+        self._report = self._snapshot.report(scope)
+        self._validated = defaultdict[tuple[str, ...], set[str]](set)
+        """The keys whose new values were validated, by the workers' schemas."""
+        self._answers: list[tuple[Worker, Answer]] = []
+
+    def run(self) -> tuple[WorkerKey, ...]:
+        queue, skipped = deque[list[Worker]](), list[WorkerKey]()
+        can_receive = all(map(self._observer.client.may_read, self._observer.optional_topics()))
+        for kind in self._group_by_kind():
+            if not can_receive:
+                skipped.append(WorkerKey(kind[0].name, "", "the broker denies access to responses"))
+            elif candidates := _select(self._observer, kind, PREFLIGHT_ID):
+                queue.append(candidates)
+            elif silent := next((worker for worker in kind if worker.status.answers), None):
+                skipped.append(WorkerKey(silent.name, "", "no response to an earlier query"))
+            else:
+                skipped.append(WorkerKey(kind[0].name, "", "queries are disabled or unsupported"))
+        if silent := self._query_kinds(queue) or self._query_over_overrides():
+            rest = [WorkerKey(kind[0].name, "", "not queried, because another worker timed out") for kind in queue]
+            return (WorkerKey(silent.name, "", "no response"), *skipped, *rest, *self._overridden())
+        # In a fleet with many kinds, those that were queried are a sample for the others with the same classes.
+        reason = f"not queried, because the limit is {plural(MAX_ASKED, 'worker')}"
+        rest = [WorkerKey(kind[0].name, "", reason) for kind in queue if kind[0].status.schemas not in self._validated]
+        return (*skipped, *rest, *self._overridden())
+
+    def _query_kinds(self, queue: deque[list[Worker]]) -> Worker | None:
+        """Take kinds from the queue and query their first workers. Return the worker that timed out, if any."""
+        while queue and len(self._answers) < MAX_ASKED:
+            worker, *others = queue.popleft()
+            if (answer := self._query(worker, self._scope)) is None:
+                return worker
+            self._answers.append((worker, answer))
+            self._validated[worker.status.schemas] |= self._not_hidden(answer) - self._shadowed(worker)
+            if answer.hidden and others:
+                queue.append(others)
+        return None
+
+    def _query_over_overrides(self) -> Worker | None:
+        """Validate values that only reached workers with a group or worker value. Return the worker that timed out.
+
+        The query simulates a push to the worker's own scope, which takes precedence over both.
+        """
+        if self._removed:  # In that scope, they would remove other values.
+            return None
+        writer = self._observer.store.trust.writers.get(self._signer.key_id)
+        for worker, first in self._answers:
+            own = worker.scopes[-1]
+            if self._missing(worker) & self._not_hidden(first) and writer and writer.may_set(own, *self._values):
+                if (answer := self._query(worker, own)) is None:
+                    return worker
+                self._validated[worker.status.schemas] |= self._not_hidden(answer)
+        return None
+
+    def _query(self, worker: Worker, scope: str) -> Answer | None:
+        """Return a worker's response to a simulated push to *scope*, or None on a timeout. Raises ObjectionError."""
+        observer, runtime, start_s = self._observer, self._observer.client.runtime, time.monotonic()
+        is_overdue = _is_overdue(self._snapshot, worker)
+        timeout_s = max(runtime.query_timeout_s, 0 if is_overdue else runtime.preflight_timeout_s)
+        fields = {"scope": scope, "values": self._values, "removed": self._removed}
+        answer = _exchange(observer, self._signer, [worker], timeout_s, PREFLIGHT_ID, fields).get(worker)
+        if answer is None and any(other.name == worker.name for other in observer.left_since(start_s)):
+            raise ObjectionError(f"{worker.name} went offline or restarted while validating the new values")
+        if answer and answer.refused:
+            subject = worker.name if scope == self._scope else f"without its override, {worker.name}"
+            raise ObjectionError(f"{subject} would reject {_describe_rejection(answer, self._report, self._values)}")
+        return answer
+
+    def _not_hidden(self, answer: Answer) -> set[str]:
+        """Return the pushed keys that a worker's local sources do not override, not even in part."""
+        hidden = KeySet(answer.hidden)
+        return {key for key in self._values if not hidden.overlaps(key)}
+
+    def _shadowed(self, worker: Worker) -> set[str]:
+        return predict_shadowed(self._snapshot, worker, self._scope, self._values)
+
+    def _missing(self, worker: Worker) -> set[str]:
+        """Return the pushed keys that a worker's classes define and that no worker with those classes has validated."""
+        schemas = worker.status.schemas
+        return {key for key in self._values.keys() - self._validated[schemas] if self._report.defines(schemas, key)}
+
+    def _overridden(self) -> list[WorkerKey]:
+        return [
+            WorkerKey(worker.name, key, f"{key} is overridden, so its new value was checked only against the schema")
+            for worker, _ in self._answers
+            for key in sorted(self._missing(worker))
+        ]
+
+    def _group_by_kind(self) -> list[list[Worker]]:
+        """Group the online workers by schemas, groups and journals.
+
+        Different schemas come first, and among equal schemas the workers that override the fewest pushed keys. A worker
+        that has missed a push may be dead. It is omitted if an up-to-date worker has its schemas and groups, and
+        otherwise comes last.
+        """
+        kinds = defaultdict[object, list[Worker]](list)
+        for worker in sorted(self._report.find_workers(self._values), key=lambda it: len(self._set_locally(it))):
+            if worker.is_online:
+                kinds[worker.status.schemas, worker.status.groups, worker.status.journals].append(worker)
+        current = defaultdict[object, list[list[Worker]]](list)
+        behind = defaultdict[object, list[Worker]](list)
+        covered = set()
+        for kind in sorted(kinds.values(), key=lambda it: len(self._set_locally(it[0]) | self._shadowed(it[0]))):
+            status = kind[0].status
+            if self._snapshot.is_up_to_date(kind[0]):
+                current[status.schemas].append(kind)
+                covered.add((status.schemas, status.groups))
+            else:
+                behind[status.schemas, status.groups] += kind
+        in_turn = filter(None, chain.from_iterable(zip_longest(*current.values())))
+        return [*in_turn, *(kind for key, kind in behind.items() if key not in covered)]
+
+    def _set_locally(self, worker: Worker) -> set[str]:
+        """Return the pushed keys that a worker probably overrides. A status omits dict entries, unlike a response."""
+        return {key for key in self._values if overriding_source(worker.status, key)} if worker.status.local else set()
 
 
 def _is_overdue(snapshot: FleetSnapshot, worker: Worker) -> bool:

@@ -15,6 +15,7 @@ from tars_settings.mask import MASK, mask_value
 from tars_settings.protocol.epochs import order_of
 from tars_settings.protocol.events import Received
 from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.names import overlap
 from tars_settings.protocol.query import Answer, InUse, Query, parse_query, seal_answer
 from tars_settings.protocol.status import Refusal
 from tars_settings.protocol.trust import Writer
@@ -106,7 +107,7 @@ def _build_answer(
         if changes:
             snapshot, epoch = _dry_run(binding, current, query, writer, scopes)
             refused += [it for it in snapshot.refused if (it.scope, it.epoch) == (query.scope, epoch)]
-            hidden += [key for key in snapshot.hidden if key in changes]
+            hidden += [key for key in snapshot.hidden if any(overlap(key, change) for change in changes)]
         else:
             keys = query.keys or [info.key for info in describe(parse_schema(binding.load_schema()))]
             allowed = [key for key in keys if any(writer.may_set(scope, key) for scope in scopes)]

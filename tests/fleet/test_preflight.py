@@ -1,4 +1,4 @@
-"""Pre-flight validation queries one worker of each kind, and reports when it got no response."""
+"""Pre-flight validation queries one worker of each kind, and reports what it could not validate."""
 
 import os
 import subprocess
@@ -12,17 +12,21 @@ from msgspec.structs import replace
 
 from tars_settings import Fleet, PushError
 from tars_settings.fleet import queries
+from tars_settings.fleet.push.result import WorkerKey
 from tars_settings.fleet.snapshot import notes
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.ui.answers import describe_result
 from tests.fleet.test_queries import Join, ModelSettings, SilentSettings
 from tests.support.brokers import Mosquitto
-from tests.support.command_line import Person, invent_worker
+from tests.support.command_line import Person, TtsSettings, invent_worker
 from tests.support.runtimes import SetRuntime, change_runtime
 from tests.support.waiting import wait_until
 
 SERVICE = "stt-worker"
-WARNING = "Pre-flight validation was incomplete: no response from stt-worker@attic."
+ATTIC = "stt-worker@attic"
+WARNING = "Pre-flight validation was incomplete on stt-worker@attic: {}."
+DISABLED = "queries are disabled or unsupported"
+OVERRIDDEN = "{} is overridden, so its new value was checked only against the schema"
 CRASHES_SLOWLY = """
 import os, time
 from pydantic import field_validator
@@ -83,14 +87,92 @@ def test_one_worker_of_each_kind_is_queried(join: Join, fleet: Fleet, asked: Ask
     assert [name for name, _ in asked] == ["pi-0", "pi-8"]
 
 
-def test_a_sample_that_only_overrides_the_value_is_reported(
-    join: Join, fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+def override(fleet: Fleet, scope: str, values: dict[str, Any]) -> None:
+    assert fleet.push(scope, values, force=True, timeout_s=60).is_ok
+
+
+@pytest.mark.parametrize("source", ["environment", "stt-worker@berlin", ATTIC])
+def test_a_worker_that_would_use_the_value_is_queried_first(
+    source: str, join: Join, fleet: Fleet, asked: Asked
 ) -> None:
-    monkeypatch.setattr(queries, "MAX_ASKED", 1)
-    join("attic", ModelSettings, STT_MODEL="base")
+    variables = {"STT_MODEL": "base"} if source == "environment" else {"TARS_SETTINGS_GROUPS": "berlin"}
+    join("attic", ModelSettings, **variables)
     join("hall", ModelSettings)
     wait_for(fleet, 2)
-    assert fleet.check(SERVICE, {"model": "huge"}) == ("stt-worker@hall",)
+    if source != "environment":
+        override(fleet, source, {"model": "base"})
+    with pytest.raises(PushError, match=r"^stt-worker@hall would reject model"):
+        fleet.check(SERVICE, {"model": "huge"})
+    assert [name for name, _ in asked] == ["hall"]
+    assert fleet.check(SERVICE, {"model": "large"}) == ()
+
+
+@pytest.mark.parametrize("scope", [SERVICE, "_all"])
+@pytest.mark.parametrize("stronger", ["stt-worker@berlin", ATTIC])
+def test_a_value_that_another_scope_overrides_on_every_worker_is_validated(
+    scope: str, stronger: str, join: Join, fleet: Fleet
+) -> None:
+    attic = join("attic", ModelSettings, TARS_SETTINGS_GROUPS="berlin")
+    wait_for(fleet, 1)
+    override(fleet, stronger, {"model": "base"})
+    with pytest.raises(PushError, match="without its override, stt-worker@attic would reject model"):
+        fleet.push(scope, {"model": "huge", "silence_s": 2})
+    assert fleet.push(scope, {"model": "large"}).unvalidated == ()
+    assert attic.current.model == "base"
+    # The worker's own scope cannot simulate a removal from another scope.
+    assert fleet.check(scope, {"model": "huge"}, ["silence_s"]) == (
+        WorkerKey(ATTIC, "model", OVERRIDDEN.format("model")),
+    )
+
+
+def test_a_value_that_every_environment_overrides_is_reported(ann: Person, join: Join, fleet: Fleet) -> None:
+    join("attic", ModelSettings, STT_MODEL="base", STT_AUDIO__GAIN="2")
+    wait_for(fleet, 1)
+    assert WARNING.format(OVERRIDDEN.format("model")) in ann.type("push", SERVICE, "model=huge", "silence_s=2")
+    wait_until(lambda: fleet.values(SERVICE) and fleet.snapshot().is_up_to_date(fleet.workers()[0]))
+    assert [it.key for it in fleet.check(SERVICE, {"audio": {"gain": 3}, "silence_s": 3})] == ["audio"]
+    override(fleet, ATTIC, {"model": "base"})
+    assert [it.key for it in fleet.check(SERVICE, {"model": "large"})] == ["model"]
+
+
+def test_workers_that_override_different_keys_validate_the_push_together(join: Join, fleet: Fleet) -> None:
+    join("attic", ModelSettings, STT_MODEL="base")
+    join("hall", ModelSettings, STT_SILENCE_S="3")
+    wait_for(fleet, 2)
+    assert fleet.check(SERVICE, {"model": "large", "silence_s": 2}) == ()
+
+
+def test_classes_beyond_the_sample_are_reported(join: Join, fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(queries, "MAX_ASKED", 1)
+    join("attic", ModelSettings)
+    join("hall")
+    wait_for(fleet, 2)
+    reason = "not queried, because the limit is 1 worker"
+    assert fleet.check(SERVICE, {"silence_s": 2}) == (WorkerKey("stt-worker@hall", "", reason),)
+
+
+def test_a_worker_that_was_skipped_after_a_timeout_is_not_called_unresponsive(
+    ann: Person, join: Join, fleet: Fleet, broker: Mosquitto
+) -> None:
+    join("kitchen", ModelSettings)
+    invent_worker(ann.fleet, broker, "attic", replace(wait_for(fleet, 1)[0].status, groups=("berlin",)))
+    wait_for(fleet, 2)
+    change_runtime(fleet, query_timeout_s=0.1, preflight_timeout_s=0.1)
+    assert fleet.push(SERVICE, {"model": "large"}, timeout_s=0).warnings == (
+        WARNING.format("no response"),
+        "Pre-flight validation was incomplete on stt-worker@kitchen: not queried, because another worker timed out.",
+    )
+
+
+def test_a_push_to_all_that_no_worker_defines_says_so(ann: Person, join: Join) -> None:
+    join("attic")
+    join("hall", TtsSettings)
+    output = ann.type("push", "_all", "nosuch=1", "--force")
+    assert "0 of 2 workers applied it" in output
+    assert "has no setting nosuch" in output
+    assert "doctor" not in output
+    result = ann.read("push", "_all", "voice=joe")
+    assert (result["applied"], result["unknown"]) == (["tts-worker@hall"], [])
 
 
 def test_a_value_that_crashes_a_worker_slowly_is_not_published(ann: Person, fleet: Fleet) -> None:
@@ -110,11 +192,13 @@ def test_every_interface_reports_a_worker_that_was_not_queried(ann: Person, join
     join("attic", SilentSettings)
     wait_for(fleet, 1)
     result = fleet.push(SERVICE, {"vad_threshold": 0.6})
-    assert (result.unvalidated, result.is_ok) == (("stt-worker@attic",), True)
+    assert (result.unvalidated, result.is_ok) == ((WorkerKey(ATTIC, "", DISABLED),), True)
     assert fleet.follow_push(SERVICE, result.epoch) == result
-    assert describe_result(result).warnings == (WARNING,)
-    assert WARNING in ann.type("push", SERVICE, "vad_threshold=0.7")
-    assert ann.read("push", SERVICE, "vad_threshold=0.8")["unvalidated"] == ["stt-worker@attic"]
+    assert describe_result(result).warnings == (WARNING.format(DISABLED),)
+    assert WARNING.format(DISABLED) in ann.type("push", SERVICE, "vad_threshold=0.7")
+    assert ann.read("push", SERVICE, "vad_threshold=0.8")["unvalidated"] == [
+        {"worker": ATTIC, "key": "", "message": DISABLED}
+    ]
     assert ann.read("push", SERVICE, "vad_threshold=0.4", "--force")["unvalidated"] == []
 
 
@@ -125,7 +209,7 @@ def test_a_dead_worker_is_reported_and_delays_only_one_push(
     invent_worker(ann.fleet, broker, "attic", wait_for(fleet, 1)[0].status)
     wait_for(fleet, 2)
     change_runtime(fleet, query_timeout_s=0.1, preflight_timeout_s=0.2)
-    assert fleet.push(SERVICE, {"model": "large"}, timeout_s=0).warnings == (WARNING,)
+    assert fleet.push(SERVICE, {"model": "large"}, timeout_s=0).warnings == (WARNING.format("no response"),)
     wait_until(lambda: fleet.snapshot().is_up_to_date(fleet.workers()[1]))
     set_runtime(broker.url, query_timeout_s=30.0)
     assert "stt-worker@kitchen would reject" in ann.type("push", SERVICE, "model=huge", exit_code=1)
@@ -141,7 +225,7 @@ def test_an_overdue_worker_gets_the_short_timeout(
     fleet.push("stt-worker@berlin", {"model": "large"}, force=True, timeout_s=0)
     monkeypatch.setattr(notes, "GRACE_PERIOD_S", 0)
     change_runtime(fleet, query_timeout_s=0.1, preflight_timeout_s=30.0)
-    assert fleet.check(SERVICE, {"model": "base"}) == ("stt-worker@attic",)
+    assert fleet.check(SERVICE, {"model": "large"}) == (WorkerKey(ATTIC, "", "no response"),)
     assert asked == [("kitchen", 30.0), ("attic", 0.1)]
 
 
@@ -152,6 +236,6 @@ def test_a_worker_that_missed_another_query_is_still_queried(
     invent_worker(ann.fleet, broker, "attic", wait_for(fleet, 1)[0].status)
     change_runtime(fleet, query_timeout_s=0.1, preflight_timeout_s=0.1)
     assert fleet.ask(wait_for(fleet, 2)[:1]) == {}
-    for _ in range(2):
-        assert fleet.check("stt-worker@attic", {"model": "large"}) == ("stt-worker@attic",)
+    for reason in "no response", "no response to an earlier query":
+        assert fleet.check(ATTIC, {"model": "large"}) == (WorkerKey(ATTIC, "", reason),)
     assert asked == [("attic", 0.1)]

@@ -11,7 +11,7 @@ from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.history.rollback import changes_to_restore
 from tars_settings.fleet.observer import Observer, Recording
 from tars_settings.fleet.push.conflicts import Rivals, find_rivals
-from tars_settings.fleet.push.result import PushResult, classify_acks
+from tars_settings.fleet.push.result import PushResult, WorkerKey, classify_acks
 from tars_settings.fleet.push.signing import write_journal
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.old_versions import OldVersions, may_differ
@@ -62,8 +62,8 @@ class PendingPush:
         """The journals in each recorded payload."""
         self._known: Collection[Assignment] = ()
         self._is_conditional = False
-        self.unvalidated: tuple[str, ...] = ()
-        """The workers that gave no verdict in pre-flight validation."""
+        self.unvalidated: tuple[WorkerKey, ...] = ()
+        """The workers on which pre-flight validation was incomplete."""
         self._rivals: tuple[object, Rivals] = None, Rivals((), (), ())
         """The latest result of `_find_rivals`, after its input. Acknowledgements change far more often."""
 

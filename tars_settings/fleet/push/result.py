@@ -1,6 +1,7 @@
 """The outcome of a push, built from the workers' acknowledgements."""
 
-from collections.abc import Collection, Iterable, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterable
 from typing import Any
 
 from msgspec import Struct
@@ -19,11 +20,11 @@ NOTE_KINDS = ("refused", "hidden", "unknown", "stronger", "restart")
 
 
 class WorkerKey(Struct, frozen=True, omit_defaults=True):
-    """A worker that does not use a pushed value, and why."""
+    """A worker that does not use a pushed value, or did not validate it, and why."""
 
     worker: str
     key: str
-    """Empty if the worker skipped the whole push."""
+    """Empty if the reason applies to the whole push."""
     message: str = ""
 
 
@@ -54,7 +55,10 @@ class PushResult(Struct, frozen=True):
     If so, the push cannot be rolled back, and a worker that rejects a value falls back to its default.
     """
     unknown: tuple[WorkerKey, ...] = ()
-    """Workers whose settings classes do not define a key. Always empty for a push to `_all`."""
+    """Workers whose settings classes do not define a key.
+
+    For a push to `_all`, this is empty unless it applies to every worker that has acknowledged.
+    """
     is_unchanged: bool = False
     """Whether the push repeated the latest one. If so, nothing was published, and this is that push's result."""
     restart: tuple[WorkerKey, ...] = ()
@@ -74,10 +78,11 @@ class PushResult(Struct, frozen=True):
 
     The values of this push are in effect, but the other operator may have been told that its push succeeded.
     """
-    unvalidated: tuple[str, ...] = ()
-    """Workers that gave no verdict in pre-flight validation, one of each kind. Empty with `force`.
+    unvalidated: tuple[WorkerKey, ...] = ()
+    """Workers on which pre-flight validation was incomplete, each with the reason. Empty with `force`.
 
-    They timed out or could not be queried, so the values were published without their validation.
+    They timed out or were not queried, and each stands for its kind. If `key` is set, they override that key and no
+    worker with the same settings classes validated its new value.
     """
 
     @property
@@ -141,11 +146,15 @@ class PushResult(Struct, frozen=True):
         return asdict(self) | keys | {"is_ok": self.is_ok}
 
 
-def describe_unvalidated(workers: Sequence[str]) -> list[str]:
-    """Return the warning for `PushResult.unvalidated`, or an empty list if there are no such workers."""
-    if not workers:
-        return []
-    return [f"Pre-flight validation was incomplete: no response from {list_names(workers, MAX_NAMES)}."]
+def describe_unvalidated(unvalidated: Iterable[WorkerKey]) -> list[str]:
+    """Return one warning for each distinct reason in `PushResult.unvalidated`."""
+    workers = defaultdict[str, list[str]](list)
+    for it in unvalidated:
+        workers[it.message].append(it.worker)
+    return [
+        f"Pre-flight validation was incomplete on {list_names(names, MAX_NAMES)}: {reason}."
+        for reason, names in workers.items()
+    ]
 
 
 def classify_acks(workers: Collection[Worker], scope: str, push: Delta, others: Iterable[Note]) -> dict[str, Any]:
@@ -170,6 +179,6 @@ def classify_acks(workers: Collection[Worker], scope: str, push: Delta, others: 
         it for it in answers["restart"] if not any(it.worker == w and (not k or overlap(k, it.key)) for w, k in refused)
     )
     not_applied = {answer.worker for kind in ("refused", "hidden", "unknown") for answer in answers[kind]}
-    if scope == ALL:
-        answers["unknown"] = ()
+    if scope == ALL and len({answer.worker for answer in answers["unknown"]}) < len(workers):
+        answers["unknown"] = ()  # The push is meant for the services that define its keys.
     return answers | {"applied": tuple(worker.name for worker in workers if worker.name not in not_applied)}

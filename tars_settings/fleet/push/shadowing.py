@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cache
+from typing import Any
 
 from msgspec import UNSET
 from msgspec.structs import replace
@@ -11,7 +12,7 @@ from tars_settings.fleet.history.log import rename
 from tars_settings.fleet.push.result import PushResult, WorkerKey
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
-from tars_settings.protocol.merge import effective, look_up, merge
+from tars_settings.protocol.merge import Assignment, effective, look_up, merge
 from tars_settings.protocol.names import overlap, service_of
 from tars_settings.protocol.query import Answer
 from tars_settings.protocol.shadowing import shadowed_values
@@ -24,6 +25,8 @@ def add_env_overrides(
 ) -> PushResult:
     """Return *result* with the environment values that override the push. *ask* is `Fleet.ask`."""
     names, keys = {answer.worker for answer in result.hidden}, {answer.key for answer in result.hidden}
+    if not names:
+        return result
     try:
         answers = ask([worker for worker in workers if worker.name in names], keys)
     except TarsSettingsError:  # The push is already published, so its result must reach the caller.
@@ -31,6 +34,17 @@ def add_env_overrides(
     texts = {(name, used.key): to_text(used.value) for name, answer in answers.items() for used in answer.settings}
     hidden = tuple(replace(answer, message=texts.get((answer.worker, answer.key), "")) for answer in result.hidden)
     return replace(result, hidden=hidden)
+
+
+def predict_shadowed(snapshot: FleetSnapshot, worker: Worker, scope: str, values: Mapping[str, Any]) -> set[str]:
+    """Return the keys of a planned push to *scope* that a worker's higher-precedence scopes would override."""
+    stronger = [a for other in worker.scopes_over(scope) for a in snapshot.assignments(other)]
+    if not stronger:
+        return set()
+    names = snapshot.current_names(worker.service, values)
+    planned = [Assignment(scope, names.get(key, key), values[key], 0, "", "", 0) for key in sorted(values)]
+    shadowed = {a.key for a, _ in shadowed_values([*planned, *stronger]) if a.scope == scope}
+    return {key for key in values if names.get(key, key) in shadowed}
 
 
 def add_shadowing(
