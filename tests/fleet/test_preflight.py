@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from tars_settings import Fleet, PushError
-from tars_settings.fleet import queries
+from tars_settings.fleet.push import preflight
 from tars_settings.fleet.push.result import WorkerKey
 from tars_settings.fleet.snapshot import notes
 from tars_settings.fleet.snapshot.workers import Worker
@@ -59,13 +59,13 @@ def fleet(ann: Person) -> Iterator[Fleet]:
 def asked(monkeypatch: pytest.MonkeyPatch) -> Asked:
     """The process and the timeout of each pre-flight query."""
     asked: Asked = []
-    exchange = queries._exchange
+    exchange = preflight.exchange
 
     def record(observer: Any, signer: Any, workers: list[Worker], timeout_s: float, prefix: str, fields: Any) -> Any:
         asked.extend((worker.process, timeout_s) for worker in workers if "values" in fields)
         return exchange(observer, signer, workers, timeout_s, prefix, fields)
 
-    monkeypatch.setattr(queries, "_exchange", record)
+    monkeypatch.setattr(preflight, "exchange", record)
     return asked
 
 
@@ -143,7 +143,7 @@ def test_workers_that_override_different_keys_validate_the_push_together(join: J
 
 
 def test_classes_beyond_the_sample_are_reported(join: Join, fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(queries, "MAX_ASKED", 1)
+    monkeypatch.setattr(preflight, "MAX_ASKED", 1)
     join("attic", ModelSettings)
     join("hall")
     wait_for(fleet, 2)

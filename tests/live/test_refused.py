@@ -15,8 +15,8 @@ from pydantic import BaseModel, Field, FilePath, ValidationError, field_validato
 
 from tars_settings import Fleet, Settings, WorkerKey, join
 from tars_settings.errors import PushError
-from tars_settings.fleet import queries as questions
-from tars_settings.fleet.queries import _exchange
+from tars_settings.fleet.push import preflight
+from tars_settings.fleet.queries import exchange
 from tars_settings.live.binding import Binding
 from tars_settings.protocol.journal_writer import COMPLETE_DELTAS
 from tars_settings.protocol.query import Answer
@@ -147,12 +147,12 @@ def test_a_worker_that_leaves_after_it_has_tried_the_values_does_not_object(
     wait_for_worker(operator, "router")
 
     def ask_and_look_late(*arguments: Any, **question: Any) -> dict[Any, Answer]:
-        answers = _exchange(*arguments, **question)
+        answers = exchange(*arguments, **question)
         live.close()
         wait_until(lambda: not operator.workers("router")[0].is_online)
         return answers
 
-    monkeypatch.setattr(questions, "_exchange", ask_and_look_late)
+    monkeypatch.setattr(preflight, "exchange", ask_and_look_late)
     operator.check("router", {"volume": 6})
     assert not operator.workers("router")[0].is_online, "it was asked"
 

@@ -1,0 +1,177 @@
+"""Pre-flight validation: running workers validate a push before it is published (PROTOCOL rule Q6)."""
+
+import time
+from collections import defaultdict, deque
+from collections.abc import Iterable, Mapping
+from functools import reduce
+from itertools import chain, zip_longest
+from typing import Any
+
+from tars_settings.errors import ObjectionError
+from tars_settings.fleet.observer import Observer
+from tars_settings.fleet.push.result import WorkerKey
+from tars_settings.fleet.push.shadowing import predict_shadowed
+from tars_settings.fleet.queries import MAX_ASKED, exchange, select_workers
+from tars_settings.fleet.snapshot.schemas import ScopeSchema
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.usage import overriding_source
+from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.mask import MASK
+from tars_settings.protocol.crypto import Signer
+from tars_settings.protocol.names import KeySet
+from tars_settings.protocol.query import Answer
+from tars_settings.text import plural
+
+PREFLIGHT_ID = "p"
+"""Starts the ID of a pre-flight query. A worker that missed the shorter timeout of another query is still asked."""
+
+
+def preflight(
+    observer: Observer, signer: Signer, scope: str, values: Mapping[str, Any], unset: Iterable[str]
+) -> tuple[WorkerKey, ...]:
+    """Validate a push on one worker of each kind. Return what was not validated, as in `PushResult.unvalidated`.
+
+    Raises ObjectionError if a worker rejects the push, or disconnects while validating it.
+    """
+    return _Preflight(observer, signer, scope, values, tuple(unset)).run()
+
+
+class _Preflight:
+    """The pre-flight validation of one push.
+
+    A value can crash a worker, so workers are queried one at a time, and none after a timeout. A worker does not
+    validate a value that it overrides, so each key needs another worker with the same classes, or a second query.
+    """
+
+    def __init__(
+        self, observer: Observer, signer: Signer, scope: str, values: Mapping[str, Any], removed: tuple[str, ...]
+    ) -> None:
+        self._observer, self._signer = observer, signer
+        self._scope, self._values, self._removed = scope, values, removed
+        self._snapshot = observer.snapshot()
+        self._report = self._snapshot.report(scope)
+        self._validated = defaultdict[tuple[str, ...], set[str]](set)
+        """The keys whose new values were validated, by the workers' schemas."""
+        self._answers: list[tuple[Worker, Answer]] = []
+
+    def run(self) -> tuple[WorkerKey, ...]:
+        queue, skipped = deque[list[Worker]](), list[WorkerKey]()
+        can_receive = all(map(self._observer.client.may_read, self._observer.optional_topics()))
+        for kind in self._group_by_kind():
+            if not can_receive:
+                skipped.append(WorkerKey(kind[0].name, "", "the broker denies access to responses"))
+            elif candidates := select_workers(self._observer, kind, PREFLIGHT_ID):
+                queue.append(candidates)
+            elif silent := next((worker for worker in kind if worker.status.answers), None):
+                skipped.append(WorkerKey(silent.name, "", "no response to an earlier query"))
+            else:
+                skipped.append(WorkerKey(kind[0].name, "", "queries are disabled or unsupported"))
+        if silent := self._query_kinds(queue) or self._query_over_overrides():
+            rest = [WorkerKey(kind[0].name, "", "not queried, because another worker timed out") for kind in queue]
+            return (WorkerKey(silent.name, "", "no response"), *skipped, *rest, *self._overridden())
+        # In a fleet with many kinds, those that were queried are a sample for the others with the same classes.
+        reason = f"not queried, because the limit is {plural(MAX_ASKED, 'worker')}"
+        rest = [WorkerKey(kind[0].name, "", reason) for kind in queue if kind[0].status.schemas not in self._validated]
+        return (*skipped, *rest, *self._overridden())
+
+    def _query_kinds(self, queue: deque[list[Worker]]) -> Worker | None:
+        """Take kinds from the queue and query their first workers. Return the worker that timed out, if any."""
+        while queue and len(self._answers) < MAX_ASKED:
+            worker, *others = queue.popleft()
+            if (answer := self._query(worker, self._scope)) is None:
+                return worker
+            self._answers.append((worker, answer))
+            self._validated[worker.status.schemas] |= self._not_hidden(answer) - self._shadowed(worker)
+            if answer.hidden and others:
+                queue.append(others)
+        return None
+
+    def _query_over_overrides(self) -> Worker | None:
+        """Validate values that only reached workers with a group or worker value. Return the worker that timed out.
+
+        The query simulates a push to the worker's own scope, which takes precedence over both.
+        """
+        if self._removed:  # In that scope, they would remove other values.
+            return None
+        writer = self._observer.store.trust.writers.get(self._signer.key_id)
+        for worker, first in self._answers:
+            own = worker.scopes[-1]
+            if self._missing(worker) & self._not_hidden(first) and writer and writer.may_set(own, *self._values):
+                if (answer := self._query(worker, own)) is None:
+                    return worker
+                self._validated[worker.status.schemas] |= self._not_hidden(answer)
+        return None
+
+    def _query(self, worker: Worker, scope: str) -> Answer | None:
+        """Return a worker's response to a simulated push to *scope*, or None on a timeout. Raises ObjectionError."""
+        observer, runtime, start_s = self._observer, self._observer.client.runtime, time.monotonic()
+        is_overdue = _is_overdue(self._snapshot, worker)
+        timeout_s = max(runtime.query_timeout_s, 0 if is_overdue else runtime.preflight_timeout_s)
+        fields = {"scope": scope, "values": self._values, "removed": self._removed}
+        answer = exchange(observer, self._signer, [worker], timeout_s, PREFLIGHT_ID, fields).get(worker)
+        if answer is None and any(other.name == worker.name for other in observer.left_since(start_s)):
+            raise ObjectionError(f"{worker.name} went offline or restarted while validating the new values")
+        if answer and answer.refused:
+            subject = worker.name if scope == self._scope else f"without its override, {worker.name}"
+            raise ObjectionError(f"{subject} would reject {_describe_rejection(answer, self._report, self._values)}")
+        return answer
+
+    def _not_hidden(self, answer: Answer) -> set[str]:
+        """Return the pushed keys that a worker's local sources do not override, not even in part."""
+        hidden = KeySet(answer.hidden)
+        return {key for key in self._values if not hidden.overlaps(key)}
+
+    def _shadowed(self, worker: Worker) -> set[str]:
+        return predict_shadowed(self._snapshot, worker, self._scope, self._values)
+
+    def _missing(self, worker: Worker) -> set[str]:
+        """Return the pushed keys that a worker's classes define and that no worker with those classes has validated."""
+        schemas = worker.status.schemas
+        return {key for key in self._values.keys() - self._validated[schemas] if self._report.defines(schemas, key)}
+
+    def _overridden(self) -> list[WorkerKey]:
+        return [
+            WorkerKey(worker.name, key, f"{key} is overridden, so its new value was checked only against the schema")
+            for worker, _ in self._answers
+            for key in sorted(self._missing(worker))
+        ]
+
+    def _group_by_kind(self) -> list[list[Worker]]:
+        """Group the online workers by schemas, groups and journals.
+
+        Different schemas come first, and among equal schemas the workers that override the fewest pushed keys. A worker
+        that has missed a push may be dead. It is omitted if an up-to-date worker has its schemas and groups, and
+        otherwise comes last.
+        """
+        kinds = defaultdict[object, list[Worker]](list)
+        for worker in sorted(self._report.find_workers(self._values), key=lambda it: len(self._set_locally(it))):
+            if worker.is_online:
+                kinds[worker.status.schemas, worker.status.groups, worker.status.journals].append(worker)
+        current = defaultdict[object, list[list[Worker]]](list)
+        behind = defaultdict[object, list[Worker]](list)
+        covered = set()
+        for kind in sorted(kinds.values(), key=lambda it: len(self._set_locally(it[0]) | self._shadowed(it[0]))):
+            status = kind[0].status
+            if self._snapshot.is_up_to_date(kind[0]):
+                current[status.schemas].append(kind)
+                covered.add((status.schemas, status.groups))
+            else:
+                behind[status.schemas, status.groups] += kind
+        in_turn = filter(None, chain.from_iterable(zip_longest(*current.values())))
+        return [*in_turn, *(kind for key, kind in behind.items() if key not in covered)]
+
+    def _set_locally(self, worker: Worker) -> set[str]:
+        """Return the pushed keys that a worker probably overrides. A status omits dict entries, unlike a response."""
+        return {key for key in self._values if overriding_source(worker.status, key)} if worker.status.local else set()
+
+
+def _is_overdue(snapshot: FleetSnapshot, worker: Worker) -> bool:
+    """Return whether a worker has left a push unacknowledged for longer than any link explains."""
+    return not snapshot.is_up_to_date(worker) and any(note.kind == "late" for note in snapshot.notes(worker))
+
+
+def _describe_rejection(answer: Answer, report: ScopeSchema, values: Mapping[str, Any]) -> str:
+    reasons = "; ".join(f"{refusal.key or 'the push'}: {refusal.message}" for refusal in answer.refused)
+    # An older class may declare a secret as `str`, and its validator may quote the value.
+    hidden = [str(values[key]) for key, shown in report.mask(values).items() if shown == MASK]
+    return reduce(lambda text, secret: text.replace(secret, MASK), filter(None, hidden), reasons)
