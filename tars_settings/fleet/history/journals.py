@@ -37,11 +37,17 @@ class Journals:
         self._local = local
         self._followed = local.log.followed or store
         self._histories: dict[object, list[PastPush]] = {}
+        self._assignments: dict[str, list[Assignment]] = {}
         self._revisions: dict[str, int] = {}
 
     def assignments(self, scopes: Iterable[str]) -> list[Assignment]:
         """Return the unexpired assignments of the given scopes, in scope order."""
-        return self.store.assignments(scopes, self.ended)
+        return [assignment for scope in scopes for assignment in self._assignments_of(scope)]
+
+    def _assignments_of(self, scope: str) -> list[Assignment]:
+        if scope not in self._assignments:
+            self._assignments[scope] = self.store.assignments([scope], self.ended)
+        return self._assignments[scope]
 
     def last_epoch(self, scope: str) -> int:
         """Return the latest revision of a scope, or 0 if nothing was pushed to it."""
