@@ -1,23 +1,19 @@
-"""Querying running workers for their effective values, and pre-flight validation of a push."""
+"""Querying running workers, and masking their responses."""
 
 import json
 import re
 import secrets
 import time
-from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import Enum, auto
-from functools import reduce
-from itertools import chain, islice, zip_longest
+from itertools import islice
 from typing import Any
 
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from tars_settings.errors import ObjectionError
 from tars_settings.fleet.observer import Observer
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.mask import MASK
 from tars_settings.progress import blocking_step
@@ -27,8 +23,6 @@ from tars_settings.text import list_names
 
 MAX_ASKED = 8
 """The maximum number of workers to query. In a larger fleet, the first ones serve as a sample."""
-PREFLIGHT_ID = "p"
-"""Starts the ID of a pre-flight query. A worker that missed the shorter timeout of another query is still asked."""
 CHECK_TIMEOUT_S = 10.0
 """How long the pre-deployment check waits for a response. A busy worker should not fail a CI job."""
 
@@ -64,12 +58,12 @@ def ask(
     class may predate their declaration.
     """
     timeout_s = observer.client.runtime.query_timeout_s if timeout_s is None else timeout_s
-    answers = _exchange(observer, signer, _select(observer, workers), timeout_s, "", fields)
+    answers = exchange(observer, signer, select_workers(observer, workers), timeout_s, "", fields)
     snapshot = observer.snapshot()
     return {worker.name: mask_answer(answer, snapshot.report(worker.service)) for worker, answer in answers.items()}
 
 
-def _select(observer: Observer, workers: Iterable[Worker], id_prefix: str = "") -> list[Worker]:
+def select_workers(observer: Observer, workers: Iterable[Worker], id_prefix: str = "") -> list[Worker]:
     """Return the first workers that accept queries, and do not owe a response to a query with this ID prefix."""
     with observer.client.signal.lock:
         unresponsive = {worker for id_, worker in observer.unresponsive.items() if id_.startswith(id_prefix)}
@@ -77,7 +71,7 @@ def _select(observer: Observer, workers: Iterable[Worker], id_prefix: str = "") 
     return list(islice(can_answer, MAX_ASKED + 1))  # One more shows that the sample is not everyone.
 
 
-def _exchange(
+def exchange(
     observer: Observer,
     signer: Signer,
     workers: Sequence[Worker],
@@ -121,85 +115,6 @@ def ask_local_inputs(
     for start in range(0, len(online), MAX_ASKED):
         answers |= ask(observer, signer, online[start : start + MAX_ASKED], timeout_s=CHECK_TIMEOUT_S, variables=names)
     return answers
-
-
-def preflight(
-    observer: Observer, signer: Signer, scope: str, values: Mapping[str, Any], unset: Iterable[str]
-) -> tuple[str, ...]:
-    """Validate a push on one worker of each kind. Return a worker's name for each kind that gave no verdict (Q6).
-
-    A value can crash a worker, so workers are queried one at a time, and none after a timeout. A worker does not
-    validate a value that its environment overrides, so the next worker of its kind takes over.
-
-    Raises ObjectionError if a worker rejects the push, or disconnects while validating it.
-    """
-    snapshot, runtime = observer.snapshot(), observer.client.runtime
-    report, removed = snapshot.report(scope), tuple(unset)
-    kinds = _group_by_kind(snapshot, report.find_workers(values))
-    can_receive = all(map(observer.client.may_read, observer.optional_topics()))
-    unvalidated: list[str] = []
-    queue = deque[tuple[Worker, list[Worker]]]()
-    for kind in kinds:
-        if candidates := _select(observer, kind, PREFLIGHT_ID) if can_receive else []:
-            queue.append((candidates[0], candidates[1:]))
-        else:
-            unvalidated.append(kind[0].name)
-    validated_schemas = set[tuple[str, ...]]()
-    for _ in range(MAX_ASKED):
-        if not queue:
-            break
-        (worker, others), start_s = queue.popleft(), time.monotonic()
-        timeout_s = max(runtime.query_timeout_s, 0 if _is_overdue(snapshot, worker) else runtime.preflight_timeout_s)
-        fields = {"scope": scope, "values": values, "removed": removed}
-        answer = _exchange(observer, signer, [worker], timeout_s, PREFLIGHT_ID, fields).get(worker)
-        if answer is None:
-            if any(other.name == worker.name for other in observer.left_since(start_s)):
-                raise ObjectionError(f"{worker.name} went offline or restarted while validating the new values")
-            return (worker.name, *unvalidated, *(first.name for first, _ in queue))
-        if answer.refused:
-            raise ObjectionError(f"{worker.name} would reject {_describe_rejection(answer, report, values)}")
-        if not answer.hidden:
-            validated_schemas.add(worker.status.schemas)
-        elif others:
-            queue.append((others[0], others[1:]))
-    # In a fleet with many kinds, those that were queried are a sample for the others with the same classes.
-    return (*unvalidated, *(first.name for first, _ in queue if first.status.schemas not in validated_schemas))
-
-
-def _group_by_kind(snapshot: FleetSnapshot, workers: Iterable[Worker]) -> list[list[Worker]]:
-    """Group the online workers by schemas, groups and journals. Different schemas come first.
-
-    A worker that has missed a push may be dead. It is omitted if an up-to-date worker has its schemas and groups, and
-    otherwise comes last.
-    """
-    kinds = defaultdict[object, list[Worker]](list)
-    for worker in workers:
-        if worker.is_online:
-            kinds[worker.status.schemas, worker.status.groups, worker.status.journals].append(worker)
-    current = defaultdict[object, list[list[Worker]]](list)
-    behind = defaultdict[object, list[Worker]](list)
-    covered = set()
-    for kind in kinds.values():
-        status = kind[0].status
-        if snapshot.is_up_to_date(kind[0]):
-            current[status.schemas].append(kind)
-            covered.add((status.schemas, status.groups))
-        else:
-            behind[status.schemas, status.groups] += kind
-    in_turn = filter(None, chain.from_iterable(zip_longest(*current.values())))
-    return [*in_turn, *(kind for key, kind in behind.items() if key not in covered)]
-
-
-def _is_overdue(snapshot: FleetSnapshot, worker: Worker) -> bool:
-    """Return whether a worker has left a push unacknowledged for longer than any link explains."""
-    return not snapshot.is_up_to_date(worker) and any(note.kind == "late" for note in snapshot.notes(worker))
-
-
-def _describe_rejection(answer: Answer, report: ScopeSchema, values: Mapping[str, Any]) -> str:
-    reasons = "; ".join(f"{refusal.key or 'the push'}: {refusal.message}" for refusal in answer.refused)
-    # An older class may declare a secret as `str`, and its validator may quote the value.
-    hidden = [str(values[key]) for key, shown in report.mask(values).items() if shown == MASK]
-    return reduce(lambda text, secret: text.replace(secret, MASK), filter(None, hidden), reasons)
 
 
 def mask_answer(answer: Answer, report: ScopeSchema) -> Answer:

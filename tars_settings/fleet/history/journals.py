@@ -3,6 +3,8 @@
 from collections.abc import Callable, Iterable, Mapping
 from copy import copy
 from functools import cached_property
+from itertools import groupby
+from operator import attrgetter
 from typing import NamedTuple
 
 from tars_settings.fleet.history.archive import JournalArchive
@@ -38,22 +40,24 @@ class Journals:
         self._local = local
         self._followed = local.log.followed or store
         self._histories: dict[object, list[PastPush]] = {}
+        self._assignments: dict[str, list[Assignment]] = {}
         self._revisions: dict[str, int] = {}
-        self._planned: dict[str, list[Assignment]] = {}
 
     def assignments(self, scopes: Iterable[str]) -> list[Assignment]:
         """Return the unexpired assignments of the given scopes, in scope order."""
-        return [a for scope in scopes for a in self._planned.get(scope) or self.store.assignments([scope], self.ended)]
+        return [assignment for scope in scopes for assignment in self._assignments_of(scope)]
+
+    def _assignments_of(self, scope: str) -> list[Assignment]:
+        if scope not in self._assignments:
+            self._assignments[scope] = self.store.assignments([scope], self.ended)
+        return self._assignments[scope]
 
     def with_planned(self, planned: Iterable[Assignment]) -> "Journals":
         """Return a view whose `assignments` end with those of unpublished pushes. Its history is unchanged."""
-        added: dict[str, list[Assignment]] = {}
-        for assignment in planned:
-            if assignment.scope not in added:
-                added[assignment.scope] = self.assignments([assignment.scope])
-            added[assignment.scope].append(assignment)
         view = copy(self)
-        view._planned = self._planned | added
+        view._assignments = self._assignments.copy()
+        for scope, added in groupby(planned, key=attrgetter("scope")):
+            view._assignments[scope] = [*view._assignments_of(scope), *added]
         return view
 
     def last_epoch(self, scope: str) -> int:
