@@ -16,6 +16,7 @@ from tars_settings.fleet.snapshot.notes import Note, describe_problems
 from tars_settings.fleet.snapshot.settings import USAGE_FIELDS, Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.fleet.timeline import list_affecting_pushes
 from tars_settings.protocol.merge import Assignment, look_up
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.query import InUse
@@ -202,13 +203,14 @@ def list_settings(snapshot: FleetSnapshot, scope: str, in_use: Mapping[str, InUs
 def list_pushes(
     snapshot: FleetSnapshot, scope: str, words: str, before: int, limit: int
 ) -> tuple[list[dict[str, Any]], int]:
-    """Return the latest pushes to a scope, newest first, and the number of older ones.
+    """Return the latest pushes that affect the workers of a scope, newest first, and the number of older ones.
 
     For `_all`, or with search terms in *words*, the whole fleet is covered. *before* is a Unix timestamp.
     """
-    scopes = snapshot.scopes() if words or scope == ALL else [scope]
-    read = masked_history if words else FleetSnapshot.history  # Search only masked values.
-    pushes = [push for other in scopes for push in read(snapshot, other) if push.contains(words)]
+    if words:  # Search only masked values.
+        pushes = [p for other in snapshot.scopes() for p in masked_history(snapshot, other) if p.contains(words)]
+    else:
+        pushes = list_affecting_pushes(snapshot, scope)
     pushes = [push for push in pushes if push.at < before] if before else pushes
     newest = sorted(pushes, key=lambda push: -push.at)[:limit]
     number_older = len(pushes) - len(newest)

@@ -94,7 +94,7 @@ def test_the_page_shows_what_it_has_shown_before(page: Page) -> None:
     answers.append(describe("A push that not all workers use.", result))
 
     open_service(page)
-    page.get_by_role("button", name="Show all 8 revisions").click()
+    page.get_by_role("button", name="Show all 11 revisions").click()
     expect(page.get_by_role("button", name="Show fewer")).to_be_visible()
     answers.append(describe("All pushes.", page.get_by_label("Health"), row(page, "vad_threshold"), others))
 
@@ -107,12 +107,12 @@ def test_the_page_shows_what_it_has_shown_before(page: Page) -> None:
 
 
 def test_the_other_pushes_appear_at_once(page: Page) -> None:
-    button = page.get_by_role("button", name=re.compile("Show all . revisions"))
+    button = page.get_by_role("button", name=re.compile("Show all .+ revisions"))
     assert "Revision 1 by ann" in button.evaluate("button => { button.click(); return document.body.innerText }")
 
 
 def test_a_push_by_somebody_else_does_not_move_the_focus(page: Page, operators: SmallFleet) -> None:
-    button = page.get_by_role("button", name="Roll back revision 5")
+    button = page.get_by_role("button", name="Roll back revision 7")
     button.focus()
     operators.bob.type("push", "stt-worker", "prompt=robots")
     expect(control(page, "prompt")).to_have_value("robots")
