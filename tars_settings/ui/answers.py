@@ -16,7 +16,7 @@ from tars_settings.fleet.snapshot.notes import Note, describe_problems
 from tars_settings.fleet.snapshot.settings import USAGE_FIELDS, Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
-from tars_settings.fleet.timeline import list_affecting_pushes
+from tars_settings.fleet.timeline import Timeline
 from tars_settings.protocol.merge import Assignment, look_up
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.query import InUse
@@ -210,7 +210,7 @@ def list_pushes(
     if words:  # Search only masked values.
         pushes = [p for other in snapshot.scopes() for p in masked_history(snapshot, other) if p.contains(words)]
     else:
-        pushes = list_affecting_pushes(snapshot, scope)
+        pushes = Timeline(snapshot, scope).pushes()
     pushes = [push for push in pushes if push.at < before] if before else pushes
     newest = sorted(pushes, key=lambda push: -push.at)[:limit]
     number_older = len(pushes) - len(newest)

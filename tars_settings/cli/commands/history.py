@@ -1,35 +1,49 @@
 """`history` and `watch`: past and live changes in a fleet."""
 
+import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
+from functools import partial
+from operator import itemgetter
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 import tars_settings
 from tars_settings.cli.command import command, option
-from tars_settings.cli.display import describe_temporary_values, format_changes, format_temporary_values
+from tars_settings.cli.display import describe_temporary_values, format_temporary_values
+from tars_settings.cli.history_text import format_line, format_records
 from tars_settings.cli.options import (
     reveal_option,
     service_argument,
 )
 from tars_settings.cli.output import Result, Table, format_time
+from tars_settings.cli.style import Line, Span, terminal_width
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.fleet import focused, require_snapshot
 from tars_settings.fleet.history.log import PastPush
-from tars_settings.fleet.snapshot.masking import masked_history
+from tars_settings.fleet.snapshot.masking import mask_pushes, masked_history
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.protocol.reasons import format_reason
+from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.fleet.timeline import Timeline, is_by
+from tars_settings.protocol.names import ALL
 from tars_settings.schema.parsing import parse_duration
-from tars_settings.text import author
+from tars_settings.text import plural
 
 MAX_GAPS = 5
+MAX_RECORDS = 50
+"""The number of records on a terminal without `--since`. More would scroll the latest ones out of reach."""
 MIN_INTERVAL_S = 0.1
 """The pause between reads in `watch`, which batches a burst of acknowledgements."""
 
 
-@command("history", example="tars-settings history stt-worker --since 3d")
+@command(
+    "history",
+    details="Includes every push that affects the workers of SERVICE: to its groups, its workers and _all. "
+    "--json lists only the pushes to SERVICE itself, or all pushes if SERVICE is omitted.",
+    example="tars-settings history stt-worker --since 3d",
+)
 @service_argument(default="")
 @option(
     "--since",
@@ -43,36 +57,54 @@ MIN_INTERVAL_S = 0.1
 )
 @reveal_option
 def history(service: str, since: str, by: str, search: str, reveal: bool) -> Result:
-    """Return the pushes that match the filters, latest first."""
+    """Return the timeline as text, and the pushes to the scope itself as data. Both are filtered, latest first."""
     since_s = _parse_since(since) if since else 0
-
-    def matches(push: PastPush) -> bool:
-        return push.at >= since_s and by in ("", push.by, push.writer, *push.signers) and push.contains(search)
-
     with focused(tars_settings.Fleet(), service) as fleet:
         snapshot = require_snapshot(fleet, service) if service else fleet.snapshot()
         problems = fleet.problems  # For example, an older push may have replaced a later one.
-    scopes = [service] if service else snapshot.scopes()
-    pushes = [push for scope in scopes for push in masked_history(snapshot, scope, reveal) if matches(push)]
-    gaps = [gap for scope in scopes for gap in snapshot.history_gaps(scope)]
-    # Show the groups' overrides too: another operator may be running a canary.
-    values = describe_temporary_values(snapshot, service) if service else []
-    temporary = [value for value in values if value["scope"].startswith(f"{service}@")]
-    columns: tuple[str, ...] = ("REVISION", "TIME", "BY", "CHANGES", "REASON")
-    rows = [_to_row(snapshot, push) for push in pushes]
+    timeline = Timeline(snapshot, service or ALL, reveal=reveal)
+
+    def format_text() -> Iterator[str | Line | Table]:
+        """Yield the text. It is a generator so that `--json` does not pay for the diffs."""
+        width = terminal_width(sys.stdout)
+        page = timeline.page(since_s=since_s, by=by, search=search, limit=MAX_RECORDS if width and not since else None)
+        if width:
+            yield from format_records(snapshot, page.entries, width)
+        else:
+            yield from (format_line(snapshot, entry) for entry in page.entries)
+        if not page.entries and (since or by or search or not service):
+            yield "No pushes found."
+        footer = [*_describe_older(page.older), *(_describe_scope(snapshot, service) if service else ())]
+        yield from ["", *footer] if width and page.entries and footer else footer
+
+    pushes = [
+        asdict(push) | {"last_epoch": snapshot.last_epoch(scope)}
+        for scope in ([service] if service else snapshot.scopes())
+        for push in masked_history(snapshot, scope, reveal)
+        if push.at >= since_s and is_by(push, by) and push.contains(search)
+    ]
     if not service:
-        pushes.sort(key=lambda push: push.at, reverse=True)
-        columns, rows = ("SERVICE", *columns), [(push.scope, *_to_row(snapshot, push)) for push in pushes]
-    notes = [_describe_gaps(gaps)] if gaps else []
-    nothing = f"Nothing was pushed to {service}." if service and not (since or by or search) else "No pushes found."
-    text = [Table(columns, rows) if rows else nothing, *format_temporary_values(snapshot, temporary)]
-    return Result(pushes, text, [*notes, *problems])
+        pushes.sort(key=itemgetter("at"), reverse=True)
+    gaps = [gap for scope in sorted(timeline.scopes, key=service.__ne__) for gap in snapshot.history_gaps(scope)]
+    return Result(pushes, format_text(), [*([_describe_gaps(gaps)] if gaps else []), *problems])
 
 
-def _to_row(snapshot: FleetSnapshot, push: PastPush) -> tuple[object, ...]:
-    by = ", ".join([author(push), *(f"re-signed by {name}" for name in push.signers)])
-    by += ", removed" if push.is_revoked else ""
-    return push.epoch, format_time(push.at), by, format_changes(snapshot, push), format_reason(push.reason)
+def _describe_older(count: int) -> Iterator[str]:
+    if count:
+        yield f"{plural(count, 'older record')} not shown. Use --since, or pipe the output to a pager."
+
+
+def _describe_scope(snapshot: FleetSnapshot, scope: str) -> Iterator[str | Line | Table]:
+    """Yield the temporary overrides of a service's groups, and the scope's latest revision."""
+    values = describe_temporary_values(snapshot, scope)
+    yield from format_temporary_values(snapshot, [value for value in values if value["scope"].startswith(f"{scope}@")])
+    if not snapshot.history(scope):
+        yield f"Nothing was pushed to {scope}."
+        return
+    revision = snapshot.last_epoch(scope)
+    yield Line(Span(f"Latest revision of {scope}, for --expect-revision: {revision}", "dim"))
+    if revision > max((push.epoch for push in snapshot.history(scope) if not push.is_revoked), default=revision):
+        yield Line(Span("It is higher than any listed revision, because late or concurrent pushes raise it.", "dim"))
 
 
 def _parse_since(text: str) -> float:
@@ -104,27 +136,31 @@ def watch(service: str) -> Iterator[Result]:
         yield Result({"workers": len(snapshot.workers(service))}, notes=["Waiting for changes. Press Ctrl-C to stop."])
         while True:
             news = fleet.wait_for_news(news)
-            for subject, state, event in _read_events(fleet.snapshot(), service):
+            for subject, state, describe in _read_events(fleet.snapshot(), service):
                 if seen.get(subject) != state:
                     seen[subject] = state
-                    yield event
+                    yield describe()
             time.sleep(MIN_INTERVAL_S)
 
 
-def _read_events(snapshot: FleetSnapshot, service: str) -> Iterator[tuple[object, object, Result]]:
-    """Yield `(identity, state, output)` for every push and worker. `watch` prints those whose state changed."""
+def _read_events(snapshot: FleetSnapshot, service: str) -> Iterator[tuple[object, object, Callable[[], Result]]]:
+    """Yield `(identity, state, describe)` for every push and worker. `watch` prints those whose state changed."""
+    timeline = Timeline(snapshot, ALL)
     for scope in snapshot.scopes(service):
-        for push in reversed(masked_history(snapshot, scope)):
-            reason = f" ({format_reason(push.reason)})" if push.reason else ""
-            text = (
-                f"{format_time(push.at)}  {scope}: revision {push.epoch} by {author(push)}: "
-                f"{format_changes(snapshot, push)}{reason}"
-            )
-            yield (scope, push.epoch, push.writer), push.at, Result(push, [text])
+        for push in reversed(snapshot.history(scope)):
+            yield (scope, push.epoch, push.writer), push.at, partial(_describe_push, snapshot, timeline, push)
     for worker in snapshot.workers(service):
-        facts = snapshot.notes(worker)
-        is_healthy = worker.is_online and snapshot.is_up_to_date(worker) and not any(fact.is_problem for fact in facts)
-        notes = ["up to date" if is_healthy else worker.status.state, *dict.fromkeys(map(str, facts))]
-        text = f"{format_time(worker.status.at)}  {worker.name}: {', '.join(notes)}"
-        event = Result({"worker": worker.name, "state": worker.status.state, "notes": notes}, [text])
-        yield worker.name, replace(worker.status, at=0), event
+        yield worker.name, replace(worker.status, at=0), partial(_describe_worker, snapshot, worker)
+
+
+def _describe_push(snapshot: FleetSnapshot, timeline: Timeline, push: PastPush) -> Result:
+    (masked,) = mask_pushes(snapshot, push.scope, [push])
+    return Result(masked, [format_line(snapshot, timeline.describe(push))])
+
+
+def _describe_worker(snapshot: FleetSnapshot, worker: Worker) -> Result:
+    facts = snapshot.notes(worker)
+    is_healthy = worker.is_online and snapshot.is_up_to_date(worker) and not any(fact.is_problem for fact in facts)
+    notes = ["up to date" if is_healthy else worker.status.state, *dict.fromkeys(map(str, facts))]
+    text = f"{format_time(worker.status.at)}  {worker.name}: {', '.join(notes)}"
+    return Result({"worker": worker.name, "state": worker.status.state, "notes": notes}, [text])

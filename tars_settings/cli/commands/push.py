@@ -67,7 +67,7 @@ from tars_settings.protocol.temporary import CANCEL_TTL_S
     "expect_epoch",
     metavar="REVISION",
     type=int,
-    help="Push only if this is still the latest revision.",
+    help="Push only if this is still the latest revision, as shown by `history`.",
 )
 @timeout_option
 @force_option
