@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     from tars_settings.fleet.fleet import Fleet as Fleet
     from tars_settings.fleet.history.log import Changes as Changes
     from tars_settings.fleet.history.log import PastPush as PastPush
+    from tars_settings.fleet.history.rollouts import Rollout as Rollout
+    from tars_settings.fleet.history.rollouts import Stage as Stage
     from tars_settings.fleet.keys import Keys as Keys
     from tars_settings.fleet.push.result import PushResult as PushResult
     from tars_settings.fleet.push.result import WorkerKey as WorkerKey
@@ -33,6 +35,8 @@ if TYPE_CHECKING:
     from tars_settings.protocol.query import Answer as Answer
     from tars_settings.protocol.query import InUse as InUse
     from tars_settings.protocol.query import LocalInput as LocalInput
+    from tars_settings.protocol.reasons import Rollback as Rollback
+    from tars_settings.protocol.reasons import RolloutStep as RolloutStep
     from tars_settings.protocol.status import LocalKeys as LocalKeys
     from tars_settings.protocol.status import Refusal as Refusal
     from tars_settings.protocol.status import Shadow as Shadow
@@ -55,6 +59,7 @@ _NAMES = {
     "errors": "BrokerError ConfigurationError ConflictError NotOpenError PushError StorageError TarsSettingsError",
     "fleet.fleet": "Fleet",
     "fleet.history.log": "Changes PastPush",
+    "fleet.history.rollouts": "Rollout Stage",
     "fleet.keys": "Keys",
     "fleet.push.result": "PushResult WorkerKey",
     "fleet.snapshot.settings": "Setting",
@@ -68,6 +73,7 @@ _NAMES = {
     "protocol.merge": "Assignment",
     "protocol.status": "LocalKeys Refusal Shadow Status",
     "protocol.query": "Answer InUse LocalInput",
+    "protocol.reasons": "Rollback RolloutStep",
     "protocol.trust": "Writer",
     "schema.model": "Schema SettingInfo",
     "settings.explain": "Explanation Origin explain",

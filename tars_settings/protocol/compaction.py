@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from tars_settings.protocol.journal import Delta, encode_delta, parse_epoch
 from tars_settings.protocol.last_write import LastWriteIndex
 from tars_settings.protocol.names import KeySet
+from tars_settings.protocol.reasons import ABSENT
 
 EpochAndKey = tuple[int, str]
 
@@ -35,7 +36,7 @@ def compact(
     """Yield increasingly compact versions of a journal, each with the epoch since which its history is complete.
 
     The first version keeps the latest deltas intact, and the values that workers fall back to after a rejection. The
-    last keeps only the latest value of each key, and only the final delta's reason.
+    last keeps only the latest value of each key, and only the final delta's reason and purpose (W7).
     """
     rejected = {*ungranted, *rejected_assignments((entry.delta for entry in entries if entry.delta), refusals)}
     for number in range(number_complete, -1, -1):
@@ -43,6 +44,8 @@ def compact(
     kept, since = prune(entries, 0, complete_since, ungranted)
     yield kept, since
     yield [*map(_without_reason, kept[:-1]), *kept[-1:]], since
+    if any(delta and (delta.rollback or delta.rollout) for _, delta in kept[:-1]):
+        yield [*map(_without_purpose, kept[:-1]), *kept[-1:]], since
 
 
 def prune(
@@ -101,6 +104,10 @@ def rejected_assignments(deltas: Iterable[Delta], refusals: Collection[EpochAndK
 
 def _without_reason(entry: Entry) -> Entry:
     return _replace(entry, replace(entry.delta, reason="")) if entry.delta else entry
+
+
+def _without_purpose(entry: Entry) -> Entry:
+    return _replace(entry, replace(entry.delta, reason="", rollback=ABSENT, rollout=ABSENT)) if entry.delta else entry
 
 
 def without_keys(entry: Entry, superseded: Container[str]) -> Entry:

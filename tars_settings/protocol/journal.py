@@ -30,6 +30,7 @@ from tars_settings.protocol.names import (
     names_in,
     to_journal_key,
 )
+from tars_settings.protocol.reasons import ABSENT
 from tars_settings.protocol.trust import Writer
 
 Count = Annotated[int, Meta(ge=0, le=MAX_INTEGER)]
@@ -63,6 +64,11 @@ class Delta(Struct, frozen=True, omit_defaults=True, dict=True):
     """The epochs of the late pushes that the writer had seen (W9)."""
     nonce: str = ""
     """A random string that keeps a compare-and-swap distinct from an identical one on another host (W6)."""
+    # Older versions skip these fields, so no content of theirs may make the delta invalid. `reasons` parses them.
+    rollback: Raw = ABSENT
+    """What the push undoes or restores (W7)."""
+    rollout: Raw = ABSENT
+    """The part that the push plays in a canary rollout (W7)."""
 
     @property
     def pushed_at(self) -> int:

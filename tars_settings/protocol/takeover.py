@@ -12,6 +12,7 @@ from tars_settings.protocol.epochs import MAX_EPOCH_GAP, next_epoch
 from tars_settings.protocol.journal import Delta, Deltas, collect_deltas, encode_delta, is_future_delta
 from tars_settings.protocol.merge import Assignment, effective, split_assignments
 from tars_settings.protocol.names import KeySet, keys_above, service_of
+from tars_settings.protocol.reasons import encode_field
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import Writer
 
@@ -107,4 +108,5 @@ def _repush(
         if first.writer_id == taker_id:  # The taker is re-signing its own push.
             signers = signers[:-1]
         about = push.epoch, push.at, first.by, first.reason, values, removed, push.for_s
-        yield Delta(*about, secret=secret, signers=signers, order=first.order)
+        rollback, rollout = encode_field(first.rollback), encode_field(first.rollout)
+        yield Delta(*about, secret=secret, signers=signers, order=first.order, rollback=rollback, rollout=rollout)

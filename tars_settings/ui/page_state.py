@@ -107,7 +107,8 @@ def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment) -> dict
     scope, key = assignment.scope, assignment.key
     shown = mask_value(snapshot.mask(scope, {key: assignment.value})[key], assignment.is_secret)
     text = write_text(snapshot.schema(service_of(scope)), key, shown)
-    fields = {name: value for name, value in asdict(replace(assignment, value=None)).items() if name != "order"}
+    omitted = "order", "rollback", "rollout"
+    fields = {name: value for name, value in asdict(replace(assignment, value=None)).items() if name not in omitted}
     return fields | {"text": text, "for_all_at": for_all_at(assignment)}
 
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from pydantic import field_validator
 
-from tars_settings import Live, PushError, PushResult, join
+from tars_settings import Live, PastPush, PushError, PushResult, join
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.rollout import Rollout, find_new_problems
 from tars_settings.fleet.snapshot.workers import Worker
@@ -414,6 +414,6 @@ def test_force_skips_the_preflight_check_between_stages(ann: Person, canary: Liv
 
 
 def test_a_canary_marker_counts_only_on_a_group_of_its_service() -> None:
-    assert is_canary("first try for app", "app@test")
-    assert not is_canary("first try for other", "app@test")
-    assert not is_canary("first try for app", "app")
+    assert is_canary(PastPush("app@test", 1, "ann", 0, reason="first try for app"))
+    assert not is_canary(PastPush("app@test", 1, "ann", 0, reason="first try for other"))
+    assert not is_canary(PastPush("app", 1, "ann", 0, reason="first try for app"))

@@ -20,7 +20,7 @@ from tars_settings.protocol.merge import (
     look_up,
     split_assignments,
 )
-from tars_settings.protocol.reasons import is_canary, rolled_back_since
+from tars_settings.protocol.reasons import Rollback, RolloutStep, is_canary, rollback_of
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import ends_at
 from tars_settings.protocol.twins import Twins
@@ -51,11 +51,15 @@ class PastPush(Struct, frozen=True, omit_defaults=True):
     """The keys whose new or previous value is secret."""
     signers: tuple[str, ...] = ()
     """The writer keys that re-signed the push when its previous signer was removed. *writer* is the original author."""
+    rollback: Rollback | None = None
+    """What the push undoes or restores, if it is a rollback."""
+    rollout: RolloutStep | None = None
+    """The part that the push plays in a canary rollout. None if version 0.4.0 or older made the push."""
 
     @property
     def is_rollback(self) -> bool:
         """Whether the push is a rollback."""
-        return rolled_back_since(self.reason) is not None
+        return rollback_of(self) is not None
 
     def contains(self, words: str) -> bool:
         """Return whether every search term in *words* occurs in the scope, changes, author or reason."""
@@ -65,7 +69,7 @@ class PastPush(Struct, frozen=True, omit_defaults=True):
 
 def for_all_at(value: Assignment) -> int:
     """Return the Unix time at which a canary value is promoted to the whole service, or 0 for any other value."""
-    return ends_at(value) - CANARY_MARGIN_S if value.for_s and is_canary(value.reason, value.scope) else 0
+    return ends_at(value) - CANARY_MARGIN_S if value.for_s and is_canary(value) else 0
 
 
 class Changes(Struct, frozen=True):
@@ -117,9 +121,8 @@ def list_pushes(
         for assignment in push if not first.for_s else ():
             apply(values, assignment)
         metadata = first.scope, first.epoch, first.writer, first.at, first.by, first.reason, first.for_s
-        pushes.append(
-            PastPush(*metadata, *split_assignments(push), former=former, secret=secret, signers=first.signers)
-        )
+        entry = PastPush(*metadata, *split_assignments(push), former=former, secret=secret, signers=first.signers)
+        pushes.append(replace(entry, rollback=rollback_of(first), rollout=first.rollout))
     return pushes[::-1]
 
 

@@ -15,7 +15,7 @@ from tars_settings.errors import PushError
 from tars_settings.fleet.history.log import Changes, PastPush, rename
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge, split_assignments
 from tars_settings.protocol.names import keys_above
-from tars_settings.protocol.reasons import restore_marker, undo_marker, undone_epoch
+from tars_settings.protocol.reasons import restore_marker, undo_marker
 from tars_settings.protocol.temporary import CANCEL_TTL_S, ends_at
 
 
@@ -47,7 +47,7 @@ class RollbackPlanner:
         if to is not None:
             return self._restore(to)
         last = pushes[0]
-        if last.is_rollback and epoch in (None, undone_epoch(last.reason)) and not self._has_other_push(epoch, last):
+        if last.rollback and epoch in (None, last.rollback.undo) and not self._has_other_push(epoch, last):
             return Changes(last.values, last.unset, last.reason, last.for_s)  # Makes a repeated rollback idempotent.
         if epoch is not None:
             return self._undo(epoch)

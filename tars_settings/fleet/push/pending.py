@@ -22,7 +22,7 @@ from tars_settings.protocol.epochs import next_epoch
 from tars_settings.protocol.journal import Delta, Journal
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import KeySet
-from tars_settings.protocol.reasons import undo_marker
+from tars_settings.protocol.reasons import Rollback, encode_field, parse_rollout, undo_marker
 from tars_settings.protocol.status import is_frozen
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import CANCEL_TTL_S
@@ -132,7 +132,11 @@ class PendingPush:
         trust, now = store.trust.document, self._client.runtime.revision_time()
         epoch = next_epoch(store.journals(self._scope), self._writer_id, delta.keys, now, trust)
         reason = undo_marker(delta.epoch)
-        back = replace(delta, epoch=epoch, reason=reason, nonce="")
+        step = parse_rollout(delta.rollout, self._scope)
+        if step and not step.result:
+            step = replace(step, result="aborted", outcome=f"the broker did not keep the push to {self._scope}")
+        rollback, rollout = encode_field(Rollback(undo=delta.epoch)), encode_field(step)
+        back = replace(delta, epoch=epoch, reason=reason, nonce="", rollback=rollback, rollout=rollout)
         if delta.for_s:
             back = replace(back, at=0, for_s=CANCEL_TTL_S, time=delta.at)
         else:

@@ -23,13 +23,20 @@ from tars_settings.protocol.entries import has_pushed_entries_as_dict, may_preda
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment, look_up, merge, put
 from tars_settings.protocol.names import ENTRY, is_at_or_above, is_entry, is_key, join_names, names_in, to_journal_key
+from tars_settings.protocol.reasons import RolloutStep, encode_field, marked_rollback
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.protocol.trust import Writer
 from tars_settings.schema.encoding import encode_value
 
 
 def prepare_delta(
-    snapshot: FleetSnapshot, scope: str, changes: Changes, writer: Writer | None, now_unix_s: float, by: str = ""
+    snapshot: FleetSnapshot,
+    scope: str,
+    changes: Changes,
+    writer: Writer | None,
+    now_unix_s: float,
+    by: str = "",
+    step: RolloutStep | None = None,
 ) -> Delta:
     """Return the delta for *changes*, without a revision. Raises PushError if they are empty or cannot be encoded."""
     values, unset = make_compatible(snapshot, scope, changes.values, changes.unset, writer)
@@ -51,7 +58,8 @@ def prepare_delta(
     # A cancellation is dated 0, so that it has expired on arrival whatever a worker's clock says.
     at, pushed_at = (0, int(now_unix_s)) if changes.for_s == CANCEL_TTL_S else (int(now_unix_s), 0)
     secrets = schema.secrets_to_sign({*values, *(assignment.key for assignment in snapshot.assignments(scope))})
-    return Delta(0, at, by or login_name(), changes.reason, values, removed, changes.for_s, pushed_at, secrets)
+    about = 0, at, by or login_name(), changes.reason, values, removed, changes.for_s, pushed_at, secrets
+    return Delta(*about, rollback=encode_field(marked_rollback(changes.reason)), rollout=encode_field(step))
 
 
 def make_compatible(

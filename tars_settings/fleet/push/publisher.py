@@ -175,5 +175,6 @@ def _find_duplicate(store: JournalStore, scope: str, writer_id: str, push: Delta
     _, last_writer_id, last = max(reversed(pushes), key=itemgetter(0, 1), default=(0, "", push))
     same = {"epoch": last.epoch, "after": last.after, "at": last.at, "time": last.time, "order": last.order}
     repetition = replace(push, reason=push.reason or last.reason, merged=last.merged, nonce=last.nonce, **same)
+    repetition = replace(repetition, rollback=last.rollback, rollout=push.rollout or last.rollout)
     is_same = last_writer_id == writer_id and msgspec.json.encode(repetition) == msgspec.json.encode(last)
     return last if is_same and push.for_s <= CANCEL_TTL_S else None  # Repeating a temporary push restarts its TTL.

@@ -6,6 +6,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from tars_settings.fleet.history.log import PastPush
+from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.snapshot.settings import Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import MASK, mask_value
@@ -70,3 +71,9 @@ def mask_pushes(snapshot: FleetSnapshot, scope: str, pushes: Iterable[PastPush])
         return {key: mask_value(value, key in push.secret) for key, value in snapshot.mask(scope, values).items()}
 
     return [replace(push, values=mask(push.values, push), former=mask(push.former, push)) for push in pushes]
+
+
+def mask_rollout(snapshot: FleetSnapshot, rollout: Rollout) -> Rollout:
+    """Return a rollout with secrets masked in its values."""
+    values = snapshot.mask(rollout.service, rollout.values)
+    return replace(rollout, values={key: mask_value(value, key in rollout.secret) for key, value in values.items()})

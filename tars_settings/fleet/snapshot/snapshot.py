@@ -15,6 +15,8 @@ from tars_settings.fleet.history.inversions import find_inversions, is_in_future
 from tars_settings.fleet.history.journals import Journals
 from tars_settings.fleet.history.log import Changes, PastPush, is_complete_at, list_assignments, rename
 from tars_settings.fleet.history.rollback import RollbackPlanner
+from tars_settings.fleet.history.rollouts import Rollout, RolloutReader
+from tars_settings.fleet.snapshot.adoption import count_adopters
 from tars_settings.fleet.snapshot.index import WorkerIndex
 from tars_settings.fleet.snapshot.notes import Note, describe_problems, find_notes, with_source
 from tars_settings.fleet.snapshot.old_versions import OldVersions
@@ -186,6 +188,25 @@ class FleetSnapshot:
         listed = {None, *(push.epoch for push in history)}
         epoch, to = (it if it in listed else epoch_of(store.journals(scope), it or 0) for it in (epoch, to))
         return RollbackPlanner(scope, history, assignments, aliases, is_complete, now).plan(epoch, to)
+
+    def rollouts(self, service: str = ALL) -> list[Rollout]:
+        """Return the canary rollouts in the history of a service, or of all services, newest first.
+
+        Their values include secrets in plain text.
+        """
+        scopes = sorted(self.pushes.store.scopes)
+        services = {service_of(scope) for scope in scopes if "@" in scope} if service == ALL else {service_of(service)}
+        found: list[Rollout] = []
+        for name in sorted(services):
+            histories = {scope: self.history(scope) for scope in scopes if service_of(scope) == name}
+            found += RolloutReader(name, histories, self._count_workers, self.pushes.now()).read()
+        return sorted(found, key=lambda rollout: rollout.started_at, reverse=True)
+
+    def _count_workers(self, scope: str, push: PastPush | None) -> tuple[int | None, int]:
+        """Return how many online workers of a scope use the values of a push, and how many are online."""
+        online = [worker for worker in self.workers(scope) if worker.is_online]
+        applied = count_adopters(push, online, self.pushes.store, self.assignments, self.notes) if push else None
+        return applied, len(online)
 
     # Workers
 

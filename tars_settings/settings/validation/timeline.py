@@ -27,7 +27,7 @@ class Event(NamedTuple):
     @property
     def is_rollback(self) -> bool:
         """Whether the push undoes earlier ones."""
-        return rolled_back_since(self.assignments[0].reason) is not None
+        return rolled_back_since(self.assignments[0]) is not None
 
 
 class Timeline:
@@ -111,7 +111,7 @@ class Timeline:
 
 def _removes_since(assignment: Assignment) -> int | None:
     """Return the lowest epoch of the values that an assignment removes at its key, or None if it removes nothing."""
-    if (since := rolled_back_since(assignment.reason)) is not None:
+    if (since := rolled_back_since(assignment)) is not None:
         return since
     # A temporary unset only hides a value for a while.
     return 0 if assignment.for_s == CANCEL_TTL_S or (assignment.is_unset and not assignment.for_s) else None
