@@ -52,7 +52,7 @@ def test_a_character_that_the_terminal_does_not_have_is_shown_as_its_code(ann: P
     ann.type("push", "stt-worker", "room=日", "--yes")
     ann.environment["PYTHONIOENCODING"] = "latin-1"
     output, _ = ann.start("history", "stt-worker", "--reveal", stdout=subprocess.PIPE).communicate(timeout=20)
-    assert r"room=\u65e5" in output
+    assert r'room: (default) \u2192 "\u65e5"' in output
 
 
 def test_ctrl_c_ends_a_command_that_is_still_loading() -> None:
@@ -291,7 +291,7 @@ def test_history_shows_the_newest_push_first(ann: Person, join: Join) -> None:
     newest, oldest = ann.read("history", "stt-worker")
     assert (newest["epoch"], newest["values"], newest["for_s"]) == (epoch, {"silence_s": 2}, 90)
     assert (oldest["epoch"], oldest["by"], oldest["reason"]) == (1, "ann", "noisy")
-    assert "silence_s=2 for 1m30s" in ann.type("history", "stt-worker")
+    assert "silence_s: (default) → 2 for 1m30s" in ann.type("history", "stt-worker")
 
 
 def test_the_schema_describes_all_settings_for_editors(ann: Person, join: Join) -> None:

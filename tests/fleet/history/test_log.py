@@ -106,7 +106,7 @@ def test_the_log_is_searched_by_time_person_and_words(ann: Person, join: Callabl
     ann.type("push", "tts-worker", "voice=tom", "--yes")
     pushes = {(push["scope"], push["epoch"]) for push in ann.read("history")}
     assert pushes == {("stt-worker", 1), ("stt-worker", epoch), ("tts-worker", 1)}
-    assert "vad_threshold=0.7 (was 0.6)" in ann.type("history", "--search", "VAD 0.7", "--since", "yesterday")
+    assert "vad_threshold: 0.6 → 0.7" in ann.type("history", "--search", "VAD 0.7", "--since", "yesterday")
     assert [push["reason"] for push in ann.read("history", "--search", "kitchen")] == ["noisy kitchen"]
     assert len(ann.read("history", "--by", "ann", "--since", "3d")) == 3
     assert ann.read("history", "--by", "ben") == ann.read("history", "--since", "2100-01-31") == []

@@ -135,7 +135,7 @@ def test_a_temporary_value_that_is_taken_back_ends_everywhere_at_once(ann: Perso
     assert kitchen.current.vad_threshold == 0.9
     assert ann.read("rollback", "stt-worker")["is_ok"]
     assert kitchen.current.vad_threshold == 0.5
-    assert "cancel vad_threshold" in ann.type("history", "stt-worker")
+    assert "vad_threshold: temporary value cancelled" in ann.type("history", "stt-worker")
     ann.type("push", "stt-worker", "vad_threshold=0.7", "--for", "2s")
     wait_until(lambda: kitchen.current.vad_threshold == 0.5)
     assert "has already expired" in ann.type("rollback", "stt-worker", exit_code=1)
