@@ -56,7 +56,7 @@ def format_line(snapshot: FleetSnapshot, entry: Entry) -> Line:
         f" by {_format_author(entry)}: ",
         _join(_change_lines(snapshot, entry, is_aligned=False), "; "),
         f" {_format_ttl(entry)}" if entry.for_s else "",
-        *([" (", _join(notes, "; "), ")"] if notes else []),
+        Line(" (", _join(notes, "; "), ")") if notes else "",
     )
 
 

@@ -18,7 +18,7 @@ from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.fleet.timeline import Timeline
 from tars_settings.protocol.merge import Assignment, look_up
-from tars_settings.protocol.names import ALL, service_of
+from tars_settings.protocol.names import service_of
 from tars_settings.protocol.query import InUse
 from tars_settings.protocol.status import Refusal
 from tars_settings.schema.model import Schema, SettingInfo

@@ -11,6 +11,7 @@ from tars_settings.fleet import timeline
 from tars_settings.fleet.preview.differences import find_differences
 from tars_settings.fleet.timeline import Entry, Timeline
 from tars_settings.mask import MASK
+from tars_settings.protocol.reasons import Rollback
 from tars_settings.testing import InMemoryFleet
 
 
@@ -100,7 +101,7 @@ def test_rollbacks_and_cancellations_are_labelled(fleet: InMemoryFleet) -> None:
     fleet.roll_back("app")
     cancellation, temporary, rollback, *_ = entries(fleet)
     assert (rollback.kind, rollback.reason, changes(rollback)) == ("rollback", "too fast", [("rate", 3, 2)])
-    assert rollback.rollback and rollback.rollback.undo == epoch
+    assert rollback.rollback == Rollback(undo=epoch)
     assert (temporary.kind, temporary.for_s, changes(temporary)) == ("push", 600, [("rate", 2, 4)])
     assert (cancellation.kind, cancellation.is_cancellation, cancellation.differences) == ("rollback", True, ())
 

@@ -30,9 +30,9 @@ def test_text_includes_other_scopes_but_json_does_not(ann: Person, join: Join) -
     ann.type("push", SERVICE, "silence_s=2")
     ann.type("push", "stt-worker@porto", "silence_s=3", "log_level=DEBUG", "--reason", "a bug")
     assert lines(ann, SERVICE) == [
-        'stt-worker@porto: revision 1 by ann (operator): + log_level: (default) → "DEBUG"; '
+        'stt-worker@porto: revision 1 by ann (test): + log_level: (default) → "DEBUG"; '
         "+ silence_s: (stt-worker) → 3 (a bug)",
-        "stt-worker: revision 1 by ann (operator): + silence_s: (default) → 2",
+        "stt-worker: revision 1 by ann (test): + silence_s: (default) → 2",
     ]
     assert [push["scope"] for push in ann.read("history", SERVICE)] == [SERVICE]
     assert {push["scope"] for push in ann.read("history")} == {SERVICE, "stt-worker@porto"}
@@ -60,7 +60,7 @@ def test_an_aborted_rollout_is_one_entry_for_the_workers_that_it_reached(ann: Pe
     ann.type("push", SERVICE, "vad_threshold=0.9", "--canary", "canary", "--force", exit_code=1)
     ann.type("push", SERVICE, "vad_threshold=0.7")
     _, rollout, _ = lines(ann, SERVICE)
-    assert rollout.startswith("stt-worker: rollout by ann (operator): ~ vad_threshold: 0.6 → 0.9 (Rollout aborted: ")
+    assert rollout.startswith("stt-worker: rollout by ann (test): ~ vad_threshold: 0.6 → 0.9 (Rollout aborted: ")
     assert "stt-worker@kitchen rejects vad_threshold" in rollout
     assert rollout in lines(ann, "stt-worker@kitchen")
     assert rollout not in lines(ann, "stt-worker@hall")
@@ -97,7 +97,8 @@ def test_a_record_moves_a_long_reason_below_the_change(ann: Person, join: Join) 
     with patch.dict(os.environ, ann.environment), Fleet() as fleet:
         snapshot = fleet.snapshot()
     _, head, *rest = map(str, format_records(snapshot, Timeline(snapshot, SERVICE).page().entries, 80))
-    assert re.fullmatch(r"\d\d:\d\d  stt-worker  ann \(operator\) +revision 1", head) and len(head) == 80
+    assert re.fullmatch(r"\d\d:\d\d  stt-worker  ann \(test\) +revision 1", head)
+    assert len(head) == 80
     assert rest == ["       + silence_s: (default) → 2", f"       Reason: {reason}"]
 
 
