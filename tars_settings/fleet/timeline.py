@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from tars_settings.fleet.history.log import PastPush
 from tars_settings.fleet.history.past_values import PastValue, PastValues, Position, push_keys
 from tars_settings.fleet.history.rollouts import Rollout
-from tars_settings.fleet.preview.differences import Difference, find_differences
+from tars_settings.fleet.preview.differences import DEFAULT, Difference, find_differences
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import mask_value
 from tars_settings.protocol.names import ALL, service_of
@@ -26,10 +26,9 @@ from tars_settings.protocol.reasons import Rollback, format_reason, is_canary, r
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.text import has_words, to_text
 
-DEFAULT = "default"
 DEFAULT_OR_INHERITED = "default or inherited"
 UNKNOWN = "unknown"
-"""The sources that a `Difference` can have besides a scope. The last two result from gaps in this host's history."""
+"""The sources of a `Difference` where this host's history has a gap."""
 
 
 class Entry(Struct, frozen=True):
