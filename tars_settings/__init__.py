@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from tars_settings.fleet.keys import Keys as Keys
     from tars_settings.fleet.push.result import PushResult as PushResult
     from tars_settings.fleet.push.result import WorkerKey as WorkerKey
+    from tars_settings.fleet.rollout.runner import RolloutResult as RolloutResult
     from tars_settings.fleet.snapshot.notes import Note as Note
     from tars_settings.fleet.snapshot.settings import Setting as Setting
     from tars_settings.fleet.snapshot.snapshot import FleetSnapshot as FleetSnapshot
@@ -62,6 +63,7 @@ _NAMES = {
     "fleet.history.rollouts": "Rollout Stage",
     "fleet.keys": "Keys",
     "fleet.push.result": "PushResult WorkerKey",
+    "fleet.rollout.runner": "RolloutResult",
     "fleet.snapshot.settings": "Setting",
     "fleet.snapshot.snapshot": "FleetSnapshot",
     "fleet.snapshot.notes": "Note",

@@ -56,13 +56,18 @@ def preflight(fleet: Fleet, scope: str, changes: Changes, *, force: bool = False
         findings = Findings(unvalidated=fleet.check(scope, changes.values, changes.unset, ask=ask and not force))
     except ObjectionError as error:
         if not force:
-            if not error.is_mistake:
-                error.add_note("To push it anyway, add --force.")
+            suggest_force(error)
             raise
         findings = Findings(notes=(str(error),))
     if changes.keys and fleet.config.writer_key:  # Users without a writer key can still preview changes.
         fleet.try_signing(scope, **structs.asdict(changes))
     return findings
+
+
+def suggest_force(error: ObjectionError) -> None:
+    """Add a hint on `--force` to an objection, unless a typo is its likely cause."""
+    if not error.is_mistake:
+        error.add_note("To push it anyway, add --force.")
 
 
 def preview(fleet: Fleet, scope: str, changes: Changes) -> Result:
@@ -123,8 +128,13 @@ def push_and_wait(
             raise  # Nothing was published yet.
         yield report(latest, f"Stopped waiting. Revision {latest.epoch} of {scope} is published and stays in effect.")
         return
-    result = findings.add_to(result)
-    notes = [*findings.notes, *fleet.find_ambiguous(scope, changes.values), *fleet.problems]
+    yield from report_push(fleet, changes, findings.add_to(result), findings.notes)
+
+
+def report_push(fleet: Fleet, changes: Changes, result: PushResult, objections: Iterable[str]) -> Iterator[Result]:
+    """Yield the result of a push with all its warnings. Offers a rollback if workers reject it."""
+    scope = result.scope
+    notes = [*objections, *fleet.find_ambiguous(scope, changes.values), *fleet.problems]
     if changes.for_s > CANCEL_TTL_S and not result.is_unchanged:
         time = format_duration(changes.for_s)
         notes.append(

@@ -1,71 +1,207 @@
-"""`push --canary`: runs a canary rollout and reports its progress."""
+"""`push --canary` and the `rollback` of a stage: runs or aborts a canary rollout, and reports its progress."""
 
+import os
 import signal
+import sys
+import threading
+import time
 from collections.abc import Iterator, Sequence
-from functools import partial
-from typing import Any
+from contextlib import contextmanager, suppress
+from shutil import get_terminal_size
+from typing import Any, NoReturn
 
+from msgspec.structs import replace
+
+from tars_settings.cli.command import emit, is_json
 from tars_settings.cli.display import notes_table
-from tars_settings.cli.output import Result, format_duration, progress, warn
-from tars_settings.cli.pushing import NO_FINDINGS, Findings, preflight, push_and_wait, report
+from tars_settings.cli.output import UNCHANGED, Result, confirm, format_duration, is_interactive, warn
+from tars_settings.cli.pushing import Findings, report, report_push, suggest_force
+from tars_settings.cli.rollout_text import describe_rollout, format_stages
+from tars_settings.cli.style import Line, Span, has_colour
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.push.result import describe_unvalidated
-from tars_settings.fleet.rollout import Rollout
-from tars_settings.fleet.snapshot.notes import Note
+from tars_settings.fleet.history.rollouts import Rollout
+from tars_settings.fleet.push.result import PushResult, describe_unvalidated
+from tars_settings.fleet.rollout.ending import find_rollout
+from tars_settings.fleet.rollout.runner import RolloutResult
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.progress import use_display
+from tars_settings.protocol.reasons import marked_rollback
+from tars_settings.text import author
 
 
 def run_rollout(
-    fleet: Fleet,
-    service: str,
-    changes: Changes,
-    groups: Sequence[str],
-    after_s: int,
-    findings: Findings,
-    timeout_s: int,
-    *,
-    force: bool,
+    fleet: Fleet, service: str, changes: Changes, findings: Findings, timeout_s: int, **options: Any
 ) -> Iterator[Result]:
-    """Push to each group in turn, then to the whole service. Rolls back if a worker reports a problem.
+    """Run a rollout and yield its result. *findings* come from `preflight`. See `Fleet.check_rollout` for *options*."""
+    for warning in fleet.check_rollout(service, changes.values, reason=changes.reason, **options):
+        warn(warning)
+    display = _Display(fleet)
+    try:
+        with _interrupt_once(), display.showing():
+            result = fleet.roll_out(
+                service, changes.values, reason=changes.reason, timeout_s=timeout_s, on_progress=display, **options
+            )
+    except KeyboardInterrupt:
+        rollout = find_rollout(fleet, service, display.latest.rollout.id) if display.latest else None
+        push = rollout and rollout.state == "completed" and fleet.follow_push(service, rollout.stages[-1].epoch)
+        if not (rollout and push):
+            display.finish(rollout)
+            warn(_describe_abort(service))
+            raise
+        display.finish(rollout, push)
+        note = f"Stopped waiting. Revision {push.epoch} of {service} is published and stays in effect."
+        yield _with_rollout(fleet, report(push, note), rollout)
+        return
+    display.finish(result.rollout, result.push)
+    if result.error:
+        if isinstance(result.error, ObjectionError):
+            suggest_force(result.error)
+        yield _with_rollout(fleet, Result({"problems": []}, notes=[_describe_abort(service)]), result.rollout)
+        raise result.error
+    if result.problems:
+        data = {"problems": [{"worker": note.worker, "problem": str(note)} for note in result.problems]}
+        text = _describe_abort(service), notes_table("PROBLEM", result.problems)
+        yield _with_rollout(fleet, Result(data, text, exit_code=1), result.rollout)
+        return
+    for outcome in report_push(fleet, changes, result.push, findings.notes):
+        yield _with_rollout(fleet, outcome, result.rollout)
 
-    *after_s* is the bake time per group. Pre-flight validation runs before each stage after the first, unless *force*
-    is set. The other arguments are those of `push_and_wait`.
-    """
-    stopped = f"Rollout aborted and rolled back; {service} is unchanged."
-    problems: list[Note] = []
-    with Rollout(fleet, service, changes, timeout_s) as rollout:
-        rollout.check(*groups)
+
+def _describe_abort(service: str) -> str:
+    return f"Rollout aborted and rolled back; {service} is unchanged."
+
+
+def _with_rollout(fleet: Fleet, result: Result, rollout: Rollout) -> Result:
+    assert isinstance(result.data, dict)
+    return replace(result, data=result.data | {"rollout": describe_rollout(fleet.snapshot(), rollout)})
+
+
+@contextmanager
+def _interrupt_once() -> Iterator[None]:
+    """Treat SIGTERM and SIGHUP like Ctrl-C, and ignore further signals, which would interrupt the rollback."""
+    numbers = [getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGHUP") if hasattr(signal, name)]
+    handlers = {number: signal.getsignal(number) for number in numbers}
+    is_main = threading.current_thread() is threading.main_thread()
+    previous = {n: it for n, it in handlers.items() if is_main and it in (signal.SIG_DFL, signal.default_int_handler)}
+
+    def interrupt(*_: object) -> NoReturn:
+        for number in previous:
+            signal.signal(number, signal.SIG_IGN)
+        previous.clear()
+        raise KeyboardInterrupt
+
+    for number in previous:
+        signal.signal(number, interrupt)
+    try:
+        yield
+    finally:
+        for number, handler in previous.items():
+            signal.signal(number, handler)
+
+
+class _Display:
+    """Shows progress as lines that are redrawn on a terminal, and otherwise as one result per canary stage."""
+
+    def __init__(self, fleet: Fleet) -> None:
+        self.latest: RolloutResult | None = None
+        self._fleet = fleet
+        self._is_live = sys.stdout.isatty() and os.environ.get("TERM") != "dumb" and not is_json()
+        self._height = 0
+        """The number of terminal rows that the next update replaces."""
+        self._announced: set[str] = set()
+        self._counts: dict[str, tuple[int | None, int]] = {}
+        """The workers of each stage while its values were last in effect."""
+
+    @contextmanager
+    def showing(self) -> Iterator[None]:
+        """Keep status lines from moving the cursor, and erase the live lines on exit."""
+        if not self._is_live:
+            yield
+            return
         try:
-            if dropped := rollout.dropped_entries():
-                warn(f"The canary stages keep {', '.join(dropped)}: only the final push removes dict entries.")
-            for stage, group in enumerate(groups):
-                found = preflight(fleet, f"{service}@{group}", changes, force=force) if stage else NO_FINDINGS
-                result = found.add_to(rollout.push(group, after_s * (len(groups) - stage)))
-                text = f"Canary {result.scope}: {result.summary}. Baking for {format_duration(after_s)}."
-                following = [f"{service}@{name}" for name in groups[stage + 1 :]]
-                then = f"Next: {following[0] if following else f'all workers of {service}'}."
-                lines = [] if result.refused else [f"{text} {then}"]
-                yield Result(report(result).data, lines, describe_unvalidated(result.unvalidated))
-                with progress() as show:
-                    problems = rollout.watch(after_s, partial(_show_time, show, result.scope))
-                if problems:
-                    break
-            else:
-                findings = Findings(findings.notes, preflight(fleet, service, changes, force=force).unvalidated)
-                epoch = rollout.require_stages_active().last_epoch(service)
-                yield from push_and_wait(fleet, service, changes, findings, seen_epoch=epoch, timeout_s=timeout_s)
-        except ObjectionError:
-            warn(stopped)
-            raise
-        except KeyboardInterrupt:
-            signal.signal(signal.SIGINT, signal.SIG_IGN)  # A second Ctrl-C would interrupt the rollback.
-            warn(stopped)
-            raise
-    if problems:
-        data = {"problems": [{"worker": note.worker, "problem": str(note)} for note in problems]}
-        yield Result(data, [stopped, notes_table("PROBLEM", problems)], exit_code=1)
+            with use_display(None):
+                yield
+        finally:
+            self._draw([])
+
+    def __call__(self, progress: RolloutResult) -> None:
+        self.latest, rollout = progress, progress.rollout
+        self._counts |= {it.scope: (it.applied, it.total) for it in rollout.stages if it.applied is not None}
+        if progress.bake_left_s is not None:
+            self._announce(rollout, progress.push, is_baking=True)
+        if self._is_live:
+            is_promoted = progress.push.scope == rollout.service
+            if is_promoted and not progress.push.is_complete:
+                rollout = replace(rollout, stages=(*rollout.stages[:-1], replace(rollout.stages[-1], state="running")))
+            hint = "Press Ctrl-C to stop waiting." if is_promoted else "Press Ctrl-C to abort and roll back."
+            lines = format_stages(rollout, time.time(), progress.bake_left_s, sys.stdout)
+            self._draw([*lines, Line(), Line(Span(hint, "dim"))])
+
+    def finish(self, rollout: Rollout | None, push: PushResult | None = None) -> None:
+        """Show the final state of the stages. *push* is the result of the last one."""
+        if rollout is None:
+            return
+        if push and push.scope == rollout.service:
+            self._counts[push.scope] = len(push.applied), len(push.online)
+        elif push:
+            self._announce(rollout, push, is_baking=False)
+        if self._is_live:
+            counts = [self._counts.get(stage.scope, (stage.applied, stage.total)) for stage in rollout.stages]
+            stages = tuple(replace(it, applied=n, total=of) for it, (n, of) in zip(rollout.stages, counts, strict=True))
+            with suppress(OSError):  # After SIGHUP, the terminal is gone.
+                self._draw([*format_stages(replace(rollout, stages=stages), time.time(), None, sys.stdout), Line()])
+
+    def _announce(self, rollout: Rollout, push: PushResult, *, is_baking: bool) -> None:
+        """Print the result of a canary stage's push, once."""
+        if push.scope in self._announced:
+            return
+        self._announced.add(push.scope)
+        scopes = [stage.scope for stage in rollout.stages]
+        following = scopes[scopes.index(push.scope) + 1]
+        text = (
+            f"Canary {push.scope}: {push.summary}. Baking for {format_duration(rollout.bake_s)}. "
+            f"Next: {f'all workers of {following}' if following == rollout.service else following}."
+        )
+        lines = [text] if is_baking and not self._is_live else []
+        self._draw([])
+        emit(_with_rollout(self._fleet, Result(push.to_dict(), lines, describe_unvalidated(push.unvalidated)), rollout))
+
+    def _draw(self, lines: Sequence[Line]) -> None:
+        if not (lines or self._height):
+            return
+        # The carriage return also removes the `^C` that the terminal echoes.
+        erase = f"\r\x1b[{self._height}A\x1b[J" if self._height else ""
+        columns = get_terminal_size().columns or 80
+        self._height = sum(max(1, -(-len(str(line)) // columns)) for line in lines)
+        with suppress(OSError):  # A lost terminal must not fail the rollout.
+            sys.stdout.write(erase + "".join(f"{line.render(colour=has_colour(sys.stdout))}\n" for line in lines))
+            sys.stdout.flush()
 
 
-def _show_time(show: Any, scope: str, left_s: float) -> None:
-    show(f"Canary {scope}: {format_duration(left_s)} left. Press Ctrl-C to abort and roll back.")
+def find_rollout_to_abort(snapshot: FleetSnapshot, scope: str, undo: Changes) -> Rollout | None:
+    """Return the active rollout with the stage that a planned rollback undoes, if there is one."""
+    rollback = marked_rollback(undo.reason)
+    rollouts = snapshot.rollouts(scope) if rollback and undo.for_s else []
+    return next((it for it in rollouts if rollback and it.is_active and (scope, rollback.undo) in it.pushes), None)
+
+
+def abort_rollout(fleet: Fleet, scope: str, rollout: Rollout, *, yes: bool) -> Iterator[Result]:
+    """Abort a rollout, and yield the result of each stage's rollback. The result for *scope* comes last."""
+    service, scopes = rollout.service, [stage.scope for stage in rollout.stages if stage.epoch]
+    if is_interactive() and not yes:
+        warn(f"{scope} is a stage of a rollout of {', '.join(rollout.values)} by {author(rollout)}.")
+        if not confirm(f"Abort the rollout, and roll back {', '.join(scopes)}?"):
+            yield Result(None, [UNCHANGED])
+            return
+    aborted = fleet.abort_rollout(service, rollout.id)
+    last = {other: epoch for other, epoch in sorted(aborted.pushes) if (other, epoch) not in rollout.pushes}
+    results = [
+        report(push) for other in sorted(last, key=scope.__eq__) if (push := fleet.follow_push(other, last[other]))
+    ]
+    # `rollback --json` prints a single object.
+    text = [*(part for result in results for part in result.text), _describe_abort(service)]
+    notes = list(dict.fromkeys(note for result in results for note in result.notes))
+    exit_code = max((result.exit_code for result in results), default=0)
+    yield _with_rollout(fleet, Result(results[-1].data if results else {}, text, notes, exit_code), aborted)

@@ -13,7 +13,8 @@ from pydantic import field_validator
 
 from tars_settings import Live, PastPush, PushError, PushResult, join
 from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.rollout import Rollout, find_new_problems
+from tars_settings.fleet.rollout.canaries import Canaries, find_new_problems
+from tars_settings.fleet.rollout.plan import Plan
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.reasons import is_canary
 from tars_settings.protocol.status import Status
@@ -129,7 +130,10 @@ def test_the_former_values_return_after(
     wait_until(lambda: canary.current.vad_threshold == 0.9)
     ann.type("push", "stt-worker@hall", "silence_s=2", "--for", "1h")
     output = ann.run("status", "stt-worker").output
-    assert re.search(r"stt-worker@canary +vad_threshold +0.9 +\w+, then promoted to all workers +ann", output), output
+    assert re.search(r"Rollout to stt-worker by ann.*\n +vad_threshold=0.9\n +canary +./1 worker +\w+ left", output), (
+        output
+    )
+    assert not re.search(r"stt-worker@canary +vad_threshold", output), "a stage is not listed as an override"
     assert re.search(r"stt-worker@hall +silence_s +2 +(1h|59m\w*) +ann", output)
     cause(canary, process)
     output, _ = process.communicate(timeout=30)
@@ -168,8 +172,11 @@ def test_it_accuses_nobody_if_the_values_have_ended_while_the_computer_slept(
     tars_fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("TARS_SETTINGS_GROUPS", "canary")
-    with join(OldSttSettings), Rollout(tars_fleet, "stt-worker", Changes({"vad_threshold": 0.6}), 10) as trial:
-        trial.push("canary", duration_s=1)
+    with (
+        join(OldSttSettings),
+        Canaries(tars_fleet, Plan("stt-worker", Changes({"vad_threshold": 0.6}), ("canary",), 1)) as trial,
+    ):
+        trial.push(0)
         tars_fleet.push("stt-worker@canary", {"silence_s": 2})
         change_runtime(tars_fleet, clock=SkewedClock(3600))
         tars_fleet.refresh()
@@ -278,8 +285,8 @@ def test_a_problem_that_clears_and_returns_during_the_bake_time_is_new(tars_flee
         wait_until(lambda: bool(tars_fleet.workers("stt-worker")[0].status.problems) == bool(text))
 
     report("too quiet")
-    with Rollout(tars_fleet, "stt-worker", Changes({"vad_threshold": 0.9}), 10) as rollout:
-        rollout.push("canary", 30)
+    with Canaries(tars_fleet, Plan("stt-worker", Changes({"vad_threshold": 0.9}), ("canary",), 1)) as rollout:
+        rollout.push(0)
         problems = rollout.watch(30, lambda _: report(next(texts, "too quiet")))
     assert [str(problem) for problem in problems] == ["microphone: too quiet"]
 
@@ -302,8 +309,8 @@ def test_a_worker_whose_clock_says_that_the_values_are_over_stops_it(
     monkeypatch.setenv("TARS_SETTINGS_GROUPS", "canary")
     with join(OldSttSettings):
         change_runtime(tars_fleet, clock=SkewedClock(-3600))
-        with Rollout(tars_fleet, "stt-worker", Changes({"vad_threshold": 0.6}), 10) as trial:
-            trial.push("canary", duration_s=1)
+        with Canaries(tars_fleet, Plan("stt-worker", Changes({"vad_threshold": 0.6}), ("canary",), 1)) as trial:
+            trial.push(0)
             assert ["its clock" in note.message for note in trial.watch(0.1, print)] == [True]
 
 
@@ -321,9 +328,9 @@ def test_a_trial_that_could_not_begin_takes_no_push_of_a_colleague_back(
     monkeypatch.setattr(tars_fleet, "push", push)
     with (
         pytest.raises(PushError, match="taken back"),
-        Rollout(tars_fleet, "stt-worker", Changes({"vad_threshold": 0.7}), 10) as trial,
+        Canaries(tars_fleet, Plan("stt-worker", Changes({"vad_threshold": 0.7}), ("canary",), 1)) as trial,
     ):
-        trial.push("canary", duration_s=1)
+        trial.push(0)
     assert [push.epoch for push in tars_fleet.history(scope)] == [number]
 
 

@@ -16,7 +16,8 @@ from playwright.sync_api import Browser, Locator, Page, Request, Route, expect
 from tars_settings import Fleet, PushResult, WorkerKey
 from tars_settings.errors import PushError
 from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.rollout import Rollout
+from tars_settings.fleet.rollout.canaries import Canaries
+from tars_settings.fleet.rollout.plan import Plan
 from tars_settings.ui.answers import describe_result
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.waiting import wait_until
@@ -381,9 +382,9 @@ def test_a_trial_of_somebody_else_is_shown_and_can_be_stopped(page: Page, ben: F
 
 def test_the_form_says_that_a_push_can_end_the_trial_of_somebody_else(page: Page, ben: Fleet) -> None:
     warning = page.get_by_role("form").get_by_text("Your push may cancel it.")
-    with Rollout(ben, "stt-worker", Changes({"vad_threshold": 0.65}), 20) as trial:
-        trial.check("rev-b")
-        trial.push("rev-b", 600)
+    with Canaries(ben, Plan("stt-worker", Changes({"vad_threshold": 0.65}), ("rev-b",), 600)) as trial:
+        trial.check()
+        trial.push(0)
         control(page, "silence").fill("7")
         expect(page.locator(".trials")).to_contain_text("a canary of vad_threshold = 0.65 in stt-worker@rev-b")
         expect(warning).to_have_count(0)

@@ -116,14 +116,12 @@ def push(
         if dry_run:
             check_expected(fleet.snapshot(service).pushes, service, expect_epoch)
             if is_rollout:
-                from tars_settings.fleet.rollout import Rollout  # Rarely needed, so imported lazily.
-
-                Rollout(fleet, service, new, timeout_s).check(*groups)
+                fleet.check_rollout(service, values, canary=groups, bake_s=after_s, reason=reason, force=force)
             yield preview(fleet, service, new)
         elif is_rollout:
             from tars_settings.cli.rollout import run_rollout  # Rarely needed, so imported lazily.
 
-            yield from run_rollout(fleet, service, new, groups, after_s, findings, timeout_s, force=force)
+            yield from run_rollout(fleet, service, new, findings, timeout_s, canary=groups, bake_s=after_s, force=force)
         else:
             yield from push_and_wait(fleet, service, new, findings, expect_epoch=expect_epoch, timeout_s=timeout_s)
 
@@ -204,6 +202,12 @@ def rollback(service: str, epoch: int | None, to: int | None, yes: bool) -> Iter
     with focused(tars_settings.Fleet(), service) as fleet:
         snapshot = fleet.snapshot(service)
         undo, last = snapshot.plan_rollback(service, epoch, to), snapshot.history(service)[0]
+        if undo.for_s:
+            from tars_settings.cli.rollout import abort_rollout, find_rollout_to_abort  # Rarely needed.
+
+            if rollout := find_rollout_to_abort(snapshot, service, undo):
+                yield from abort_rollout(fleet, service, rollout, yes=yes)
+                return
         is_repeated = epoch is None and to is None and last.is_rollback
         if is_interactive() and not yes and not is_repeated:
             # Rolling back a temporary push expires its values, which uncovers the earlier ones.

@@ -12,6 +12,7 @@ from tars_settings.cli.options import (
     service_argument,
 )
 from tars_settings.cli.output import Result, Table, format_time
+from tars_settings.cli.rollout_text import active_rollouts, describe_rollout, format_rollouts, without_stages
 from tars_settings.fleet.fleet import focused, require_snapshot
 from tars_settings.fleet.snapshot.advice import advise
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
@@ -46,8 +47,10 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
     rows = [(worker["worker"], _state(worker), note) for worker in shown for note in worker["notes"] or [""]]
     summary = f"{plural(len(workers), 'worker')}: {online_count:,} online, {problem_count:,} with problems."
     no_workers = "There are no workers yet." if service == ALL else f"{service} has no workers."
+    rollouts = active_rollouts(snapshot, service)
     return Result(
-        {"workers": workers, "temporary_values": temporary, "problems": problems},
+        {"workers": workers, "temporary_values": temporary, "problems": problems}
+        | {"rollouts": [describe_rollout(snapshot, rollout) for rollout in rollouts]},
         [
             summary if workers else no_workers,
             *(
@@ -56,7 +59,8 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
                 else _problem_tables(shown)
             ),
             *_list_advice(snapshot, service),
-            *format_temporary_values(snapshot, temporary),
+            *format_temporary_values(snapshot, without_stages(temporary, rollouts)),
+            *format_rollouts(snapshot, rollouts),
         ],
         problems,
         exit_code=0 if is_ok else 1,

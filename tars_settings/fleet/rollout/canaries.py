@@ -1,4 +1,4 @@
-"""Canary rollouts: applying new values to some groups before the whole service receives them.
+"""Pushing and monitoring the stages of a rollout.
 
 Each stage is a push with a TTL to a group's scope, so it expires even if the operator's host dies.
 """
@@ -8,34 +8,35 @@ import re
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
-from typing import Any, Self
+from functools import partial
+from typing import Literal, Self
 
 from msgspec.structs import asdict, replace
 
-from tars_settings.errors import BrokerError, ObjectionError, PushError
-from tars_settings.fleet.fleet import Fleet, departures, require_snapshot
-from tars_settings.fleet.history.log import CANARY_MARGIN_S, Changes
+from tars_settings.errors import BrokerError, ObjectionError, PushError, TarsSettingsError
 from tars_settings.fleet.push.result import PushResult
+from tars_settings.fleet.rollout.ending import describe_failures, end_stages, find_rollout
+from tars_settings.fleet.rollout.operator import Operator
+from tars_settings.fleet.rollout.plan import Plan
 from tars_settings.fleet.snapshot.notes import Note, status_notes
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
-from tars_settings.protocol.merge import Assignment, PushId, look_up
-from tars_settings.protocol.names import KeySet, overlap, quote_name
-from tars_settings.protocol.reasons import canary_marker, with_note
+from tars_settings.protocol.merge import Assignment, PushId
+from tars_settings.protocol.names import KeySet, overlap
+from tars_settings.protocol.reasons import promotion_note
 from tars_settings.text import author
 
 PROGRESS_INTERVAL_S = 1.0
 
 
-class Rollout:
-    """The canary stages of one change to a service. Leaving the `with` block rolls back all stages."""
+class Canaries:
+    """The stages of one rollout. Leaving the `with` block rolls back the canary stages."""
 
-    def __init__(self, fleet: Fleet, service: str, changes: Changes, timeout_s: float) -> None:
+    def __init__(self, fleet: Operator, plan: Plan) -> None:
         self._fleet = fleet
-        self._service = service
-        self._changes = changes
-        self._timeout_s = timeout_s
-        self._keys = KeySet(changes.values)
+        self._plan = plan
+        self._service = plan.service
+        self._keys = KeySet(plan.changes.values)
         self._stages: dict[str, int] = {}
         """The revision of each stage, by scope."""
         self._known: set[PushId] = set()
@@ -46,37 +47,40 @@ class Rollout:
         """The workers that applied the values, with the start of their first stage on the monotonic clock."""
         self._refused: list[Note] = []
         """Rejections from the push results. A worker with clock skew does not report its own rejection."""
-        self._outcome = f"pushed to {service}"
+        self._outcome = ""
         """Why the stages ended, for the history."""
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, _: object, cause: BaseException | None, *__: object) -> None:
-        if isinstance(cause, ObjectionError):  # A validator's message can quote a secret, and the history is permanent.
-            self._outcome = "the pre-flight check failed"
-        elif cause:
-            self._outcome = str(cause) or "the command was interrupted"
-        remaining = []
-        for scope, epoch in self._stages.items():
-            try:
-                self._fleet.refresh()  # After Ctrl-C, the push may still be in flight.
-                present = self._fleet.snapshot(scope).assignments(scope)
-                if any(value.epoch == epoch for value in present):  # Another push may have superseded it.
-                    self._fleet.roll_back(scope, epoch, reason=self._outcome)
-            except (BrokerError, PushError) as error:
-                remaining.append(f"{scope} keeps the new values until they expire: {error}")
-        if remaining:
-            raise BrokerError("; ".join(remaining))
+        if not self._stages:
+            return
+        try:
+            self._fleet.refresh()  # After Ctrl-C, a push may still be in flight.
+        except BrokerError as error:
+            raise BrokerError(describe_failures([(scope, error) for scope in self._stages])) from None
+        rollout = find_rollout(self._fleet, self._service, self._plan.id)
+        is_completed = rollout is not None and rollout.state == "completed"
+        if is_completed:
+            outcome = self._outcome or promotion_note(self._service)
+        elif rollout and rollout.state == "aborted":  # By another operator.
+            outcome = rollout.outcome
+        else:
+            outcome = self._outcome or _describe_cause(cause)
+        result: Literal["completed", "aborted"] = "completed" if is_completed else "aborted"
+        if failures := end_stages(self._fleet, self._stages, result, outcome, self._plan.by):
+            raise BrokerError(describe_failures(failures))
 
-    def check(self, *groups: str) -> None:
+    def check(self) -> None:
         """Raise PushError if a group cannot be a canary: it is unknown or offline, or overrides one of the keys."""
-        for group in groups:
-            self._check_group(group)
+        for scope in self._plan.scopes:
+            self._check_group(scope)
 
-    def _check_group(self, group: str) -> None:
-        scope = f"{self._service}@{group}"
-        snapshot = require_snapshot(self._fleet, scope)
+    def _check_group(self, scope: str) -> None:
+        self._fleet._session.require_readable(scope)
+        self._fleet.snapshot().require(scope)
+        snapshot = self._fleet.snapshot(scope)
         workers = snapshot.workers(scope)
         if not any(worker.is_online or worker.is_silent for worker in workers):
             raise PushError(f"no worker of {scope} is online: choose another canary group")
@@ -89,38 +93,45 @@ class Rollout:
                     separator=". ",
                 )
 
-    def dropped_entries(self) -> list[str]:
-        """Return the dict entries that only the final push removes. A group's dict is merged with the service's."""
-        present = self._fleet.snapshot(self._service).values(self._service)
-        return [
-            f"{key}.{quote_name(name)}"
-            for key, new in self._changes.values.items()
-            if isinstance(new, dict) and isinstance(old := look_up(present, key), dict)
-            for name in old
-            if name not in new
-        ]
+    def push(self, stage: int, on_progress: Callable[[PushResult], object] = lambda _: None) -> PushResult:
+        """Start a stage. The one after the last group is the push to the whole service.
 
-    def push(self, group: str, duration_s: int) -> PushResult:
-        """Apply the values to a group for *duration_s* plus a margin. Raises PushError if no worker can use a value."""
-        scope = f"{self._service}@{group}"
-        reason = with_note(canary_marker(self._service), self._changes.reason)
-        changes = replace(self._changes, reason=reason, for_s=duration_s + CANARY_MARGIN_S)
+        Raises PushError as `require_stages_active` does, or if no worker of a group can use a value.
+        """
+        plan, step = self._plan, self._plan.step(stage)
+        scope, is_final, is_announced = step.scope_in(self._service), stage == len(plan.groups), False
+
+        def follow(result: PushResult) -> None:
+            nonlocal is_announced
+            if not is_announced:  # The push has just caught up with the broker, so this is the last chance to stop.
+                is_announced = True
+                self.require_stages_active()
+                if not is_final:
+                    self._stages[scope] = result.epoch
+            on_progress(result)
+
+        options = {"force": True, "timeout_s": plan.timeout_s, "by": plan.by, "on_progress": follow}
+        push = partial(self._fleet._signing(step).push, scope, **options)
+        if not is_final:
+            return self._push_canary(scope, partial(push, **asdict(plan.canary_changes(stage))))
+        result = push(**asdict(plan.changes), seen_epoch=self.require_stages_active().last_epoch(scope))
+        if not result.is_ok:
+            self._outcome = f"{promotion_note(scope)} with problems: {result.summary}"
+        return result
+
+    def _push_canary(self, scope: str, push: Callable[[], PushResult]) -> PushResult:
         self._before = {worker.name: worker for worker in self._fleet.snapshot().workers(scope)} | self._before
-
-        def record_revision(result: PushResult) -> None:
-            self._stages[scope] = result.epoch
-
         previous, start_s = self._stages.copy(), time.monotonic()
         try:
-            options: dict[str, Any] = {"force": True, "timeout_s": self._timeout_s, "on_progress": record_revision}
-            result = self._fleet.push(scope, **asdict(changes), **options)
+            result = push()
         except PushError:
-            self._stages = previous  # Nothing was pushed, so the revision may belong to another operator.
+            if not self._is_own(scope):  # Nothing was pushed, so the revision may belong to another operator.
+                self._stages = previous
             raise
         self._applied_s = dict.fromkeys(result.applied, start_s) | self._applied_s
         self._refused += [note for note in result.notes if note.kind == "refused"]
         unused = [note for note in result.notes if note.kind in ("hidden", "unknown", "restart")]
-        for key in self._changes.values:
+        for key in self._plan.changes.values:
             if result.online and result.online == {it.worker for it in result.restart if overlap(it.key, key)}:
                 raise PushError(
                     f"no worker of {scope} can apply {key} without a restart, so a canary would not test it. "
@@ -133,6 +144,10 @@ class Rollout:
                 )
         return result
 
+    def _is_own(self, scope: str) -> bool:
+        """Return whether a scope has values of this rollout."""
+        return any(a.rollout and a.rollout.id == self._plan.id for a in self._fleet.snapshot(scope).assignments(scope))
+
     def require_stages_active(self) -> FleetSnapshot:
         """Return the current snapshot. Raises PushError if a stage has expired or another push has changed its keys."""
         snapshot = self._fleet.snapshot(*self._stages)
@@ -143,6 +158,7 @@ class Rollout:
         causes = [f"{author(value)} changed {value.key} of {value.scope} during the rollout" for value in new]
         causes += [self._describe_end(snapshot, scope) for scope in ended]
         if causes:
+            self._outcome = causes[0]
             raise PushError(f"rollout aborted, because {causes[0]}. Nothing was pushed to {self._service}")
         return snapshot
 
@@ -165,6 +181,8 @@ class Rollout:
         *on_progress* is called with the remaining seconds. Raises BrokerError, or PushError as `require_stages_active`
         does.
         """
+        if not self._refused:
+            on_progress(duration_s)
         problems = self._refused or self._bake(duration_s, on_progress)
         if problems:
             first = problems[0]  # A rejection message can quote a secret, so keep it out of the history.
@@ -204,12 +222,22 @@ class Rollout:
 
     def _clean_exits(self) -> set[str]:
         """Return the workers that applied the values and then exited once, cleanly. More exits are a restart loop."""
-        exits = [it for it in departures(self._fleet) if it.at_s > self._applied_s.get(it.worker.name, math.inf)]
+        departures = self._fleet._session.observer.departures(0.0)
+        exits = [it for it in departures if it.at_s > self._applied_s.get(it.worker.name, math.inf)]
         counts = Counter(it.worker.name for it in exits)
         return {it.worker.name for it in exits if it.is_clean and counts[it.worker.name] == 1}
 
     def _workers(self, snapshot: FleetSnapshot) -> list[Worker]:
         return sorted({worker for scope in self._stages for worker in snapshot.workers(scope)})
+
+
+def _describe_cause(cause: BaseException | None) -> str:
+    """Return the outcome for an exception. The history is permanent, so it omits messages that can quote a secret."""
+    if isinstance(cause, ObjectionError):
+        return "the pre-flight check failed"
+    if isinstance(cause, TarsSettingsError):
+        return str(cause)
+    return f"it failed with {type(cause).__name__}" if isinstance(cause, Exception) else "the command was interrupted"
 
 
 def find_new_problems(

@@ -1,0 +1,84 @@
+"""Ending a rollout: rolling back its canary stages, and recording why."""
+
+from collections.abc import Mapping
+from typing import Literal
+
+from msgspec.structs import replace
+
+from tars_settings.errors import BrokerError, PushError
+from tars_settings.fleet.credentials import login_name
+from tars_settings.fleet.history.rollouts import Rollout
+from tars_settings.fleet.rollout.operator import Operator
+from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.reasons import MAX_OUTCOME_LENGTH, with_note
+
+
+def find_rollout(fleet: Operator, service: str, rollout_id: str) -> Rollout | None:
+    """Return the current state of a rollout, or None if the history has none of its pushes."""
+    return next((it for it in fleet.snapshot(service).rollouts(service) if it.id == rollout_id), None)
+
+
+def end_stages(
+    fleet: Operator, stages: Mapping[str, int], result: Literal["completed", "aborted"], outcome: str, by: str
+) -> list[tuple[str, BrokerError | PushError]]:
+    """Roll back the stages that are still in effect. *stages* maps scopes to revisions.
+
+    Returns the scopes that keep the values, each with the error.
+    """
+    failures: list[tuple[str, BrokerError | PushError]] = []
+    for scope, epoch in stages.items():
+        try:
+            fleet.refresh()  # After Ctrl-C, the push may still be in flight.
+            if value := _in_effect(fleet, scope, epoch):
+                step = value.rollout and replace(value.rollout, result=result, outcome=outcome[:MAX_OUTCOME_LENGTH])
+                fleet._signing(step).roll_back(scope, epoch, reason=outcome, by=by)
+        except BrokerError as error:
+            failures.append((scope, error))
+        except PushError as error:
+            if _in_effect(fleet, scope, epoch):  # Otherwise another operator has ended the stage concurrently.
+                failures.append((scope, error))
+    return failures
+
+
+def describe_failures(failures: list[tuple[str, BrokerError | PushError]]) -> str:
+    """Return the error message for the result of `end_stages`."""
+    return "; ".join(f"{scope} keeps the new values until they expire: {error}" for scope, error in failures)
+
+
+def _in_effect(fleet: Operator, scope: str, epoch: int) -> Assignment | None:
+    """Return a value of a stage, unless the stage has expired or another push has superseded it."""
+    return next((value for value in fleet.snapshot(scope).assignments(scope) if value.epoch == epoch), None)
+
+
+def abort(fleet: Operator, service: str, rollout_id: str, reason: str, by: str) -> Rollout:
+    """Implement `Fleet.abort_rollout`."""
+    fleet.refresh()
+    rollout = _choose(fleet.snapshot(service).rollouts(service), service, rollout_id)
+    outcome = rollout.outcome if not rollout.is_active else with_note(f"stopped by {by or login_name()}", reason)
+    ended: dict[str, int] = {}
+    # The rollout's own process may start the next stage, or promote the change, in the meantime.
+    while rollout.state != "completed":
+        stages = {stage.scope: stage.epoch for stage in rollout.stages[:-1] if stage.epoch and stage.scope not in ended}
+        if not stages:
+            return rollout
+        if failures := end_stages(fleet, stages, "aborted", outcome, by):
+            is_denied = all(isinstance(error, PushError) for _, error in failures)
+            raise (PushError if is_denied else BrokerError)(describe_failures(failures))
+        ended |= stages
+        fleet.refresh()
+        rollout = find_rollout(fleet, service, rollout.id) or rollout
+    epoch = rollout.stages[-1].epoch
+    hint = f"To undo it, roll back revision {epoch} of {service}" if epoch else ""
+    raise PushError(f"rollout {rollout.id} has already completed", hint, separator=". ")
+
+
+def _choose(rollouts: list[Rollout], service: str, rollout_id: str) -> Rollout:
+    found = [it for it in rollouts if (it.id == rollout_id if rollout_id else it.is_active)]
+    if len(found) > 1:
+        names = ", ".join(it.id for it in found)
+        raise PushError(f"{service} has {len(found)} active rollouts", f"pass one of the ids {names}")
+    if not found:
+        raise PushError(
+            f"{service} has no rollout {rollout_id!r}" if rollout_id else f"{service} has no active rollout"
+        )
+    return found[0]

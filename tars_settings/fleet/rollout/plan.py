@@ -1,0 +1,80 @@
+"""What a rollout is asked to do, and the checks that need no push."""
+
+import secrets
+from collections.abc import Iterable, Mapping
+from math import ceil
+from typing import Any
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from tars_settings.errors import PushError
+from tars_settings.fleet.history.log import CANARY_MARGIN_S, Changes
+from tars_settings.fleet.history.rollouts import GRACE_S
+from tars_settings.fleet.push.publisher import TIMEOUT_S
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.protocol.merge import look_up
+from tars_settings.protocol.names import ALL, quote_name
+from tars_settings.protocol.reasons import RolloutStep, canary_marker, with_note
+
+DEFAULT_BAKE_S = 600
+
+
+class Plan(Struct, frozen=True):
+    """The arguments of `Fleet.roll_out`. Raises PushError if they do not describe a rollout."""
+
+    service: str
+    changes: Changes
+    groups: tuple[str, ...]
+    bake_s: int = DEFAULT_BAKE_S
+    force: bool = False
+    by: str = ""
+    timeout_s: float = TIMEOUT_S
+    id: str = field(default_factory=lambda: secrets.token_hex(4))
+
+    def __post_init__(self) -> None:
+        if "@" in self.service or self.service == ALL:
+            raise PushError(f"a rollout changes one whole service, so it cannot target {self.service}")
+        if not self.groups or "" in self.groups:
+            raise PushError("a rollout needs one or more canary groups", "pass canary=['canary', 'berlin']")
+        if not isinstance(self.bake_s, int) or self.bake_s < 0:
+            raise PushError(f"invalid bake time {self.bake_s!r}: expected an integer number of seconds")
+        if not self.changes.values:
+            raise PushError("there is nothing to change")
+
+    @property
+    def scopes(self) -> list[str]:
+        """The scopes of the canary stages, in order."""
+        return [f"{self.service}@{group}" for group in self.groups]
+
+    def step(self, stage: int) -> RolloutStep:
+        """Return what the push that starts a stage says about the rollout."""
+        return RolloutStep(
+            self.id, self.groups, stage, self.bake_s, ceil(min(self.timeout_s + GRACE_S, CANARY_MARGIN_S))
+        )
+
+    def canary_changes(self, stage: int) -> Changes:
+        """Return the push for a canary stage. It outlasts the remaining stages, and expires if the operator dies."""
+        reason = with_note(canary_marker(self.service), self.changes.reason)
+        return replace(self.changes, reason=reason, for_s=self.bake_s * (len(self.groups) - stage) + CANARY_MARGIN_S)
+
+
+def parse_groups(service: str, canary: Iterable[str]) -> tuple[str, ...]:
+    """Return unique group names, in order, for names or scopes. Raises PushError for a single string."""
+    if isinstance(canary, str):
+        raise PushError("canary must be a list of groups, not a string", f"use [{canary!r}]")
+    return tuple(dict.fromkeys(name.removeprefix(f"{service}@") for name in canary))
+
+
+def describe_untested(snapshot: FleetSnapshot, service: str, values: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return a warning if only the final push removes dict entries. A group's dict is merged with the service's."""
+    present = snapshot.values(service)
+    dropped = [
+        f"{key}.{quote_name(name)}"
+        for key, new in values.items()
+        if isinstance(new, dict) and isinstance(old := look_up(present, key), dict)
+        for name in old
+        if name not in new
+    ]
+    text = f"The canary stages keep {', '.join(dropped)}: only the final push removes dict entries."
+    return (text,) if dropped else ()

@@ -1,0 +1,120 @@
+"""The sequence of a rollout: for each group validate, push and bake; then validate, promote and clean up."""
+
+import math
+import time
+from collections.abc import Callable
+
+from msgspec import Struct
+from msgspec.structs import asdict, replace
+
+from tars_settings.errors import PushError
+from tars_settings.fleet.history.rollouts import Rollout
+from tars_settings.fleet.push.conflicts import check_seen
+from tars_settings.fleet.push.result import PushResult
+from tars_settings.fleet.rollout.canaries import Canaries
+from tars_settings.fleet.rollout.ending import find_rollout
+from tars_settings.fleet.rollout.operator import Operator
+from tars_settings.fleet.rollout.plan import Plan, describe_untested
+from tars_settings.fleet.snapshot.diff import diff_values
+from tars_settings.fleet.snapshot.notes import Note
+from tars_settings.protocol.journal import Delta
+from tars_settings.schema.encoding import encode_value
+
+MIN_INTERVAL_S = 0.2
+"""The shortest time between two reports on the same phase. Each one examines all workers."""
+
+
+class RolloutResult(Struct, frozen=True):
+    """The progress or the result of `Fleet.roll_out`."""
+
+    rollout: Rollout
+    push: PushResult
+    """The result of the latest stage. Once the rollout has completed, that is the push to the whole service."""
+    bake_left_s: float | None = None
+    """The rest of the current stage's bake time, or None if no stage is baking."""
+    problems: tuple[Note, ...] = ()
+    """The worker problems that aborted the rollout."""
+    error: PushError | None = None
+    """Any other cause of an abort, such as failed pre-flight validation or a change by another operator."""
+
+    @property
+    def is_ok(self) -> bool:
+        """Whether the rollout has completed, and the push to the whole service `is_ok`."""
+        return self.rollout.state == "completed" and self.push.scope == self.rollout.service and self.push.is_ok
+
+
+class Runner:
+    """Runs one rollout in the calling thread."""
+
+    def __init__(
+        self, fleet: Operator, plan: Plan, on_progress: Callable[[RolloutResult], object] = lambda _: None
+    ) -> None:
+        self._fleet = fleet
+        self._plan = plan
+        self._on_progress = on_progress
+        self._canaries = Canaries(fleet, plan)
+        self._latest: PushResult | None = None
+        self._unvalidated: tuple[str, ...] = ()
+        self._reported: tuple[object, float] = (None, -math.inf)
+        """The phase of the last report, and its time on the monotonic clock."""
+
+    def check(self, seen_epoch: int | None) -> tuple[str, ...]:
+        """Implement `Fleet.check_rollout`."""
+        fleet, plan, values = self._fleet, self._plan, self._plan.changes.values
+        if not plan.force:  # Only the first group is exposed to values that no worker has validated.
+            fleet.check(plan.service, values, ask=False)
+        self._canaries.check()
+        snapshot = fleet.snapshot(plan.service)
+        encoded = {key: encode_value(key, value) for key, value in values.items()}
+        check_seen(snapshot.pushes, plan.service, Delta(0, 0, values=encoded), seen_epoch)
+        if not diff_values(snapshot.assignments(plan.service), values):
+            raise PushError(f"{plan.service} already has these values, so there is nothing to roll out")
+        if fleet.config.writer_key:  # Users without a writer key can still preview a rollout.
+            fleet.try_signing(plan.service, **asdict(plan.changes))
+            for stage, scope in enumerate(plan.scopes):
+                fleet.try_signing(scope, **asdict(plan.canary_changes(stage)))
+        return describe_untested(snapshot, plan.service, values)
+
+    def run(self, seen_epoch: int | None) -> RolloutResult:
+        """Implement `Fleet.roll_out`."""
+        self._fleet.refresh()
+        self.check(seen_epoch)
+        problems, error = list[Note](), None
+        try:
+            with self._canaries:
+                problems = self._run_canaries()
+                if not problems:
+                    self._start_stage(len(self._plan.groups), self._plan.service)
+        except PushError as cause:
+            error = cause
+        rollout = find_rollout(self._fleet, self._plan.service, self._plan.id)
+        if rollout is None or self._latest is None:
+            raise error or PushError("the rollout is not in the history: was your writer key removed?")
+        return RolloutResult(rollout, self._latest, None, tuple(problems), error)
+
+    def _run_canaries(self) -> list[Note]:
+        """Run the canary stages until one has problems, and return those."""
+        for stage, scope in enumerate(self._plan.scopes):
+            self._start_stage(stage, scope)
+            if problems := self._canaries.watch(self._plan.bake_s, self._report):
+                return problems
+        return []
+
+    def _start_stage(self, stage: int, scope: str) -> None:
+        plan = self._plan
+        self._unvalidated = self._fleet.check(scope, plan.changes.values) if stage and not plan.force else ()
+        self._record(self._canaries.push(stage, self._record))
+
+    def _record(self, result: PushResult) -> None:
+        if result.is_stored:
+            self._latest = replace(result, unvalidated=self._unvalidated)
+            self._report(None)
+
+    def _report(self, bake_left_s: float | None) -> None:
+        assert self._latest
+        phase = self._latest.scope, self._latest.is_complete, bake_left_s is None
+        if phase == self._reported[0] and time.monotonic() < self._reported[1] + MIN_INTERVAL_S:
+            return
+        if rollout := find_rollout(self._fleet, self._plan.service, self._plan.id):
+            self._on_progress(RolloutResult(rollout, self._latest, bake_left_s))
+            self._reported = phase, time.monotonic()
