@@ -18,6 +18,7 @@ from tars_settings.cli.options import (
     service_argument,
 )
 from tars_settings.cli.output import Result, Table, format_time, is_terminal
+from tars_settings.cli.rollout_text import active_rollouts, describe_rollout, format_rollouts, without_stages
 from tars_settings.cli.style import Line, Span, styled
 from tars_settings.cli.table import PIPE_HINT, Column
 from tars_settings.fleet.fleet import focused, require_snapshot
@@ -54,13 +55,16 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
     shown = [worker | {"state": "frozen"} if worker["worker"] in frozen else worker for worker in workers]
     is_listed = len(workers) <= MAX_LISTED_WORKERS
     no_workers = "There are no workers yet." if service == ALL else f"{service} has no workers."
+    rollouts = active_rollouts(snapshot, service)
     return Result(
-        {"workers": workers, "temporary_values": temporary, "problems": problems},
+        {"workers": workers, "temporary_values": temporary, "problems": problems}
+        | {"rollouts": [describe_rollout(snapshot, rollout) for rollout in rollouts]},
         [
             _summarise(workers) if workers else no_workers,
             *([_worker_table(shown)] if is_listed else _problem_tables(shown)),
             *_list_advice([it for it in advice if is_listed or it.note.is_problem]),
-            *format_temporary_values(snapshot, temporary),
+            *format_temporary_values(snapshot, without_stages(temporary, rollouts)),
+            *format_rollouts(snapshot, rollouts),
         ],
         problems,
         exit_code=0 if is_ok else 1,
