@@ -93,7 +93,9 @@ def _change_lines(snapshot: FleetSnapshot, entry: Entry, *, is_aligned: bool) ->
     changed = {difference.key for difference in entry.differences}
     for key in (key for key in keys if key not in changed):
         if key in entry.values:
-            lines.append(Line(f"= {key}: {text(key, entry.values[key])} ", Span("(same as the permanent value)", "dim")))
+            lines.append(
+                Line(f"= {key}: {text(key, entry.values[key])} ", Span("(same as the permanent value)", "dim"))
+            )
         else:
             lines.append(Line(Span("-", "bad"), f" {key}: unset"))
     if entry.other_keys:

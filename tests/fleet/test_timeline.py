@@ -11,7 +11,7 @@ from tars_settings.fleet import timeline
 from tars_settings.fleet.preview.differences import find_differences
 from tars_settings.fleet.timeline import Entry, Timeline
 from tars_settings.mask import MASK
-from tars_settings.protocol.reasons import Rollback
+from tars_settings.protocol.reasons import Rollback, canary_marker, undo_marker
 from tars_settings.testing import InMemoryFleet
 
 
@@ -104,6 +104,31 @@ def test_rollbacks_and_cancellations_are_labelled(fleet: InMemoryFleet) -> None:
     assert rollback.rollback == Rollback(undo=epoch)
     assert (temporary.kind, temporary.for_s, changes(temporary)) == ("push", 600, [("rate", 2, 4)])
     assert (cancellation.kind, cancellation.is_cancellation, cancellation.differences) == ("rollback", True, ())
+
+
+def test_a_rollout_of_an_older_version_is_one_entry(fleet: InMemoryFleet) -> None:
+    epoch = fleet.push("app@porto", {"rate": 2}, for_s=900, reason=canary_marker("app")).epoch
+    fleet.roll_back("app@porto", epoch, reason="too slow")
+    (entry,) = entries(fleet)
+    assert (entry.kind, entry.scope, entry.epoch, changes(entry)) == ("rollout", "app", 0, [("rate", "default", 2)])
+    assert entry.rollout
+    assert (entry.rollout.state, entry.rollout.outcome) == ("aborted", "too slow")
+
+
+def test_a_rollout_does_not_hide_a_push_that_sets_other_values(fleet: InMemoryFleet) -> None:
+    epoch = fleet.push("app@porto", {"rate": 2}, for_s=900, reason=canary_marker("app")).epoch
+    fleet.push("app@porto", {"rate": 9}, reason=undo_marker(epoch))
+    assert [(entry.scope, entry.values) for entry in entries(fleet)] == [
+        ("app@porto", {"rate": 9}),
+        ("app", {"rate": 2}),
+    ]
+
+
+def test_a_rollout_masks_its_secrets(fleet: InMemoryFleet) -> None:
+    fleet.push("app", {"pin": "hunter2"})
+    fleet.push("app@porto", {"pin": "hunter3"}, for_s=900, reason=canary_marker("app"))
+    assert [entry.kind for entry in entries(fleet)] == ["rollout", "push"]
+    assert b"hunter" not in msgspec.json.encode(entries(fleet))
 
 
 def test_secrets_are_neither_shown_nor_searched_unless_revealed(fleet: InMemoryFleet) -> None:

@@ -2,6 +2,7 @@
 
 import os
 import re
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -13,7 +14,9 @@ from tars_settings import Fleet
 from tars_settings.cli.commands import history
 from tars_settings.cli.history_text import format_records
 from tars_settings.fleet.timeline import Timeline
+from tars_settings.protocol.journal import Delta
 from tests.support.command_line import OldSttSettings, Person
+from tests.support.operators import publish_deltas
 
 Join = Callable[..., Any]
 SERVICE = "stt-worker"
@@ -87,6 +90,15 @@ def test_the_latest_revision_is_the_one_that_compare_and_swap_accepts(ann: Perso
     revision = int(ann.type("history", SERVICE).split("--expect-revision: ")[1])
     assert ann.read("history", SERVICE)[0]["last_epoch"] == revision
     ann.type("push", SERVICE, "silence_s=5", "--expect-revision", revision)
+
+
+def test_the_latest_revision_counts_a_late_push(ann: Person) -> None:
+    now = int(time.time())
+    with patch.dict(os.environ, ann.environment), Fleet() as fleet:
+        publish_deltas(fleet, "app", Delta(5, now, values={"a": 1}, after=1), Delta(9, now, values={"b": 1}, after=1))
+    assert "--expect-revision: 10\nIt is higher than any listed revision" in ann.type("history", "app")
+    assert [(push["epoch"], push["last_epoch"]) for push in ann.read("history", "app")] == [(9, 10), (5, 10)]
+    ann.type("push", "app", "a=2", "--force", "--expect-revision", 10)
 
 
 @pytest.mark.in_memory
