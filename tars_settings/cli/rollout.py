@@ -58,7 +58,8 @@ def run_rollout(
     if result.error:
         if isinstance(result.error, ObjectionError):
             suggest_force(result.error)
-        yield _with_rollout(fleet, Result({"problems": []}, notes=[_describe_abort(service)]), result.rollout)
+            warn(_describe_abort(service))
+        yield _with_rollout(fleet, Result({"problems": []}), result.rollout)
         raise result.error
     if result.problems:
         data = {"problems": [{"worker": note.worker, "problem": str(note)} for note in result.problems]}

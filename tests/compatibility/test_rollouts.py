@@ -1,9 +1,12 @@
 """Old releases in a fleet whose deltas contain `rollout` and `rollback`."""
 
+import os
 from unittest.mock import patch
 
+import pytest
 from msgspec import Raw
 
+from tars_settings import Fleet
 from tars_settings.fleet.push import prepare
 from tests.compatibility.released_fleet import ReleasedFleet
 from tests.compatibility.test_mixed_fleet import each_release
@@ -26,3 +29,13 @@ def test_old_releases_apply_the_fields_whatever_they_contain(
         latest = fleet.ben.read("history", "stt-worker")[0]
         assert old_worker.settings["audio"]["gain"] == latest["values"]["audio.gain"] == gain
         assert latest["rollback"] is latest["rollout"] is None
+
+
+@pytest.mark.parametrize("old", ["839e3d8"], indirect=True)
+def test_a_rollout_by_an_old_release_is_one_object(
+    old: OldRelease, fleet: ReleasedFleet, old_worker: OldWorker
+) -> None:
+    old.type(fleet.ann, "push", "stt-worker", "language=en", "--first", "attic", "--after", "1s", "--reason", "guests")
+    with patch.dict(os.environ, fleet.ann.environment), Fleet() as operator:
+        (rollout,) = operator.snapshot().rollouts()
+    assert (rollout.state, rollout.reason, rollout.bake_s, len(rollout.pushes)) == ("completed", "guests", 1, 3)

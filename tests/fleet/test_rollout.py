@@ -1,17 +1,20 @@
 """`push --first`: a group tries new values before the others get them."""
 
 import contextlib
+import json
+import os
 import re
 import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from pydantic import field_validator
 
-from tars_settings import Live, PastPush, PushError, PushResult, join
+from tars_settings import Fleet, Live, PastPush, PushError, PushResult, join
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.rollout.canaries import Canaries, find_new_problems
 from tars_settings.fleet.rollout.plan import Plan
@@ -403,6 +406,39 @@ def test_the_values_end_by_themselves_if_the_computer_of_the_operator_dies(
     (value,) = ann.read("status")["temporary_values"]
     assert value["scope"] == "stt-worker@canary"
     assert 24 * 60 < value["seconds_left"] <= 25 * 60, "two stages and five minutes"
+
+
+def test_the_rollback_of_one_stage_aborts_a_rollout_whose_process_has_died(
+    ann: Person, canary: Live[Any], hall: Live[Any]
+) -> None:
+    with patch.dict(os.environ, ann.environment), Fleet() as fleet:
+        stages = Canaries(fleet, Plan("stt-worker", Changes({"api_key": "hunter2"}), ("canary", "berlin")))
+        stages.push(0)
+        stages.push(1)
+    (rollout,) = ann.read("status")["rollouts"]
+    assert [stage["state"] for stage in rollout["stages"]] == ["done", "running", "pending"]
+    assert "hunter2" not in json.dumps(rollout) + ann.type("status")
+    result = ann.read("rollback", "stt-worker@canary", rollout["stages"][0]["epoch"])
+    assert (result["scope"], result["applied"]) == ("stt-worker@canary", ["stt-worker@kitchen"])
+    assert (result["rollout"]["state"], result["rollout"]["outcome"]) == ("aborted", "stopped by ann")
+    assert "hunter2" not in json.dumps(result)
+    assert canary.current.api_key is hall.current.api_key is None
+    assert ann.read("status")["rollouts"] == []
+
+
+def test_sigterm_aborts_it(ann: Person, canary: Live[Any], start: Callable[..., subprocess.Popen[str]]) -> None:
+    process = start("canary", "--json")
+    wait_until(lambda: canary.current.vad_threshold == 0.9)
+    process.terminate()
+    process.communicate(timeout=30)
+    assert ann.read("history", "stt-worker@canary")[0]["rollout"]["result"] == "aborted"
+    wait_until(lambda: canary.current.vad_threshold == 0.5)
+
+
+def test_a_terminal_shows_a_line_per_stage(ann: Person, canary: Live[Any], hall: Live[Any]) -> None:
+    shown = ann.type_on_terminal("push", "stt-worker", VALUE, "--canary", "canary", "--bake", "1s", answers={})
+    assert re.search(r"canary +1/1 worker .*s left\n. all +2 workers +at ", shown), shown
+    assert re.search(r"canary +1/1 worker +no new problems in 1s\n. all +2/2 workers +promoted", shown), shown
 
 
 def test_a_program_can_report_a_problem_and_take_it_back(ann: Person, canary: Live[Any], broker: Mosquitto) -> None:

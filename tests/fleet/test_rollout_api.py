@@ -1,6 +1,8 @@
 """`Fleet.roll_out`, `Fleet.abort_rollout`, and the state that other operators see."""
 
 from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -235,3 +237,19 @@ def test_rollouts_with_only_markers_are_inferred(tars_fleet: InMemoryFleet, work
         ("aborted: aborted skipped", "app@kitchen has restarted", "more", 2),
         ("completed: done done done", "pushed to app", "more", 5),
     }
+
+
+def test_a_rollout_survives_compaction_and_a_backup(
+    tars_fleet: InMemoryFleet, workers: list[Live[App]], tmp_path: Path
+) -> None:
+    tars_fleet.roll_out("app", VALUES, canary=GROUPS, bake_s=0)
+    for scope in ("app", "app@canary"):
+        for limit in range(12):
+            tars_fleet.push(scope, {"limit": limit})
+    rollout, backup = read(tars_fleet), tars_fleet.export()
+    assert (states(rollout), len(rollout.pushes)) == ("completed: done done done", 5)
+    for lines in ((), backup):
+        with Fleet(replace(tars_fleet.config, state_dir=tmp_path / str(len(lines))), lines) as other:
+            (seen,) = other.snapshot().rollouts("app")
+        assert (seen.id, states(seen)) == (rollout.id, states(rollout))
+    assert seen == rollout
