@@ -20,6 +20,7 @@ ABSENT = Raw()
 MAX_OUTCOME_LENGTH = 200
 
 _Count = Annotated[int, Meta(ge=0, le=MAX_INTEGER)]
+_ID = re.compile(r"[A-Za-z0-9_-]{1,64}")
 _MARKER = re.compile(
     r"(?:take back push (?P<undo>[0-9]{1,20})|return to push (?P<to>[0-9]{1,20})"
     r"|first try for (?P<service>[a-z0-9_-]+))(?:: |\Z)"
@@ -38,7 +39,7 @@ class Rollback(Struct, frozen=True, omit_defaults=True):
 class RolloutStep(Struct, frozen=True, omit_defaults=True):
     """The part that a push plays in a canary rollout."""
 
-    id: Annotated[str, Meta(pattern=r"\A[A-Za-z0-9_-]{1,64}\Z")]
+    id: str
     groups: Annotated[tuple[str, ...], Meta(min_length=1)]
     """All planned canary groups, in order."""
     stage: _Count
@@ -87,7 +88,12 @@ def parse_rollback(field: Raw) -> Rollback | None:
 def parse_rollout(field: Raw, scope: str) -> RolloutStep | None:
     """Parse the `rollout` field of a delta in a scope. Return None if it is absent, malformed or for another scope."""
     step = parse_json(field, RolloutStep) if field else None
-    if step is None or step.stage > len(step.groups) or not all(map(is_name, step.groups)):
+    if (
+        step is None
+        or not _ID.fullmatch(step.id)
+        or step.stage > len(step.groups)
+        or not all(map(is_name, step.groups))
+    ):
         return None
     return step if step.scope_in(service_of(scope)) == scope else None
 
