@@ -1,19 +1,23 @@
 """`push --first`: a group tries new values before the others get them."""
 
 import contextlib
+import json
+import os
 import re
 import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from pydantic import field_validator
 
-from tars_settings import Live, PushError, PushResult, join
+from tars_settings import Fleet, Live, PastPush, PushError, PushResult, join
 from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.rollout import Rollout, find_new_problems
+from tars_settings.fleet.rollout.canaries import Canaries, find_new_problems
+from tars_settings.fleet.rollout.plan import Plan
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.reasons import is_canary
 from tars_settings.protocol.status import Status
@@ -129,7 +133,10 @@ def test_the_former_values_return_after(
     wait_until(lambda: canary.current.vad_threshold == 0.9)
     ann.type("push", "stt-worker@hall", "silence_s=2", "--for", "1h")
     output = ann.run("status", "stt-worker").output
-    assert re.search(r"stt-worker@canary +vad_threshold +0.9 +\w+, then promoted to all workers +ann", output), output
+    assert re.search(r"Rollout to stt-worker by ann.*\n +vad_threshold=0.9\n +canary +./1 worker +\w+ left", output), (
+        output
+    )
+    assert not re.search(r"stt-worker@canary +vad_threshold", output), "a stage is not listed as an override"
     assert re.search(r"stt-worker@hall +silence_s +2 +(1h|59m\w*) +ann", output)
     cause(canary, process)
     output, _ = process.communicate(timeout=30)
@@ -168,8 +175,11 @@ def test_it_accuses_nobody_if_the_values_have_ended_while_the_computer_slept(
     tars_fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("TARS_SETTINGS_GROUPS", "canary")
-    with join(OldSttSettings), Rollout(tars_fleet, "stt-worker", Changes({"vad_threshold": 0.6}), 10) as trial:
-        trial.push("canary", duration_s=1)
+    with (
+        join(OldSttSettings),
+        Canaries(tars_fleet, Plan("stt-worker", Changes({"vad_threshold": 0.6}), ("canary",), 1)) as trial,
+    ):
+        trial.push(0)
         tars_fleet.push("stt-worker@canary", {"silence_s": 2})
         change_runtime(tars_fleet, clock=SkewedClock(3600))
         tars_fleet.refresh()
@@ -278,8 +288,8 @@ def test_a_problem_that_clears_and_returns_during_the_bake_time_is_new(tars_flee
         wait_until(lambda: bool(tars_fleet.workers("stt-worker")[0].status.problems) == bool(text))
 
     report("too quiet")
-    with Rollout(tars_fleet, "stt-worker", Changes({"vad_threshold": 0.9}), 10) as rollout:
-        rollout.push("canary", 30)
+    with Canaries(tars_fleet, Plan("stt-worker", Changes({"vad_threshold": 0.9}), ("canary",), 1)) as rollout:
+        rollout.push(0)
         problems = rollout.watch(30, lambda _: report(next(texts, "too quiet")))
     assert [str(problem) for problem in problems] == ["microphone: too quiet"]
 
@@ -302,8 +312,8 @@ def test_a_worker_whose_clock_says_that_the_values_are_over_stops_it(
     monkeypatch.setenv("TARS_SETTINGS_GROUPS", "canary")
     with join(OldSttSettings):
         change_runtime(tars_fleet, clock=SkewedClock(-3600))
-        with Rollout(tars_fleet, "stt-worker", Changes({"vad_threshold": 0.6}), 10) as trial:
-            trial.push("canary", duration_s=1)
+        with Canaries(tars_fleet, Plan("stt-worker", Changes({"vad_threshold": 0.6}), ("canary",), 1)) as trial:
+            trial.push(0)
             assert ["its clock" in note.message for note in trial.watch(0.1, print)] == [True]
 
 
@@ -321,9 +331,9 @@ def test_a_trial_that_could_not_begin_takes_no_push_of_a_colleague_back(
     monkeypatch.setattr(tars_fleet, "push", push)
     with (
         pytest.raises(PushError, match="taken back"),
-        Rollout(tars_fleet, "stt-worker", Changes({"vad_threshold": 0.7}), 10) as trial,
+        Canaries(tars_fleet, Plan("stt-worker", Changes({"vad_threshold": 0.7}), ("canary",), 1)) as trial,
     ):
-        trial.push("canary", duration_s=1)
+        trial.push(0)
     assert [push.epoch for push in tars_fleet.history(scope)] == [number]
 
 
@@ -398,6 +408,39 @@ def test_the_values_end_by_themselves_if_the_computer_of_the_operator_dies(
     assert 24 * 60 < value["seconds_left"] <= 25 * 60, "two stages and five minutes"
 
 
+def test_the_rollback_of_one_stage_aborts_a_rollout_whose_process_has_died(
+    ann: Person, canary: Live[Any], hall: Live[Any]
+) -> None:
+    with patch.dict(os.environ, ann.environment), Fleet() as fleet:
+        stages = Canaries(fleet, Plan("stt-worker", Changes({"api_key": "hunter2"}), ("canary", "berlin")))
+        stages.push(0)
+        stages.push(1)
+    (rollout,) = ann.read("status")["rollouts"]
+    assert [stage["state"] for stage in rollout["stages"]] == ["done", "running", "pending"]
+    assert "hunter2" not in json.dumps(rollout) + ann.type("status")
+    result = ann.read("rollback", "stt-worker@canary", rollout["stages"][0]["epoch"])
+    assert (result["scope"], result["applied"]) == ("stt-worker@canary", ["stt-worker@kitchen"])
+    assert (result["rollout"]["state"], result["rollout"]["outcome"]) == ("aborted", "stopped by ann")
+    assert "hunter2" not in json.dumps(result)
+    assert canary.current.api_key is hall.current.api_key is None
+    assert ann.read("status")["rollouts"] == []
+
+
+def test_sigterm_aborts_it(ann: Person, canary: Live[Any], start: Callable[..., subprocess.Popen[str]]) -> None:
+    process = start("canary", "--json")
+    wait_until(lambda: canary.current.vad_threshold == 0.9)
+    process.terminate()
+    process.communicate(timeout=30)
+    assert ann.read("history", "stt-worker@canary")[0]["rollout"]["result"] == "aborted"
+    wait_until(lambda: canary.current.vad_threshold == 0.5)
+
+
+def test_a_terminal_shows_a_line_per_stage(ann: Person, canary: Live[Any], hall: Live[Any]) -> None:
+    shown = ann.type_on_terminal("push", "stt-worker", VALUE, "--canary", "canary", "--bake", "1s", answers={})
+    assert re.search(r"canary +1/1 worker .*s left\n. all +2 workers +at ", shown), shown
+    assert re.search(r"canary +1/1 worker +no new problems in 1s\n. all +2/2 workers +promoted", shown), shown
+
+
 def test_a_program_can_report_a_problem_and_take_it_back(ann: Person, canary: Live[Any], broker: Mosquitto) -> None:
     canary.set_problem("microphone", "not connected")
     wait_until(lambda: read_status(ann.fleet, broker, "stt-worker", "kitchen").problems)
@@ -414,6 +457,6 @@ def test_force_skips_the_preflight_check_between_stages(ann: Person, canary: Liv
 
 
 def test_a_canary_marker_counts_only_on_a_group_of_its_service() -> None:
-    assert is_canary("first try for app", "app@test")
-    assert not is_canary("first try for other", "app@test")
-    assert not is_canary("first try for app", "app")
+    assert is_canary(PastPush("app@test", 1, "ann", 0, reason="first try for app"))
+    assert not is_canary(PastPush("app@test", 1, "ann", 0, reason="first try for other"))
+    assert not is_canary(PastPush("app", 1, "ann", 0, reason="first try for app"))

@@ -69,7 +69,7 @@ dry_run_option = option("--dry-run", is_flag=True, help="Show the diff and the a
     "expect_epoch",
     metavar="REVISION",
     type=int,
-    help="Push only if this is still the latest revision.",
+    help="Push only if this is still the latest revision, as shown by `history`.",
 )
 @timeout_option
 @force_option
@@ -118,14 +118,12 @@ def push(
         if dry_run:
             check_expected(fleet.snapshot(service).pushes, service, expect_epoch)
             if is_rollout:
-                from tars_settings.fleet.rollout import Rollout  # Rarely needed, so imported lazily.
-
-                Rollout(fleet, service, new, timeout_s).check(*groups)
+                fleet.check_rollout(service, values, canary=groups, bake_s=after_s, reason=reason, force=force)
             yield _preview(fleet, service, new)
         elif is_rollout:
             from tars_settings.cli.rollout import run_rollout  # Rarely needed, so imported lazily.
 
-            yield from run_rollout(fleet, service, new, groups, after_s, findings, timeout_s, force=force)
+            yield from run_rollout(fleet, service, new, findings, timeout_s, canary=groups, bake_s=after_s, force=force)
         else:
             yield from push_and_wait(fleet, service, new, findings, expect_epoch=expect_epoch, timeout_s=timeout_s)
 
@@ -219,6 +217,12 @@ def rollback(service: str, epoch: int | None, to: int | None, dry_run: bool, yes
     with focused(tars_settings.Fleet(), service) as fleet:
         snapshot = fleet.snapshot(service)
         undo, last = snapshot.plan_rollback(service, epoch, to), snapshot.history(service)[0]
+        if undo.for_s:
+            from tars_settings.cli.rollout import abort_rollout, find_rollout_to_abort  # Rarely needed.
+
+            if rollout := find_rollout_to_abort(snapshot, service, undo):
+                yield from abort_rollout(fleet, service, rollout, yes=yes)
+                return
         is_repeated = epoch is None and to is None and last.is_rollback
         if dry_run:
             preflight(fleet, service, undo, force=True)
