@@ -5,7 +5,7 @@ from copy import copy
 from typing import Any, Self
 
 from tars_settings.config import FleetConfig
-from tars_settings.fleet.push.result import PushResult
+from tars_settings.fleet.push.result import PushResult, WorkerKey
 from tars_settings.fleet.session import Session
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.reasons import RolloutStep
@@ -35,7 +35,7 @@ class Operator:
         """Block until the fleet has changed."""
 
     @abstractmethod
-    def check(self, *arguments: Any, **options: Any) -> tuple[str, ...]:
+    def check(self, *arguments: Any, **options: Any) -> tuple[WorkerKey, ...]:
         """Validate a push without publishing it."""
 
     @abstractmethod

@@ -10,7 +10,7 @@ from msgspec.structs import asdict, replace
 from tars_settings.errors import PushError
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.push.conflicts import check_seen
-from tars_settings.fleet.push.result import PushResult
+from tars_settings.fleet.push.result import PushResult, WorkerKey
 from tars_settings.fleet.rollout.canaries import Canaries
 from tars_settings.fleet.rollout.ending import find_rollout
 from tars_settings.fleet.rollout.operator import Operator
@@ -54,7 +54,7 @@ class Runner:
         self._on_progress = on_progress
         self._canaries = Canaries(fleet, plan)
         self._latest: PushResult | None = None
-        self._unvalidated: tuple[str, ...] = ()
+        self._unvalidated: tuple[WorkerKey, ...] = ()
         self._reported: tuple[object, float] = (None, -math.inf)
         """The phase of the last report, and its time on the monotonic clock."""
 
