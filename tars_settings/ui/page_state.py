@@ -1,9 +1,9 @@
 """The state that the web UI renders for one scope. Long lists of workers are truncated and counted."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Any
 
-from msgspec.structs import asdict, replace
+from msgspec import Struct
 
 from tars_settings.errors import ConfigurationError, ObjectionError, PushError
 from tars_settings.fleet.credentials import without_credentials
@@ -19,6 +19,11 @@ from tars_settings.schema.parsing import write_text
 from tars_settings.text import to_text
 from tars_settings.ui.answers import (
     MAX_PUSHES,
+    NoteGroup,
+    PushAnswer,
+    ServiceAnswer,
+    SettingAnswer,
+    WorkersAnswer,
     describe_result,
     describe_workers,
     group_notes,
@@ -33,6 +38,58 @@ MAX_WORKERS = 100
 MAX_PROBLEMS = 100
 
 
+class Temporary(Struct, frozen=True):
+    """A temporary override, or a temporary reset, of one key."""
+
+    scope: str
+    key: str
+    text: str | None
+    """The masked value as a string."""
+    epoch: int
+    writer: str
+    by: str
+    at: int
+    for_s: int
+    for_all_at: int
+    """The Unix time at which a canary is promoted, or 0 for any other value."""
+
+
+class Targets(Struct, frozen=True):
+    """The scopes within a service that a push can go to."""
+
+    groups: list[str]
+    instances: list[str]
+    """The first few workers, those with values of their own, and the selected one."""
+    changed: list[str]
+    """The groups and workers that have values of their own."""
+
+
+class PageState(Struct, frozen=True):
+    """Everything that the browser renders. `tests/ui/typecheck.py` checks the JavaScript against this type."""
+
+    fleet: str
+    broker: str
+    by: str
+    """The logged-in user."""
+    can_reveal: bool
+    scope: str
+    epoch: int
+    services: list[ServiceAnswer]
+    targets: Targets
+    workers: WorkersAnswer
+    worker_problems: list[NoteGroup]
+    lost_workers: list[str]
+    setting_notes: list[NoteGroup]
+    settings: list[SettingAnswer]
+    compared: list[SettingAnswer]
+    history: list[dict[str, Any]]
+    older_pushes: int
+    push: PushAnswer | None
+    temporary: list[Temporary]
+    problems: list[str]
+    disconnected_at: float
+
+
 def describe_page(
     fleet: Fleet,
     scope: str,
@@ -42,8 +99,10 @@ def describe_page(
     other: str = "",
     before: int = 0,
     pushes: int = MAX_PUSHES,
-    **more: object,
-) -> dict[str, Any]:
+    *,
+    by: str = "",
+    can_reveal: bool = False,
+) -> PageState:
     """Return the web UI's state for a scope, by default the first service.
 
     *search* filters the workers and *words* the history, which lists up to *pushes* entries older than the Unix time
@@ -65,28 +124,28 @@ def describe_page(
     history, older = list_pushes(snapshot, scope, words, before, pushes)
     overrides = snapshot.overrides(scope)
     resets = [value for value in snapshot.assignments(scope) if value.is_unset]
-    return more | {
-        "fleet": fleet.config.fleet_key.fleet_id if fleet.config.fleet_key else "",
-        "broker": without_credentials(fleet.config.broker or ""),
-        "scope": scope,
-        "epoch": snapshot.last_epoch(scope),
-        "services": list_services(snapshot, all_workers),
-        **_list_narrower_scopes(snapshot, scope),
-        "workers": search_workers(workers, search, MAX_WORKERS),
-        "worker_problems": group_notes(n for n in notes if n.is_problem and n.worker not in lost)[:MAX_PROBLEMS],
-        "lost_workers": sorted(lost),
-        "setting_notes": group_notes(
-            [*own_notes, *_query_kept_values(fleet, own_notes), *map(override_note, overrides)]
-        ),
-        "settings": list_settings(snapshot, scope, in_use),
-        "compared": list_settings(snapshot, other, in_use_there) if other else [],
-        "history": history,
-        "older_pushes": older,
-        "push": describe_result(result) if result else None,
-        "temporary": [_describe_temporary(snapshot, value) for value in (*overrides, *resets) if value.for_s],
-        "problems": fleet.problems,
-        "disconnected_at": fleet.disconnected_at,
-    }
+    return PageState(
+        by=by,
+        can_reveal=can_reveal,
+        fleet=fleet.config.fleet_key.fleet_id if fleet.config.fleet_key else "",
+        broker=without_credentials(fleet.config.broker or ""),
+        scope=scope,
+        epoch=snapshot.last_epoch(scope),
+        services=list_services(snapshot, all_workers),
+        targets=_list_targets(snapshot, scope),
+        workers=search_workers(workers, search, MAX_WORKERS),
+        worker_problems=group_notes(n for n in notes if n.is_problem and n.worker not in lost)[:MAX_PROBLEMS],
+        lost_workers=sorted(lost),
+        setting_notes=group_notes([*own_notes, *_query_kept_values(fleet, own_notes), *map(override_note, overrides)]),
+        settings=list_settings(snapshot, scope, in_use),
+        compared=list_settings(snapshot, other, in_use_there) if other else [],
+        history=history,
+        older_pushes=older,
+        push=describe_result(result) if result else None,
+        temporary=[_describe_temporary(snapshot, value) for value in (*overrides, *resets) if value.for_s],
+        problems=list(fleet.problems),
+        disconnected_at=fleet.disconnected_at,
+    )
 
 
 def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str, str | bool | None]:
@@ -102,13 +161,13 @@ def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str
     return {"error": "", "meaning": write_text(snapshot.schema(scope), key, values[key])}
 
 
-def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment) -> dict[str, Any]:
+def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment) -> Temporary:
     """Describe a temporary override and, for a canary, the time at which it is promoted."""
     scope, key = assignment.scope, assignment.key
     shown = mask_value(snapshot.mask(scope, {key: assignment.value})[key], assignment.is_secret)
     text = write_text(snapshot.schema(service_of(scope)), key, shown)
-    fields = {name: value for name, value in asdict(replace(assignment, value=None)).items() if name != "order"}
-    return fields | {"text": text, "for_all_at": for_all_at(assignment)}
+    origin = assignment.epoch, assignment.writer, assignment.by, assignment.at
+    return Temporary(scope, key, text, *origin, assignment.for_s, for_all_at(assignment))
 
 
 def _query_kept_values(fleet: Fleet, notes: Iterable[Note]) -> list[Note]:
@@ -122,15 +181,14 @@ def _query_kept_values(fleet: Fleet, notes: Iterable[Note]) -> list[Note]:
     return [Note(name, "stronger", key, text) for name, key, text in in_use if (name, key) in refused]
 
 
-def _list_narrower_scopes(snapshot: FleetSnapshot, scope: str) -> dict[str, Sequence[str]]:
-    """Return a service's groups and some of its instances: the first few, those with values, and the selected one."""
+def _list_targets(snapshot: FleetSnapshot, scope: str) -> Targets:
     service = service_of(scope)
     workers = snapshot.workers(service)
     groups = {group for worker in workers for group in worker.group_scopes}
     with_values = {other for other in snapshot.scopes(service) if "@" in other}
     instances = {scope, *with_values, *(worker.scopes[-1] for worker in workers[:MAX_WORKERS])}
-    return {
-        "groups": sorted(groups),
-        "instances": sorted(instances - groups - {service}),
-        "changed": sorted(filter(snapshot.has_values, with_values)),
-    }
+    return Targets(
+        groups=sorted(groups),
+        instances=sorted(instances - groups - {service}),
+        changed=sorted(filter(snapshot.has_values, with_values)),
+    )

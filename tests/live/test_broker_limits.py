@@ -143,7 +143,7 @@ def test_an_operator_finds_values_although_the_broker_hides_stored_messages_from
     with limit(fleet.broker.port, hides_retained=True) as port, fleet.operator("third", port) as operator:
         assert operator.services() == [], "nothing names them"
         state = describe_page(operator, "stt-worker", other="stt-worker@berlin")
-        assert [(setting.info.key, setting.value) for setting in state["compared"]] == [("text", MASK)]
+        assert [(setting.info.key, setting.value) for setting in state.compared] == [("text", MASK)]
         assert operator.values("stt-worker", "berlin") == {"text": "new"}
 
 

@@ -218,9 +218,9 @@ def test_a_state_shows_one_moment_whenever_a_colleague_pushes(
 
     monkeypatch.setattr(page_state, "describe_workers", push_and_describe)
     state = page_state.describe_page(tars_fleet, "app")
-    assert [state[name] for name in ("epoch", "services", "settings", "history", "changed")] == [0, [], [], [], []]
+    assert [state.epoch, state.services, state.settings, state.history, state.targets.changed] == [0, [], [], [], []]
     state = page_state.describe_page(tars_fleet, "app")
-    assert [(setting.info.key, state["epoch"]) for setting in state["settings"]] == [("volume", 1)]
+    assert [(setting.info.key, state.epoch) for setting in state.settings] == [("volume", 1)]
 
 
 def test_a_frozen_worker_is_not_listed_as_a_lost_connection(tars_fleet: InMemoryFleet) -> None:
@@ -230,8 +230,8 @@ def test_a_frozen_worker_is_not_listed_as_a_lost_connection(tars_fleet: InMemory
     with patch.dict(os.environ, tars_fleet.environment("attic") | {"TARS_SETTINGS_FOLLOW": "no"}), join(LampSettings):
         wait_until(tars_fleet.workers)
     state = page_state.describe_page(tars_fleet, "lamp")
-    assert state["lost_workers"] == []
-    assert [list(note.workers) for note in state["worker_problems"]] == [["lamp@attic"]]
+    assert state.lost_workers == []
+    assert [list(note.workers) for note in state.worker_problems] == [["lamp@attic"]]
 
 
 def test_a_reset_leads_to_the_value_for_all_services_also_if_that_is_off(tars_fleet: InMemoryFleet) -> None:

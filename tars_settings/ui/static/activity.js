@@ -16,7 +16,10 @@ const LONG_TEXT = 12;
 const UNANSWERED = "The server may not have received this change. If it does not appear in the history shortly, try again.";
 const FOUND = "The server's response was lost, but the history shows that the change was pushed.";
 
-/** Render the pending edits and the form that pushes them. */
+/**
+ * Render the pending edits and the form that pushes them.
+ * @param {PageState} state
+ */
 export function pushForm(state) {
   const { edits, intent, push: last } = here();
   const edited = state.settings.filter(({ info }) => edits[info.key] && !isPushed(info.key));
@@ -107,7 +110,7 @@ function shortenEqualWords(from, to) {
 }
 
 /** Return a setting's description, or only its key if it belongs to another service. */
-const infoOf = (key) => model.state.settings.find(({ info }) => info.key === key)?.info ?? { key };
+const infoOf = (key) => model.state.settings.find(({ info }) => info.key === key)?.info ?? { key, type: "" };
 
 /** Render the diff of one value. `from` may be unknown. Long strings show only the lines or words that differ. */
 function difference(info, from, to) {
@@ -128,7 +131,7 @@ function difference(info, from, to) {
 }
 
 /** Render a push's changes. A TTL of 1 s cancels a temporary override: see `CANCEL_TTL_S` in protocol/temporary.py. */
-function changes({ values = {}, former = {}, unset = [], for_s: forS }) {
+function changes({ values = {}, former = {}, unset = [], for_s: forS = 0 }) {
   return h("ul", {},
     Object.entries(values).map(([key, text]) => (forS === 1
       ? h("li", { key }, h("strong", {}, key), ": override cancelled")
@@ -136,7 +139,10 @@ function changes({ values = {}, former = {}, unset = [], for_s: forS }) {
     unset.map((key) => difference(infoOf(key), former[key], RESET)));
 }
 
-/** Return a short summary of a push's result. */
+/**
+ * Return a short summary of a push's result.
+ * @param {import("./model.js").Push} push
+ */
 export function resultTitle({ scope, epoch, error, isUnanswered, is_stored: isStored, summary }) {
   const title = () => {
     if (isUnanswered && !isStored) return "No response";
@@ -156,7 +162,10 @@ export function otherEdits(scope) {
       h("a", { href: `#${other}` }, other), `: ${count(Object.keys(edits).length, "change")}`))));
 }
 
-/** Render the result of this tab's last push: the changes, and the workers that did not apply them. */
+/**
+ * Render the result of this tab's last push: the changes, and the workers that did not apply them.
+ * @param {import("./model.js").Push} push
+ */
 export function pushResult(push) {
   const { scope, epoch, error, isUnanswered, is_stored: isStored, isRunning, applied = [], waiting = [], answers: notes = [], warnings = [] } = push;
   const entry = model.state.history.find((other) => other.scope === scope && other.epoch === epoch);
@@ -188,7 +197,10 @@ export function undoForm({ scope, epoch, values, plan }) {
       quietButton("Cancel", () => focusAfter("main", closePanels))));
 }
 
-/** Render the temporary overrides of groups and workers, including canaries. */
+/**
+ * Render the temporary overrides of groups and workers, including canaries.
+ * @param {PageState} state
+ */
 export function temporaryOverrides({ scope: shown, temporary }) {
   return temporary.map((value) => {
     const { scope, key, text, epoch, at, for_s: forS, for_all_at: forAllAt } = value;
@@ -203,7 +215,10 @@ export function temporaryOverrides({ scope: shown, temporary }) {
   });
 }
 
-/** Render the change history. A push can be rolled back while at least one of its values is in effect. */
+/**
+ * Render the change history. A push can be rolled back while at least one of its values is in effect.
+ * @param {PageState} state
+ */
 export function historyList({ scope, history, older_pushes: older }) {
   const { shown, more } = shorten("revisions", history.map((push) => pastPush(push, scope)), SHORT_HISTORY);
   return h("section", { key: "history", class: "history" },

@@ -9,7 +9,10 @@ const MAX_LINES = 10;
 /** Stops phones from autocorrecting names and tokens. */
 const PLAIN = { autocapitalize: "off", autocorrect: "off", spellcheck: "false" };
 
-/** Render a setting's control. `text` is the value as a string, or null. `edit` is called with each new input. */
+/**
+ * Render a setting's control. `text` is the value as a string, or null. `edit` is called with each new input.
+ * @param {SettingInfo} info
+ */
 export function control(info, text, edit, props) {
   const { type, nullable, differs, secret } = info;
   if (secret || /text|list|object|any|unknown| or /.test(type)) return textArea(info, text, edit, props);
@@ -27,6 +30,7 @@ export function control(info, text, edit, props) {
   return h("input", { ...field, type: type === "date" && /^([\d-]{10})?$/.test(field.value) ? "date" : "text" });
 }
 
+/** @param {SettingInfo} info */
 function choice(info, choices, text, edit, props) {
   const texts = [...new Set([...(info.nullable ? [null] : []), ...choices, text])];
   const oninput = ({ target }) => edit(texts[target.selectedIndex]);
@@ -34,6 +38,7 @@ function choice(info, choices, text, edit, props) {
     h("option", { value: option ?? "", selected: option === text }, toLabel(info, option))));
 }
 
+/** @param {SettingInfo} info */
 function number({ type, unit, minimum: min, maximum: max, differs }, field) {
   const step = type === "integer" ? 1 : 10 ** (Math.floor(Math.log10(max - min)) - 2);
   const hasSlider = !differs && (max - min) / step <= MAX_SLIDER_STEPS[type];
@@ -47,6 +52,7 @@ function number({ type, unit, minimum: min, maximum: max, differs }, field) {
     unit && h("span", { class: "unit" }, unit));
 }
 
+/** @param {SettingInfo} info */
 function textArea({ type, secret }, text, edit, props) {
   const value = text ?? "";
   // Ignore Enter in a single-line string, where it is probably accidental. Shift+Enter adds a line.

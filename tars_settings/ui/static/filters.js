@@ -38,7 +38,10 @@ function choose({ target: { value } }) {
   search("other", value in SHOW ? "" : value);
 }
 
-/** Return the same setting in the compared scope if its value differs, or else null. */
+/**
+ * Return the same setting in the compared scope if its value differs, or else null.
+ * @param {SettingAnswer} setting
+ */
 export function differentSetting({ info, text }) {
   const { other: scope } = here().selection;
   const { compared } = model.state;
@@ -46,7 +49,10 @@ export function differentSetting({ info, text }) {
   return other && other.text !== text ? { ...other, scope } : null;
 }
 
-/** Render links to the matching settings of other services. */
+/**
+ * Render links to the matching settings of other services.
+ * @param {PageState} state
+ */
 export function otherMatches({ scope }) {
   if (!here().filter.query || scope === "_all") return null;
   const links = everything.filter(isMatch).flatMap(({ info, services }) =>
@@ -56,8 +62,11 @@ export function otherMatches({ scope }) {
     "In other services:", h("ul", {}, links.slice(0, LONG_LIST)));
 }
 
-/** Render the search and filter controls. */
-export function filterFields({ scope, settings, instances }) {
+/**
+ * Render the search and filter controls.
+ * @param {PageState} state
+ */
+export function filterFields({ scope, settings, targets: { instances } }) {
   const { filter, selection: { other: compared } } = here();
   const others = [scope.split("@")[0], ...instances].filter((other) => other !== scope);
   const advanced = settings.filter(({ info }) => info.advanced).length;
@@ -78,7 +87,10 @@ export function filterFields({ scope, settings, instances }) {
       `Advanced (${advanced})`));
 }
 
-/** Return the settings that pass the search and filters. */
+/**
+ * Return the settings that pass the search and filters.
+ * @param {PageState} state
+ */
 export function selectSettings({ scope, settings }, hasProblem) {
   const { edits, filter: { query, show, advanced, linked }, selection: { other } } = here();
   const isLinked = ({ info }) => `${info.key}.`.startsWith(`${linked}.`);
@@ -90,7 +102,10 @@ export function selectSettings({ scope, settings }, hasProblem) {
   return settings.filter((setting) => isMatch(setting) && (other ? differentSetting(setting) : isWanted(setting)));
 }
 
-/** Return whether a setting contains every search term. */
+/**
+ * Return whether a setting contains every search term.
+ * @param {SettingAnswer} setting
+ */
 function isMatch({ info }) {
   const text = `${info.key} ${info.description ?? ""} ${info.help ?? ""}`.toLowerCase();
   return here().filter.query.toLowerCase().split(/\s+/).every((word) => text.includes(word));
@@ -106,7 +121,7 @@ export function toSections(all, shown = all) {
   const nameOf = ({ info }) => info.key.split(/[._]/)[0];
   const sizes = Map.groupBy(all, nameOf); // Count hidden settings too, so that filtering keeps the sections stable.
   const sections = Map.groupBy(shown, (setting) => (sizes.get(nameOf(setting)).length < MIN_SECTION ? "" : nameOf(setting)));
-  return [...sections].sort(([name], [other]) => Boolean(name) - Boolean(other));
+  return [...sections].sort(([name], [other]) => Number(name !== "") - Number(other !== ""));
 }
 
 /** Render links to the sections of a long list. */

@@ -23,7 +23,7 @@ export const linkTo = (scope, key, text = key) =>
   h("a", { href: `#${scope}${key ? `/${key}` : ""}`, translate: "no" }, text);
 
 /** Render links to workers, or to one setting on each. A long list is truncated. */
-export function linkWorkers(names, scope, { key, total = names.length } = {}) {
+export function linkWorkers(names, scope, { key = "", total = names.length } = {}) {
   const some = total > MAX_NAMES ? names.slice(0, MAX_NAMES - 1) : names;
   const links = some.map((name) => linkTo(name.split("~")[0], key, shortName(name, scope)));
   return [links.map((link, i) => [i > 0 && ", ", link]), total > some.length && `, and ${digits(total - some.length)} more`];

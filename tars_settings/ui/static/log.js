@@ -18,7 +18,7 @@ export function followLog() {
 /** Return the Unix time at which a date such as 2026-01-31 ends in the local time zone, or 0 without a date. */
 function endOf(date) {
   const [year, month, dayOfMonth] = date.split("-").map(Number);
-  return date ? new Date(year, month - 1, dayOfMonth + 1) / 1000 : 0;
+  return date ? new Date(year, month - 1, dayOfMonth + 1).getTime() / 1000 : 0;
 }
 
 function change(name, text) {
@@ -28,7 +28,10 @@ function change(name, text) {
   search(name, name === "words" ? text : endOf(text));
 }
 
-/** Render the change history of all services. */
+/**
+ * Render the change history of all services.
+ * @param {PageState} state
+ */
 export function changeLog({ history: pushes, services, older_pushes: older }) {
   const [, words = "", date = ""] = place();
   const names = new Set([...services.map(({ name }) => name), ...pushes.map(({ by, writer }) => by || writer)]);

@@ -5,8 +5,16 @@ import { LOG, place, scopeOfPlace } from "./links.js";
 import { at, everywhere } from "./places.js";
 import { Disconnected, LoggedOut, receive, request, Unanswered } from "./server.js";
 
+/**
+ * A push of this tab: the request, and as much of the server's response as has arrived.
+ * @typedef {Partial<PushAnswer> & {
+ *   seenEpoch: number, edits: object, sent: object, isRunning: boolean, isUnanswered?: boolean, error?: string,
+ *   can_force?: boolean,
+ * }} Push
+ */
+
 export const model = {
-  /** The latest state from the server. See `describe_page` in page_state.py. */
+  /** @type {PageState} The latest state from the server, or null before the first one. */
   state: null,
   /** The current connection or request error, or an empty string. */
   problem: "",
@@ -62,7 +70,10 @@ export async function follow() {
   }
 }
 
-/** Apply a state from the server, and drop the edits and errors that it makes obsolete. */
+/**
+ * Apply a state from the server, and drop the edits and errors that it makes obsolete.
+ * @param {PageState & {error?: string}} state
+ */
 function take(state) {
   const { state: former } = model;
   setProblem(state.error ?? "");
@@ -80,7 +91,10 @@ function take(state) {
   model.update();
 }
 
-/** Search the history for a push whose response was lost, since it may have succeeded. */
+/**
+ * Search the history for a push whose response was lost, since it may have succeeded.
+ * @param {PageState} state
+ */
 function findUnansweredPush(state, push) {
   const keys = Object.keys(push.sent);
   const found = state.history.find(({ scope, epoch, by, values, unset }) => scope === push.scope && epoch > push.seenEpoch
@@ -106,7 +120,10 @@ export async function search(name, value) {
 const versionOf = ({ info, text, assignment }) =>
   JSON.stringify([info.key, info.secret ? [assignment?.scope, assignment?.epoch] : text]);
 
-/** Return whether another operator has changed a setting since the user started editing it. */
+/**
+ * Return whether another operator has changed a setting since the user started editing it.
+ * @param {SettingAnswer} setting
+ */
 export function isConflict(setting) {
   const { edits, push } = here();
   const edit = edits[setting.info.key];
@@ -119,7 +136,10 @@ export function isPushed(key) {
   return Boolean(edits[key]) && push?.edits[key] === edits[key];
 }
 
-/** Record an edit. `text` is the new input, or null to set the value to null. */
+/**
+ * Record an edit. `text` is the new input, or null to set the value to null.
+ * @param {SettingAnswer} setting
+ */
 export function edit(setting, text) {
   const { edits } = here();
   const { key } = setting.info;
@@ -152,7 +172,10 @@ export async function ask(path, body) {
   }
 }
 
-/** Record an edit that unsets the value in this scope, so that the inherited value applies. */
+/**
+ * Record an edit that unsets the value in this scope, so that the inherited value applies.
+ * @param {SettingAnswer} setting
+ */
 export function reset(setting) {
   const text = setting.info.differs ? undefined : setting.inherited;
   here().edits[setting.info.key] = { text, isReset: true, version: versionOf(setting) };
@@ -165,7 +188,10 @@ export function discard({ info }) {
   model.update();
 }
 
-/** Resolve a conflict in favour of the user's edit. */
+/**
+ * Resolve a conflict in favour of the user's edit.
+ * @param {SettingAnswer} setting
+ */
 export function keepEdit(setting) {
   here().edits[setting.info.key].version = versionOf(setting);
   model.update();
@@ -201,6 +227,7 @@ async function send(path, body, edits) {
   const known = history.filter(({ scope }) => scope === body.scope).map(({ epoch }) => epoch);
   const seenEpoch = body.seen_epoch ?? Math.max(0, ...known);
   const own = here();
+  /** @type {Push} */
   const push = (own.push = { scope: body.scope, seenEpoch, edits, sent: edits, isRunning: true });
   model.update();
   try {
@@ -255,7 +282,10 @@ export const revealed = (setting) => model.secrets[versionOf(setting)];
 export const currentText = (setting) =>
   revealed(setting) ?? (setting.info.differs && !setting.assignment ? undefined : setting.text);
 
-/** Toggle between revealing and masking a secret. */
+/**
+ * Toggle between revealing and masking a secret.
+ * @param {SettingAnswer} setting
+ */
 export async function reveal(setting) {
   const version = versionOf(setting);
   if (revealed(setting) !== undefined) delete model.secrets[version];

@@ -14,6 +14,7 @@ import { health, workerList } from "./workers.js";
 
 const VIEWS = ["settings", "workers", "history"];
 
+/** @param {typeof model} model */
 function page({ state, problem, isLoggedOut }) {
   const shown = place()[0] === LOG ? LOG : state?.scope;
   const { push, plan, discarded, view } = state ? here() : {};
@@ -53,12 +54,20 @@ function page({ state, problem, isLoggedOut }) {
   ];
 }
 
-/** Return the broker's host name, or an empty string for an in-memory fleet. */
+/**
+ * Return the broker's host name, or an empty string for an in-memory fleet.
+ * @param {PageState} state
+ */
 function hostOf({ broker }) {
   const { protocol, host, pathname } = new URL(broker);
   return protocol === "memory:" ? "" : host || pathname;
 }
 
+/**
+ * @param {ServiceAnswer} service
+ * @param {string} scope
+ * @param {PageState} state
+ */
 function serviceLink({ name, online, problems }, scope, { disconnected_at: isCutOff }) {
   if (isCutOff) return scopeLink(name, scope, [name]); // Worker health is unknown while disconnected.
   const warning = problems > 0 && `, ${count(problems, "worker")} with problems`;
@@ -75,7 +84,8 @@ function scopeLink(name, scope, content, details) {
   }, content, h("span", { class: "spoken" }, details, isEdited && ", with pending changes"));
 }
 
-function title({ scope, groups, instances, changed }) {
+/** @param {PageState} state */
+function title({ scope, targets: { groups, instances, changed } }) {
   const [service] = scope.split("@");
   const choose = ({ target }) => (location.hash = target.value);
   const option = (other) => h("option", { key: other, value: other },
@@ -129,9 +139,9 @@ addEventListener("beforeunload", (event) => {
 });
 addEventListener("keydown", (event) => {
   if (event.key === "Escape") closePanels();
-  if (event.key === "/" && !event.target.matches("input, select, textarea")) {
+  if (event.key === "/" && !document.activeElement.matches("input, select, textarea")) {
     event.preventDefault();
-    document.querySelector(".tools [type=search]")?.focus();
+    /** @type {HTMLElement} */ (document.querySelector(".tools [type=search]"))?.focus();
   }
   if (event.key !== "s" || !(event.ctrlKey || event.metaKey)) return;
   event.preventDefault();

@@ -35,7 +35,7 @@ const lostServer = () => storage("localStorage")[TOKEN]
  *
  * The path is relative, because the UI can be mounted under any prefix.
  */
-export async function request(path, { body, signal, type = "application/json" } = {}) {
+export async function request(path, { body = undefined, signal = undefined, type = "application/json" } = {}) {
   const token = storage("localStorage")[TOKEN];
   const response = await fetch(path, {
     method: body ? "POST" : "GET",
@@ -73,7 +73,7 @@ async function readError(response) {
 }
 
 /** Yield the objects of a JSON Lines response as they arrive. Throws if nothing arrives for `silenceMs`. */
-export async function* receive(path, { silenceMs, ...options }) {
+export async function* receive(path, { silenceMs = 0, ...options }) {
   const response = await request(path, { ...options, type: "application/x-ndjson" });
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";

@@ -9,7 +9,10 @@ import { differentSetting, filterFields, otherMatches, selectSettings, toSection
 import { linkTo, noteOnWorkers } from "./links.js";
 import { author, listNames, overlap, shortName, toLabel } from "./text.js";
 
-/** Render the filter controls and the matching settings. */
+/**
+ * Render the filter controls and the matching settings.
+ * @param {PageState} state
+ */
 export function settingList(state) {
   const hasProblem = (setting) => notesOn(setting, state, true).length > 0;
   const settings = selectSettings(state, hasProblem);
@@ -24,6 +27,10 @@ export function settingList(state) {
   ];
 }
 
+/**
+ * @param {SettingAnswer} setting
+ * @param {PageState} state
+ */
 function settingRow(setting, state) {
   const { info, assignment, services } = setting;
   const edited = here().edits[info.key];
@@ -79,6 +86,7 @@ function settingRow(setting, state) {
         !edited && isSetHere && resetButton(setting, stay(reset)))));
 }
 
+/** @param {SettingAnswer} setting */
 function secret(setting, text, onEdit, props) {
   const isShown = revealed(setting) !== undefined;
   const action = isShown ? "Hide" : "Show";
@@ -88,7 +96,10 @@ function secret(setting, text, onEdit, props) {
       && button(action, () => reveal(setting), `${action} ${setting.info.key}`));
 }
 
-/** Render the reset button. Its accessible name starts with its visible text, for voice control. */
+/**
+ * Render the reset button. Its accessible name starts with its visible text, for voice control.
+ * @param {SettingAnswer} setting
+ */
 function resetButton({ info, inherited }, onclick) {
   const label = toLabel(info, inherited);
   return info.secret || info.differs || !/^.{1,20}$/.test(label)
@@ -101,7 +112,10 @@ const origin = ({ source, assignment }, scope) => (source ? `From its ${source}`
 
 const isLocalEverywhere = ({ set_locally: count, workers }) => count > 0 && count >= workers;
 
-/** Say how many workers use a value of their own instead of the default. `notesOn` covers pushed values. */
+/**
+ * Say how many workers use a value of their own instead of the default. `notesOn` covers pushed values.
+ * @param {SettingAnswer} setting
+ */
 function localValues(setting) {
   const { assignment, source, required, workers, set_locally: count, local_sources: sources } = setting;
   if (assignment || source || !count) return null;
@@ -111,13 +125,17 @@ function localValues(setting) {
   return `Set on ${share}${kinds}${isAll && !required ? ". No worker uses the default" : ""}`;
 }
 
+/** @param {Assignment} assignment */
 function describePush({ scope, by, writer, at, for_s: forS, reason }, currentScope) {
   const place = { [currentScope]: "Set", _all: "Set for all services" }[scope] ?? `Set for ${scope}`;
   const end = forS > 0 && ["Expires ", time(at + forS), ". "];
   return [end, `${place} by `, quote(author({ by, writer })), " ", time(at), reason && [": ", quote(reason)]];
 }
 
-/** Render the message that another operator has changed a setting that the user is editing. */
+/**
+ * Render the message that another operator has changed a setting that the user is editing.
+ * @param {SettingAnswer} setting
+ */
 function conflict({ info, text, assignment }) {
   return [assignment ? quote(author(assignment)) : "Another operator", " changed this", !info.secret && [" to ", quote(toLabel(info, text))], " while you were editing."];
 }
@@ -125,7 +143,11 @@ function conflict({ info, text, assignment }) {
 /** Shorter messages, by kind, for notes that appear next to their setting. */
 const SHORT_NOTES = { "own value": "overridden", hidden: "overridden" };
 
-/** Render the workers' notes on a setting: either the problems or the remarks. */
+/**
+ * Render the workers' notes on a setting: either the problems or the remarks.
+ * @param {SettingAnswer} setting
+ * @param {PageState} state
+ */
 function notesOn({ info, source, local_sources: sources }, { scope, setting_notes: notes }, isProblem) {
   const isKnown = ({ kind }) => kind === "hidden" && source; // Already shown as the value's source.
   return notes.filter((note) => note.is_problem === isProblem && overlap(note.key, info.key) && !isKnown(note)).map((note) => [

@@ -1,12 +1,13 @@
 /** Formatting of values, times and names for display. */
 
+/** @type {[Intl.RelativeTimeFormatUnit, number][]} */
 const UNITS = [["second", 1], ["minute", 60], ["hour", 3600], ["day", 86400]];
 const relative = new Intl.RelativeTimeFormat("en", { numeric: "auto" });
 const list = new Intl.ListFormat("en");
 const number = new Intl.NumberFormat("en");
 
 /** Format a value for display. `text` is null for a null value, and undefined if it differs between services. */
-export function toLabel({ type, unit }, text) {
+export function toLabel({ type = "", unit = "" }, text) {
   if (text === undefined) return "different";
   if (text === null) return "no value";
   if (text === "") return "empty";

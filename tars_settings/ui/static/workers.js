@@ -9,7 +9,10 @@ import { MAX_NAMES, count, digits, fromNow, listNames, shortName } from "./text.
 const SHORT_LIST = 5;
 const SHORT_PROBLEMS = 4;
 
-/** Render the worker list, unhealthy workers first. Workers with the same state share a row. */
+/**
+ * Render the worker list, unhealthy workers first. Workers with the same state share a row.
+ * @param {PageState} state
+ */
 export function workerList({ scope, workers: { total, workers }, disconnected_at: isCutOff }) {
   if (isCutOff) return null;
   const words = here().selection.search;
@@ -32,6 +35,7 @@ const rowKey = (worker) => [stateLabel(worker), ...worker.problems].join("\n");
 
 const stateLabel = ({ state, release }) => (state === "offline" ? state : `${state}, ${release}`);
 
+/** @param {WorkerAnswer[]} workers */
 function workerRow(workers, scope) {
   const [{ name, state, at, groups, problems }] = workers;
   const isSingle = workers.length === 1;
@@ -45,7 +49,10 @@ function workerRow(workers, scope) {
     paragraphs(problems, "error"));
 }
 
-/** Render the problems of the fleet and of all workers. */
+/**
+ * Render the problems of the fleet and of all workers.
+ * @param {PageState} state
+ */
 export function health({ services, problems: own, worker_problems: problems, lost_workers: lost, disconnected_at: cutOffAt }) {
   const ownProblems = own.length > 0 && h("div", { key: "own", role: "alert" }, paragraphs(own, "problem"));
   if (cutOffAt) {
@@ -71,6 +78,7 @@ export function health({ services, problems: own, worker_problems: problems, los
       : h("p", {}, summary));
 }
 
+/** @param {NoteGroup} note */
 function problemRow({ service, text, key, scope, count: total, workers }) {
   const names = listNames(workers.map((name) => shortName(name, service)), total);
   return h("li", { key: `${service} ${text}` },

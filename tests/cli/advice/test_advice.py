@@ -98,7 +98,7 @@ def count_problems(scene: Scene) -> tuple[int, int]:
     if counts:  # On a busy machine, a read with `SHORT_CATCH_UP` can fail.
         with suppress(BrokerError), scene.fleet() as fleet:
             page = describe_page(fleet, "")
-            return sum(map(int, counts)), sum(len(page[key]) for key in ("problems", "worker_problems", "lost_workers"))
+            return sum(map(int, counts)), sum(map(len, (page.problems, page.worker_problems, page.lost_workers)))
     return -1, -1
 
 
