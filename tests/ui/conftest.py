@@ -144,6 +144,7 @@ def open_page(new_page: Callable[..., Page], problems: list[object]) -> Iterator
 
     yield open_
     for page in pages:
+        page.unroute_all(behavior="ignoreErrors")  # An unused fault would hit the next test in this tab.
         page.evaluate(FORGET_EDITS)
         page.goto("about:blank")
     errors = problems.copy()
