@@ -130,15 +130,17 @@ class RolloutReader:
 
     def _continues(self, chain: Sequence[PastPush], push: PastPush) -> bool:
         """Return whether a push is the next stage of a rollout that has only markers."""
-        last, end = chain[-1], self._end_of(chain[-1])
+        last = chain[-1]
         return (
-            (push.writer, push.by, push.values) == (last.writer, last.by, last.values)
+            last.at <= push.at <= last.at + last.for_s
+            and (push.writer, push.by, push.values) == (last.writer, last.by, last.values)
             and without_marker(push.reason) == without_marker(last.reason)
             and push.for_s < last.for_s
             and all(push.scope != stage.scope for stage in chain)
-            and last.at <= push.at <= (end.at if end else last.at + last.for_s)
             # The push to the service follows the whole bake time. An earlier one is the operator's own.
             and (push.for_s > 0 or push.at >= last.at + last.for_s - CANARY_MARGIN_S)
+            # Checked last, because it scans the history.
+            and not ((end := self._end_of(last)) and end.at < push.at)
         )
 
     def _end_of(self, start: PastPush) -> PastPush | None:
