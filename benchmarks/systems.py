@@ -24,11 +24,11 @@ from pydantic import BaseModel
 from benchmarks.workload import KEY, KEYS, SERVICE, TIMEOUT_S, OnApplied, clean_environment, settings_class
 from tars_settings import Live, Settings
 from tars_settings.connection.runtime import Runtime
-from tars_settings.protocol.epochs import next_epoch
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.journal_writer import sign_journal
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.store import JournalStore
+from tars_settings.protocol.writing.epochs import next_epoch
+from tars_settings.protocol.writing.journal_writer import sign_journal
 from tests.support.brokers import Mosquitto, Scheme, free_port
 from tests.support.fleets import BrokerFleet
 from tests.support.processes import run_in_child

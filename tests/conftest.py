@@ -11,7 +11,7 @@ import pytest
 
 from tars_settings.connection import backoff
 from tars_settings.connection.runtime import resolve_runtime, use_runtime
-from tars_settings.protocol import repair
+from tars_settings.protocol.gossip import repair
 from tests.support.brokers import Mosquitto
 from tests.support.defects import collect_defects
 from tests.support.package_warnings import fail_on_package_warnings

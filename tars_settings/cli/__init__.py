@@ -1,7 +1,7 @@
 """The command line: `tars-settings`, or `python -m tars_settings`.
 
-This package holds the click application and the code that commands share. The commands are in `commands`, and the
-text formats that they read and write are in `formats`.
+This package holds the click application and the code that commands share. The commands are in `commands`, the
+text formats that they read and write in `formats`, and their human-readable output in `views` and `terminal`.
 """
 
 import os

@@ -6,9 +6,9 @@ from typing import Any
 
 from msgspec import Struct, structs
 
-from tars_settings.cli.display import format_note, notes_table
-from tars_settings.cli.output import Result, Table, confirm, format_duration, progress
-from tars_settings.cli.style import Line, Span, Style
+from tars_settings.cli.terminal.output import Result, Table, confirm, format_duration, progress
+from tars_settings.cli.terminal.style import Line, Span, Style
+from tars_settings.cli.views.common import format_note, notes_table
 from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.credentials import load_operator_config

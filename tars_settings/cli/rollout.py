@@ -13,11 +13,11 @@ from typing import Any, NoReturn
 from msgspec.structs import replace
 
 from tars_settings.cli.command import emit, is_json
-from tars_settings.cli.display import notes_table
-from tars_settings.cli.output import UNCHANGED, Result, confirm, format_duration, is_interactive, warn
 from tars_settings.cli.pushing import Findings, report, report_push, suggest_force
-from tars_settings.cli.rollout_text import describe_rollout, format_stages
-from tars_settings.cli.style import Line, Span, has_colour
+from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, format_duration, is_interactive, warn
+from tars_settings.cli.terminal.style import Line, Span, has_colour
+from tars_settings.cli.views.common import notes_table
+from tars_settings.cli.views.rollout import describe_rollout, format_stages
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import Changes

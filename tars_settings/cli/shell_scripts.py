@@ -8,7 +8,7 @@ import subprocess
 from contextlib import suppress
 from pathlib import Path
 
-from tars_settings.cli.output import Result
+from tars_settings.cli.terminal.output import Result
 from tars_settings.errors import StorageError
 
 _BASH = r"""_tars_settings_completion() {

@@ -22,7 +22,6 @@ from tars_settings.connection.transport import Transport
 from tars_settings.errors import BrokerError, LoginRefusedError
 from tars_settings.limits import MAX_PACKET_BYTES
 from tars_settings.progress import blocking_step
-from tars_settings.protocol.catchup import MAX_DURATION_S
 from tars_settings.protocol.crypto import FleetKey
 from tars_settings.protocol.events import (
     CatchUpRequested,
@@ -42,9 +41,10 @@ from tars_settings.protocol.events import (
     TimerElapsed,
     Written,
 )
+from tars_settings.protocol.gossip.catchup import MAX_DURATION_S
+from tars_settings.protocol.gossip.peer import Peer
 from tars_settings.protocol.lines import Line
 from tars_settings.protocol.names import Topics
-from tars_settings.protocol.peer import Peer
 from tars_settings.protocol.status import State
 from tars_settings.storage.replica import Replica
 

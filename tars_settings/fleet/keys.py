@@ -24,15 +24,15 @@ from tars_settings.fleet.observer import MAX_NAMES, Observer
 from tars_settings.fleet.push.signing import write_journal
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
-from tars_settings.protocol.epochs import last_epoch
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.journal_writer import REVISION_KEY, check_grants
 from tars_settings.protocol.lines import join_lines, sign_line
 from tars_settings.protocol.merge import Assignment, effective
 from tars_settings.protocol.names import ALL, is_name
 from tars_settings.protocol.store import JournalStore
-from tars_settings.protocol.takeover import take_over
 from tars_settings.protocol.trust import FREE_VERSIONS, TrustDocument, Writer, encode_document, is_grant
+from tars_settings.protocol.writing.epochs import last_epoch
+from tars_settings.protocol.writing.journal_writer import REVISION_KEY, check_grants
+from tars_settings.protocol.writing.takeover import take_over
 from tars_settings.storage.private_files import read_private_file, replace_file, write_private_file
 from tars_settings.text import list_names
 

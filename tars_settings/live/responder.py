@@ -11,13 +11,13 @@ from tars_settings.connection.client import Client
 from tars_settings.limits import MAX_STATUS_ITEMS
 from tars_settings.live.binding import Binding, log_error
 from tars_settings.live.local_inputs import list_local_inputs
-from tars_settings.protocol.epochs import order_of
 from tars_settings.protocol.events import Received
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import overlap
 from tars_settings.protocol.query import Answer, InUse, Query, parse_query, seal_answer
 from tars_settings.protocol.status import Refusal
 from tars_settings.protocol.trust import Writer
+from tars_settings.protocol.writing.epochs import order_of
 from tars_settings.schema.model import describe, parse_schema
 from tars_settings.settings.explain import Origin, build_explanation, format_origin
 from tars_settings.settings.model import Settings

@@ -5,8 +5,9 @@ from io import StringIO
 
 import pytest
 
-from tars_settings.cli import app, output
-from tars_settings.cli.output import show_if_slow, warn
+from tars_settings.cli import app
+from tars_settings.cli.terminal import output
+from tars_settings.cli.terminal.output import show_if_slow, warn
 from tests.fleet.test_queries import Join
 from tests.support.command_line import Person
 from tests.support.waiting import wait_until

@@ -16,8 +16,8 @@ import pytest
 from tars_settings import Fleet
 from tars_settings.errors import ConfigurationError
 from tars_settings.fleet.push import publisher
-from tars_settings.protocol import catchup
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer, decrypt
+from tars_settings.protocol.gossip import catchup
 from tars_settings.protocol.lines import Line, join_lines, parse_lines, sign_line
 from tars_settings.protocol.status import Status
 from tests.support.brokers import Mosquitto

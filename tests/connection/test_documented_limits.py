@@ -9,7 +9,7 @@ from tars_settings.connection.backoff import MAX_UNSTABLE_DELAY_S, STABLE_SESSIO
 from tars_settings.connection.client import MAX_CLIENT_NAME_LENGTH
 from tars_settings.connection.mqtt import KEEPALIVE_S
 from tars_settings.limits import MAX_JOURNAL_BYTES, MAX_PROCESSES, MAX_SCHEMA_BYTES
-from tars_settings.protocol.catchup import TOPICS_PER_PACKET
+from tars_settings.protocol.gossip.catchup import TOPICS_PER_PACKET
 from tars_settings.protocol.names import Topics
 
 AWS = "https://docs.aws.amazon.com/general/latest/gr/iot-core.html"

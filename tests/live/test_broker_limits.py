@@ -14,8 +14,8 @@ import pytest
 from tars_settings import Fleet, Settings, join
 from tars_settings.errors import BrokerError
 from tars_settings.mask import MASK
-from tars_settings.protocol import peer
 from tars_settings.protocol.crypto import Cipher
+from tars_settings.protocol.gossip import peer
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import Status, encode_status
 from tars_settings.ui.page_state import describe_page

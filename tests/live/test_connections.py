@@ -19,10 +19,10 @@ from tars_settings.connection import backoff, client, handler
 from tars_settings.connection.handler import ClientHandler, Subscriptions
 from tars_settings.connection.mqtt import Connection
 from tars_settings.errors import BrokerError
-from tars_settings.protocol import catchup
 from tars_settings.protocol.crypto import FleetKey, Signer
 from tars_settings.protocol.events import Effect, Event, Now, Subscribed
-from tars_settings.protocol.peer import Peer
+from tars_settings.protocol.gossip import catchup
+from tars_settings.protocol.gossip.peer import Peer
 from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet
 from tests.support.servers import serve

@@ -22,7 +22,7 @@ from unittest.mock import patch
 from tars_settings import Fleet, Settings
 from tars_settings.connection import backoff
 from tars_settings.errors import BrokerError, PushError
-from tars_settings.protocol import repair
+from tars_settings.protocol.gossip import repair
 from tests.simulator.fleet import DAY_S
 from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet, WorkerProcess

@@ -20,7 +20,6 @@ import msgspec
 
 from tars_settings.errors import ConfigurationError, PushError
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer, encrypt
-from tars_settings.protocol.epochs import next_epoch
 from tars_settings.protocol.events import (
     CatchUpRequested,
     Connected,
@@ -38,14 +37,15 @@ from tars_settings.protocol.events import (
     TimerElapsed,
     Written,
 )
+from tars_settings.protocol.gossip.peer import Peer
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.journal_writer import sign_journal
 from tars_settings.protocol.lines import parse_lines, sign_line
 from tars_settings.protocol.merge import Period, merge
 from tars_settings.protocol.names import Topics
-from tars_settings.protocol.peer import Peer
 from tars_settings.protocol.status import Status, encode_status, parse_status
 from tars_settings.protocol.store import JournalStore
+from tars_settings.protocol.writing.epochs import next_epoch
+from tars_settings.protocol.writing.journal_writer import sign_journal
 from tars_settings.schema.model import describe, parse_schema
 from tests.vectors.make import (
     AUDIO_TEAM,

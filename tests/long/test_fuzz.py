@@ -8,9 +8,9 @@ from string import ascii_letters
 
 import pytest
 
-from tars_settings.protocol.catchup import CatchUp, Pass
 from tars_settings.protocol.crypto import decrypt
 from tars_settings.protocol.events import Received
+from tars_settings.protocol.gossip.catchup import CatchUp, Pass
 from tars_settings.protocol.merge import merge
 from tars_settings.protocol.store import JournalStore
 from tars_settings.schema.model import describe, parse_schema

@@ -4,9 +4,9 @@ from random import Random
 
 import pytest
 
-from tars_settings.protocol.epochs import next_epoch
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.trust import TrustDocument
+from tars_settings.protocol.writing.epochs import next_epoch
 from tests.simulator.fleet import OPS, ROOT, WRITERS, sign_deltas
 from tests.simulator.order import DAY_S, YEAR_S
 from tests.simulator.world import SERVICE, START_UNIX_S, TOPICS

@@ -10,13 +10,13 @@ from msgspec.structs import replace
 
 from tars_settings.errors import PushError
 from tars_settings.limits import MAX_JOURNAL_BYTES
-from tars_settings.protocol.compaction import Entry, prune, rejected_assignments
-from tars_settings.protocol.epochs import next_epoch
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.journal_writer import sign_journal
 from tars_settings.protocol.merge import merge
 from tars_settings.protocol.store import JournalStore
-from tars_settings.protocol.takeover import take_over
+from tars_settings.protocol.writing.compaction import Entry, prune, rejected_assignments
+from tars_settings.protocol.writing.epochs import next_epoch
+from tars_settings.protocol.writing.journal_writer import sign_journal
+from tars_settings.protocol.writing.takeover import take_over
 from tests.simulator.fleet import COLLEAGUE, DAY_S, LEAVER, NARROW, NEWCOMER, OPS, sign_deltas
 from tests.simulator.world import SERVICE, TOPICS
 from tests.support.journals import KEYS, Message, deltas, message, new_store

@@ -5,11 +5,11 @@ from msgspec import Raw
 from msgspec.structs import replace
 
 from tars_settings import Assignment, Rollback, RolloutStep
-from tars_settings.protocol.compaction import Entry, compact
 from tars_settings.protocol.journal import Delta, encode_delta, parse_delta
-from tars_settings.protocol.journal_writer import sign_journal
 from tars_settings.protocol.reasons import encode_field, parse_rollback, parse_rollout, rollback_of
-from tars_settings.protocol.takeover import take_over
+from tars_settings.protocol.writing.compaction import Entry, compact
+from tars_settings.protocol.writing.journal_writer import sign_journal
+from tars_settings.protocol.writing.takeover import take_over
 from tests.protocol.test_journal_writer import TOPIC, journals_of
 from tests.simulator.fleet import COLLEAGUE, LEAVER, OPS
 from tests.simulator.world import SERVICE

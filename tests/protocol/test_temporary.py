@@ -3,9 +3,9 @@ from random import Random
 
 from tars_settings.fleet.history.log import list_pushes
 from tars_settings.protocol.events import Connected, Now, SettingsChanged, TimerElapsed
+from tars_settings.protocol.gossip.peer import Peer
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.names import Topics, scopes_above
-from tars_settings.protocol.peer import Peer
 from tars_settings.protocol.temporary import TemporaryValues
 from tests.simulator.fleet import OPS, sign_deltas
 from tests.simulator.world import SERVICE, TOPICS

@@ -11,17 +11,18 @@ from msgspec import Raw
 from msgspec.structs import replace
 
 from tars_settings.errors import PushError
-from tars_settings.protocol import crypto, journal_writer, lines, store
+from tars_settings.protocol import crypto, lines, store
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
-from tars_settings.protocol.epochs import next_epoch
 from tars_settings.protocol.events import Written
 from tars_settings.protocol.journal import Delta, JournalBody, encode_delta
-from tars_settings.protocol.journal_writer import sign_journal
 from tars_settings.protocol.lines import Line, sign_line
 from tars_settings.protocol.names import scopes_above
-from tars_settings.protocol.revisions import place_after
-from tars_settings.protocol.takeover import NO_TAKEOVER, Takeover, take_over
 from tars_settings.protocol.trust import Trust, TrustDocument, Writer, encode_document
+from tars_settings.protocol.writing import journal_writer
+from tars_settings.protocol.writing.epochs import next_epoch
+from tars_settings.protocol.writing.journal_writer import sign_journal
+from tars_settings.protocol.writing.revisions import place_after
+from tars_settings.protocol.writing.takeover import NO_TAKEOVER, Takeover, take_over
 from tests.simulator.order import DAY_S, Order
 from tests.simulator.swaps import Swap
 from tests.simulator.world import SERVICE, START_UNIX_S, TOPICS, Broker, Host, Task, World

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tars_settings.protocol import rebroadcast
 from tars_settings.protocol.events import Event, PublishDenied, Received
+from tars_settings.protocol.gossip import rebroadcast
 from tars_settings.protocol.names import scopes_above
 from tests.simulator.fleet import CIPHER, FLEET_KEY, LEAVER, OPS, Fleet, shortcuts, without
 from tests.simulator.world import SERVICE, TOPICS, Broker, Host, World, break_bridge, build_bridge

@@ -6,9 +6,9 @@ from unittest.mock import patch
 
 import pytest
 
-from tars_settings.protocol.epochs import NEW_FLEET_S, last_epoch
 from tars_settings.protocol.journal import Journal
 from tars_settings.protocol.trust import TrustDocument
+from tars_settings.protocol.writing.epochs import NEW_FLEET_S, last_epoch
 from tests.simulator import fleet
 from tests.simulator.fleet import COLLEAGUE, LEAVER, OPS, Fleet, shortcuts
 from tests.simulator.order import DAY_S, FLEET_AGES_S, YEAR_S

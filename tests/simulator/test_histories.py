@@ -3,7 +3,7 @@
 from random import Random
 from unittest.mock import patch
 
-from tars_settings.protocol.epochs import next_epoch
+from tars_settings.protocol.writing.epochs import next_epoch
 from tests.simulator import fleet
 from tests.simulator.histories import fails, list_histories
 

@@ -12,28 +12,22 @@ from unittest.mock import patch
 import pytest
 from msgspec.structs import replace
 
-from tars_settings.protocol import (
-    catchup,
-    journal_writer,
-    peer,
-    rebroadcast,
-    store,
-    takeover,
-    temporary,
-)
-from tars_settings.protocol import compaction as pruning
 from tars_settings.protocol import merge as merging
-from tars_settings.protocol.compaction import Entry
-from tars_settings.protocol.epochs import next_epoch
+from tars_settings.protocol import store, temporary
 from tars_settings.protocol.events import Effect, Event, Now, Received, Save, SettingsChanged
+from tars_settings.protocol.gossip import catchup, peer, rebroadcast
+from tars_settings.protocol.gossip.peer import Peer
+from tars_settings.protocol.gossip.repair import Schedule
 from tars_settings.protocol.journal import Delta, Journal, encode_delta
 from tars_settings.protocol.merge import Period
-from tars_settings.protocol.peer import Peer
-from tars_settings.protocol.repair import Schedule
 from tars_settings.protocol.store import JournalStore
-from tars_settings.protocol.takeover import Takeover
 from tars_settings.protocol.temporary import TemporaryValues
 from tars_settings.protocol.trust import Trust, Writer
+from tars_settings.protocol.writing import compaction as pruning
+from tars_settings.protocol.writing import journal_writer, takeover
+from tars_settings.protocol.writing.compaction import Entry
+from tars_settings.protocol.writing.epochs import next_epoch
+from tars_settings.protocol.writing.takeover import Takeover
 from tests.simulator import fleet
 from tests.simulator.fleet import (
     shortcuts,

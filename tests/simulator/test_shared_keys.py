@@ -6,7 +6,7 @@ import pytest
 
 from tars_settings.fleet.history.log import list_pushes
 from tars_settings.protocol.crypto import Signer
-from tars_settings.protocol.revisions import MAX_MERGED, current_revision, unseen_epochs
+from tars_settings.protocol.writing.revisions import MAX_MERGED, current_revision, unseen_epochs
 from tests.simulator.fleet import COLLEAGUE, OPS, Fleet
 from tests.simulator.swaps import find_lost_update
 from tests.simulator.world import SERVICE, Host, World, break_bridge, build_bridge

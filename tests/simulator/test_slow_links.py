@@ -5,8 +5,8 @@ from collections.abc import Callable
 import pytest
 
 from tars_settings.protocol.events import CatchUpRequested, Event, OtherReceived, Received, Subscribed
+from tars_settings.protocol.gossip.peer import Peer
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.peer import Peer
 from tests.simulator.fleet import FLEET_KEY, OPS, sign_deltas
 from tests.simulator.world import SERVICE, TOPICS, Broker, Host, Link, World
 from tests.support.journals import TRUST, message

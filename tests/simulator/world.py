@@ -25,9 +25,9 @@ from tars_settings.protocol.events import (
     Subscribed,
     TimerElapsed,
 )
+from tars_settings.protocol.gossip.peer import Peer
 from tars_settings.protocol.merge import merge
 from tars_settings.protocol.names import Topics, scopes_above
-from tars_settings.protocol.peer import Peer
 
 TOPICS = Topics("fleet")
 SERVICE = "stt"

@@ -7,13 +7,13 @@ import msgspec
 
 from tars_settings.config import FleetConfig
 from tars_settings.protocol.crypto import FleetKey, Signer
-from tars_settings.protocol.epochs import next_epoch
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.journal_writer import sign_journal
 from tars_settings.protocol.lines import join_lines, sign_line
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import TrustDocument, Writer
+from tars_settings.protocol.writing.epochs import next_epoch
+from tars_settings.protocol.writing.journal_writer import sign_journal
 from tars_settings.settings.stored_values import open_replica
 
 START_UNIX_S = 1_767_323_045  # 2026-01-02 03:04:05 UTC

@@ -3,7 +3,7 @@
 from random import Random
 from typing import Any
 
-from tars_settings.protocol.rebroadcast import Stamp
+from tars_settings.protocol.gossip.rebroadcast import Stamp
 from tests.vectors.test_vectors import cases
 
 

@@ -5,8 +5,8 @@ from typing import Any
 
 from tars_settings.protocol.journal import Delta, Journal, parse_delta
 from tars_settings.protocol.lines import Line
-from tars_settings.protocol.revisions import current_revision, place_after, unseen_epochs
 from tars_settings.protocol.twins import Twins
+from tars_settings.protocol.writing.revisions import current_revision, place_after, unseen_epochs
 from tests.vectors.test_vectors import cases
 
 

@@ -11,7 +11,7 @@ import pytest
 from uvicorn import Server
 
 from tars_settings import Settings, join
-from tars_settings.cli.output import format_time
+from tars_settings.cli.terminal.output import format_time
 from tars_settings.connection.notifier import Notifier
 from tars_settings.limits import MAX_INTEGER
 from tars_settings.storage.private_files import write_private_file

@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Any
 
 from tars_settings.cli.command import argument, command, option
-from tars_settings.cli.display import notes_table
 from tars_settings.cli.formats.key_value import parse_duration_option
 from tars_settings.cli.formats.load import SUFFIXES, read_object_file, read_values
 from tars_settings.cli.options import (
@@ -14,9 +13,10 @@ from tars_settings.cli.options import (
     reason_option,
     timeout_option,
 )
-from tars_settings.cli.output import EXIT_DIFFERENT, Result
-from tars_settings.cli.preview import preview, with_differences
 from tars_settings.cli.pushing import preflight, push_and_wait, retrying_fleet
+from tars_settings.cli.terminal.output import EXIT_DIFFERENT, Result
+from tars_settings.cli.views.common import notes_table
+from tars_settings.cli.views.preview import preview, with_differences
 from tars_settings.errors import PushError, StorageError
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import Changes

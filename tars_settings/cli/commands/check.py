@@ -9,10 +9,10 @@ from tars_settings.cli.command import argument, command
 from tars_settings.cli.compat_check.evidence import collect_evidence
 from tars_settings.cli.compat_check.process import check_in_child
 from tars_settings.cli.compat_check.verdict import Finding, Kind
-from tars_settings.cli.display import WORKER_COLUMN, group_notes
-from tars_settings.cli.output import EXIT_DIFFERENT, EXIT_UNVERIFIED, Result, Table
-from tars_settings.cli.style import Line, Span, Style, styled
+from tars_settings.cli.terminal.output import EXIT_DIFFERENT, EXIT_UNVERIFIED, Result, Table
+from tars_settings.cli.terminal.style import Line, Span, Style, styled
 from tars_settings.cli.usage import UsageError
+from tars_settings.cli.views.common import WORKER_COLUMN, group_notes
 
 _SECTIONS: dict[Kind, tuple[str, str, Style]] = {
     "problem": ("problems", "PROBLEM", "bad"),

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from pydantic import Field
 
 from tars_settings.cli.command import command, option
-from tars_settings.cli.output import Result, is_interactive
 from tars_settings.cli.pushing import report
+from tars_settings.cli.terminal.output import Result, is_interactive
 from tars_settings.cli.usage import UsageError
 from tars_settings.live.live import Live
 from tars_settings.protocol.crypto import Cipher, Signer

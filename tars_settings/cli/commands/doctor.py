@@ -11,8 +11,8 @@ from pathlib import Path
 from msgspec import Struct
 
 from tars_settings.cli.command import command
-from tars_settings.cli.output import Result
-from tars_settings.cli.style import Line, Span
+from tars_settings.cli.terminal.output import Result
+from tars_settings.cli.terminal.style import Line, Span
 from tars_settings.config import ENVIRONMENT_FILE, NAMES, PREFIX, CompleteConfig, FleetConfig
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection

@@ -14,15 +14,15 @@ from typing import Any
 
 import tars_settings
 from tars_settings.cli.command import command
-from tars_settings.cli.display import format_type
 from tars_settings.cli.options import (
     reason_option,
     service_argument,
 )
-from tars_settings.cli.output import UNCHANGED, Result, confirm, warn
-from tars_settings.cli.preview import with_differences
 from tars_settings.cli.pushing import preflight, push_and_wait
-from tars_settings.cli.style import error_line
+from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, warn
+from tars_settings.cli.terminal.style import error_line
+from tars_settings.cli.views.common import format_type
+from tars_settings.cli.views.preview import with_differences
 from tars_settings.errors import PushError, TarsSettingsError
 from tars_settings.fleet.fleet import ask_worker, require_snapshot
 from tars_settings.fleet.history.log import Changes

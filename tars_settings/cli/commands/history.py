@@ -12,15 +12,15 @@ from msgspec.structs import asdict, replace
 
 import tars_settings
 from tars_settings.cli.command import command, option
-from tars_settings.cli.display import describe_temporary_values, format_temporary_values
-from tars_settings.cli.history_text import format_line, format_records
 from tars_settings.cli.options import (
     reveal_option,
     service_argument,
 )
-from tars_settings.cli.output import Result, Table, format_time
-from tars_settings.cli.style import Line, Span, terminal_width
+from tars_settings.cli.terminal.output import Result, Table, format_time
+from tars_settings.cli.terminal.style import Line, Span, terminal_width
 from tars_settings.cli.usage import UsageError
+from tars_settings.cli.views.common import describe_temporary_values, format_temporary_values
+from tars_settings.cli.views.history import format_line, format_records
 from tars_settings.fleet.fleet import focused, require_snapshot
 from tars_settings.fleet.history.log import PastPush
 from tars_settings.fleet.snapshot.masking import mask_pushes, masked_history

@@ -1,8 +1,8 @@
 """`init`: creates a fleet."""
 
 from tars_settings.cli.command import argument, command, option
-from tars_settings.cli.display import LOGIN_NOTE
-from tars_settings.cli.output import Result
+from tars_settings.cli.terminal.output import Result
+from tars_settings.cli.views.common import LOGIN_NOTE
 from tars_settings.fleet.create import create_fleet
 
 

@@ -10,11 +10,11 @@ import click
 
 import tars_settings
 from tars_settings.cli.command import argument, command, option
-from tars_settings.cli.display import LOGIN_NOTE, describe_push
-from tars_settings.cli.output import UNCHANGED, Result, Table, confirm, is_interactive, warn
-from tars_settings.cli.style import Line, Span, styled
-from tars_settings.cli.table import Column
+from tars_settings.cli.terminal.output import UNCHANGED, Result, Table, confirm, is_interactive, warn
+from tars_settings.cli.terminal.style import Line, Span, styled
+from tars_settings.cli.terminal.table import Column
 from tars_settings.cli.usage import UsageError
+from tars_settings.cli.views.common import LOGIN_NOTE, describe_push
 from tars_settings.errors import PushError
 from tars_settings.fleet.credentials import login_name
 from tars_settings.fleet.fleet import Fleet

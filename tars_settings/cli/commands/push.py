@@ -21,8 +21,8 @@ from tars_settings.cli.options import (
     service_argument,
     timeout_option,
 )
-from tars_settings.cli.output import UNCHANGED, Result, confirm, is_interactive, warn
 from tars_settings.cli.pushing import preflight, push_and_wait, retrying_fleet
+from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, is_interactive, warn
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.fleet import focused
 from tars_settings.fleet.history.log import Changes
@@ -129,7 +129,7 @@ def push(
 
 
 def _preview(fleet: tars_settings.Fleet, service: str, changes: Changes) -> Result:
-    from tars_settings.cli.preview import preview  # A plain push does not need it, so imported lazily.
+    from tars_settings.cli.views.preview import preview  # A plain push does not need it, so imported lazily.
 
     return preview(fleet, service, changes)
 

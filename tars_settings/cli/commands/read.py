@@ -10,20 +10,23 @@ from msgspec.structs import asdict, replace
 
 import tars_settings
 from tars_settings.cli.command import argument, command, option
-from tars_settings.cli.display import (
+from tars_settings.cli.options import (
+    key_argument,
+    reveal_option,
+    service_argument,
+)
+from tars_settings.cli.terminal.output import Result, Table, format_time, is_terminal
+from tars_settings.cli.terminal.style import Line, Span, styled
+from tars_settings.cli.terminal.table import Column, Overflow
+from tars_settings.cli.usage import UsageError
+from tars_settings.cli.views.common import (
     describe_push,
     format_description,
     format_type,
     format_value,
     notes_table,
 )
-from tars_settings.cli.options import (
-    key_argument,
-    reveal_option,
-    service_argument,
-)
-from tars_settings.cli.output import Result, Table, format_time, is_terminal
-from tars_settings.cli.setting_text import (
+from tars_settings.cli.views.settings import (
     MAX_NAMES,
     default_warnings,
     disconnected_warnings,
@@ -35,9 +38,6 @@ from tars_settings.cli.setting_text import (
     unreported_warnings,
     value_warnings,
 )
-from tars_settings.cli.style import Line, Span, styled
-from tars_settings.cli.table import Column, Overflow
-from tars_settings.cli.usage import UsageError
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.fleet import ask_worker, focused, require_snapshot
 from tars_settings.fleet.queries import format_source

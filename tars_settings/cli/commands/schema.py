@@ -7,13 +7,13 @@ from msgspec import structs, to_builtins
 
 import tars_settings
 from tars_settings.cli.command import command, option
-from tars_settings.cli.display import format_type
 from tars_settings.cli.formats.dump import write_variable
 from tars_settings.cli.options import (
     service_argument,
 )
-from tars_settings.cli.output import Result
+from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.usage import UsageError
+from tars_settings.cli.views.common import format_type
 from tars_settings.fleet.fleet import require_snapshot
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import MASK

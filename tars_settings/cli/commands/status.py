@@ -6,21 +6,21 @@ from typing import Any
 
 import tars_settings
 from tars_settings.cli.command import command, option
-from tars_settings.cli.display import (
+from tars_settings.cli.formats.prometheus import format_metrics
+from tars_settings.cli.options import (
+    service_argument,
+)
+from tars_settings.cli.terminal.output import Result, Table, format_time, is_terminal
+from tars_settings.cli.terminal.style import Line, Span, styled
+from tars_settings.cli.terminal.table import PIPE_HINT, Column
+from tars_settings.cli.views.common import (
     WORKER_COLUMN,
     describe_temporary_values,
     format_temporary_values,
     group_notes,
     note_style,
 )
-from tars_settings.cli.formats.prometheus import format_metrics
-from tars_settings.cli.options import (
-    service_argument,
-)
-from tars_settings.cli.output import Result, Table, format_time, is_terminal
-from tars_settings.cli.rollout_text import active_rollouts, describe_rollout, format_rollouts, without_stages
-from tars_settings.cli.style import Line, Span, styled
-from tars_settings.cli.table import PIPE_HINT, Column
+from tars_settings.cli.views.rollout import active_rollouts, describe_rollout, format_rollouts, without_stages
 from tars_settings.fleet.fleet import focused, require_snapshot
 from tars_settings.fleet.snapshot.advice import Advice, advise
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot

@@ -2,7 +2,7 @@
 
 import tars_settings
 from tars_settings.cli.command import command, option
-from tars_settings.cli.output import Result
+from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.usage import UsageError
 
 

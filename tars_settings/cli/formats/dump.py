@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from tars_settings.cli.formats.load import SUFFIXES, parse_dotenv, parse_object
-from tars_settings.cli.output import Result, is_standard_output
+from tars_settings.cli.terminal.output import Result, is_standard_output
 from tars_settings.errors import StorageError
 from tars_settings.fleet.snapshot.diff import keys_to_prune
 from tars_settings.fleet.snapshot.masking import masked_keys

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from tars_settings.cli.output import is_interactive, prompt_hidden, warn
+from tars_settings.cli.terminal.output import is_interactive, prompt_hidden, warn
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_FILE_BYTES

@@ -14,7 +14,7 @@ from typing import Any, ClassVar
 from dotenv.parser import parse_stream
 
 from tars_settings.cli.formats.budget import Budget, YamlBudget
-from tars_settings.cli.output import warn
+from tars_settings.cli.terminal.output import warn
 from tars_settings.errors import PushError, StorageError
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_CONTENT_BYTES, MAX_FILE_BYTES

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from tars_settings.cli.output import Result
+from tars_settings.cli.terminal.output import Result
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 
 METRICS = {

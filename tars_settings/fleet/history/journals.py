@@ -14,8 +14,8 @@ from tars_settings.fleet.history.lost_entries import find_lost_entries
 from tars_settings.fleet.history.roster import Roster
 from tars_settings.protocol.journal import Journal
 from tars_settings.protocol.merge import Assignment, Period
-from tars_settings.protocol.revisions import current_revision
 from tars_settings.protocol.store import JournalStore
+from tars_settings.protocol.writing.revisions import current_revision
 from tars_settings.storage.replica import Replica
 
 

@@ -10,7 +10,6 @@ from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
 from tars_settings.protocol.journal import Journal
-from tars_settings.protocol.journal_writer import REVISION_KEY
 from tars_settings.protocol.merge import (
     Assignment,
     PushId,
@@ -24,6 +23,7 @@ from tars_settings.protocol.reasons import Rollback, RolloutStep, is_canary, rol
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import ends_at
 from tars_settings.protocol.twins import Twins
+from tars_settings.protocol.writing.journal_writer import REVISION_KEY
 from tars_settings.text import has_words, to_text
 
 CANARY_MARGIN_S = 300

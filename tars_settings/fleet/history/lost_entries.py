@@ -4,10 +4,10 @@ from collections.abc import Iterable, Iterator
 
 from msgspec import UNSET
 
-from tars_settings.protocol.entries import may_predate_entries
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge
 from tars_settings.protocol.names import is_entry, keys_above, overlap
 from tars_settings.protocol.store import JournalStore
+from tars_settings.protocol.writing.entries import may_predate_entries
 
 MAX_PROBLEMS = 5
 

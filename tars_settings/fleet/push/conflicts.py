@@ -13,9 +13,9 @@ from tars_settings.protocol.journal import Delta, Journal
 from tars_settings.protocol.lines import Line
 from tars_settings.protocol.merge import Assignment, effective
 from tars_settings.protocol.names import KeySet
-from tars_settings.protocol.revisions import parent_epoch, unseen_epochs
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.twins import Twins, is_part_of
+from tars_settings.protocol.writing.revisions import parent_epoch, unseen_epochs
 from tars_settings.text import author
 
 

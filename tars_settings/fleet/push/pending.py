@@ -18,7 +18,6 @@ from tars_settings.fleet.snapshot.old_versions import OldVersions, may_differ
 from tars_settings.fleet.snapshot.workers import has_received
 from tars_settings.limits import MAX_JOURNAL_BYTES
 from tars_settings.protocol.crypto import Signer
-from tars_settings.protocol.epochs import next_epoch
 from tars_settings.protocol.journal import Delta, Journal
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import KeySet
@@ -26,6 +25,7 @@ from tars_settings.protocol.reasons import Rollback, encode_field, parse_rollout
 from tars_settings.protocol.status import is_frozen
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import CANCEL_TTL_S
+from tars_settings.protocol.writing.epochs import next_epoch
 
 REPUBLISH_AFTER_S = 3.0
 """How long to wait for acknowledgements before republishing. A broker cluster can lose messages during a failover."""

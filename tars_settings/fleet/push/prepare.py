@@ -19,13 +19,13 @@ from tars_settings.fleet.snapshot.settings import Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.limits import MAX_REASON_LENGTH
-from tars_settings.protocol.entries import has_pushed_entries_as_dict, may_predate_entries, tombstones
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment, look_up, merge, put
 from tars_settings.protocol.names import ENTRY, is_at_or_above, is_entry, is_key, join_names, names_in, to_journal_key
 from tars_settings.protocol.reasons import RolloutStep, encode_field, marked_rollback
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.protocol.trust import Writer
+from tars_settings.protocol.writing.entries import has_pushed_entries_as_dict, may_predate_entries, tombstones
 from tars_settings.schema.encoding import encode_value
 
 

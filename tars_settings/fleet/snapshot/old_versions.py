@@ -9,10 +9,10 @@ from msgspec import UNSET
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.workers import Worker
-from tars_settings.protocol.entries import values_of_old_worker
 from tars_settings.protocol.merge import Period, merge, overlay
 from tars_settings.protocol.names import KeySet, quote_name
 from tars_settings.protocol.store import JournalStore
+from tars_settings.protocol.writing.entries import values_of_old_worker
 
 
 def is_on_first_entry_version(worker: Worker) -> bool:

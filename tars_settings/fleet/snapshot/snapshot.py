@@ -27,7 +27,7 @@ from tars_settings.fleet.snapshot.workers import Worker, has_received
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment, effective, merge
 from tars_settings.protocol.names import ALL, KeySet, scopes_above, service_of
-from tars_settings.protocol.revisions import epoch_of
+from tars_settings.protocol.writing.revisions import epoch_of
 from tars_settings.schema.encoding import encode_value
 from tars_settings.schema.lookup import find_keys, suggest
 from tars_settings.schema.model import Schema, parse_setting_infos

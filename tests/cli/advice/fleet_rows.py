@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 from tars_settings.connection import client
 from tars_settings.fleet import observer
-from tars_settings.protocol import catchup, repair
+from tars_settings.protocol.gossip import catchup, repair
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.status import Status
 from tests.cli.advice.scene import OPEN_ACL, SERVICE, Scene, row

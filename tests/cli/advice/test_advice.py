@@ -21,7 +21,7 @@ from tars_settings.fleet.observer import Observer
 from tars_settings.fleet.snapshot.advice import ADVICE
 from tars_settings.fleet.snapshot.notes import PROBLEMS, REMARKS
 from tars_settings.live.worker import LocalWorker
-from tars_settings.protocol.peer import Peer
+from tars_settings.protocol.gossip.peer import Peer
 from tars_settings.protocol.store import JournalStore
 from tars_settings.ui.page_state import describe_page
 from tests.cli.advice import fleet_rows, worker_rows

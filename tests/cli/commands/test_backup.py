@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tars_settings.protocol import catchup
+from tars_settings.protocol.gossip import catchup
 from tars_settings.testing import InMemoryFleet
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person

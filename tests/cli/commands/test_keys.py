@@ -14,9 +14,9 @@ from tars_settings import Fleet, Settings
 from tars_settings.connection import client
 from tars_settings.fleet import keys
 from tars_settings.fleet.history import roster as record
-from tars_settings.protocol import journal_writer
 from tars_settings.protocol.crypto import Cipher, FleetKey
 from tars_settings.protocol.status import Status
+from tars_settings.protocol.writing import journal_writer
 from tests.support.brokers import Mosquitto
 from tests.support.clocks import fixed_clock
 from tests.support.command_line import TOPICS, Audio, OldSttSettings, Person, SttSettings, TtsSettings, invent_worker

@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tars_settings.cli import output
-from tars_settings.cli.output import Result, show
-from tars_settings.cli.style import Line, Span
-from tars_settings.cli.table import Column, Table, fit, format_plain
-from tars_settings.cli.wrapping import measure, truncate, wrap
+from tars_settings.cli.terminal import output
+from tars_settings.cli.terminal.output import Result, show
+from tars_settings.cli.terminal.style import Line, Span
+from tars_settings.cli.terminal.table import Column, Table, fit, format_plain
+from tars_settings.cli.terminal.wrapping import measure, truncate, wrap
 
 KEY, VALUE = Column("KEY", "keep"), Column("VALUE", "truncate")
 WORDS = st.lists(st.text("ab_日é", min_size=1, max_size=45), max_size=12).map(" ".join)

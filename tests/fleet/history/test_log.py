@@ -9,7 +9,7 @@ import pytest
 from tars_settings import BrokerError, Fleet
 from tars_settings.fleet.history.log import list_assignments
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.journal_writer import REVISION_KEY
+from tars_settings.protocol.writing.journal_writer import REVISION_KEY
 from tars_settings.testing import InMemoryFleet
 from tests.simulator.fleet import OPS, sign_deltas
 from tests.simulator.world import SERVICE, TOPICS

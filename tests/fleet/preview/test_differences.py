@@ -12,7 +12,7 @@ import msgspec
 import pytest
 from msgspec import UNSET
 
-from tars_settings.cli.diff_text import diff_lines
+from tars_settings.cli.views.diff import diff_lines
 from tars_settings.fleet.preview import alignment
 from tars_settings.fleet.preview.differences import Difference, find_differences
 from tars_settings.mask import MASK, mask_value

@@ -11,10 +11,10 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from tars_settings.protocol.epochs import last_epoch
 from tars_settings.protocol.journal import Delta, Journal
-from tars_settings.protocol.journal_writer import REVISION_KEY
 from tars_settings.protocol.twins import Twins
+from tars_settings.protocol.writing.epochs import last_epoch
+from tars_settings.protocol.writing.journal_writer import REVISION_KEY
 
 MAX_MERGED = 64
 """The number of epochs in `Delta.merged`. A full list also stands for all lower epochs."""

@@ -7,7 +7,7 @@ on a line of their own, or after a colon.
 import re
 from unicodedata import category, east_asian_width
 
-from tars_settings.cli.style import Line, Span
+from tars_settings.cli.terminal.style import Line, Span
 from tars_settings.text import printable
 
 HANGING_INDENT = 2

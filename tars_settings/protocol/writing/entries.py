@@ -11,7 +11,6 @@ from typing import Any
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from tars_settings.protocol.compaction import Entry
 from tars_settings.protocol.journal import Delta, Journal, as_stored, encode_delta, stored_keys
 from tars_settings.protocol.last_write import LastWriteIndex
 from tars_settings.protocol.lines import MARK, encode_over
@@ -26,6 +25,7 @@ from tars_settings.protocol.names import (
     to_marker,
 )
 from tars_settings.protocol.trust import Writer
+from tars_settings.protocol.writing.compaction import Entry
 
 
 def add_markers(kept: Sequence[Entry], journals: Iterable[Journal]) -> list[Entry]:

@@ -10,8 +10,8 @@ from typing import Literal
 
 from msgspec import Struct
 
-from tars_settings.cli.style import Line, Span
-from tars_settings.cli.wrapping import escape, measure, truncate, wrap
+from tars_settings.cli.terminal.style import Line, Span
+from tars_settings.cli.terminal.wrapping import escape, measure, truncate, wrap
 from tars_settings.text import to_text
 
 PIPE_HINT = "To see all, add `| more`."

@@ -21,7 +21,6 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from random import Random
 
-from tars_settings.protocol.catchup import CatchUp, Pass, lacks_lines, record_retained
 from tars_settings.protocol.crypto import FleetKey
 from tars_settings.protocol.events import (
     CatchUpRequested,
@@ -42,11 +41,12 @@ from tars_settings.protocol.events import (
     TakenBack,
     Written,
 )
+from tars_settings.protocol.gossip.catchup import CatchUp, Pass, lacks_lines, record_retained
+from tars_settings.protocol.gossip.rebroadcast import Rebroadcasts
+from tars_settings.protocol.gossip.repair import Schedule
 from tars_settings.protocol.lines import join_lines
 from tars_settings.protocol.merge import Assignment, Period, effective
 from tars_settings.protocol.names import Topics
-from tars_settings.protocol.rebroadcast import Rebroadcasts
-from tars_settings.protocol.repair import Schedule
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import TemporaryValues
 

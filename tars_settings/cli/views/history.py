@@ -5,11 +5,11 @@ from datetime import date, timedelta
 from functools import partial
 from itertools import groupby
 
-from tars_settings.cli.diff_text import diff_lines
-from tars_settings.cli.display import format_value
-from tars_settings.cli.output import format_duration, format_time
-from tars_settings.cli.style import Line, Span, Style
-from tars_settings.cli.wrapping import escape, measure
+from tars_settings.cli.terminal.output import format_duration, format_time
+from tars_settings.cli.terminal.style import Line, Span, Style
+from tars_settings.cli.terminal.wrapping import escape, measure
+from tars_settings.cli.views.common import format_value
+from tars_settings.cli.views.diff import diff_lines
 from tars_settings.fleet.history.rollouts import Rollout, Stage
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.timeline import Entry

@@ -8,7 +8,7 @@ from typing import Any
 
 from msgspec import UNSET
 
-from tars_settings.cli.style import Line, Span, Style
+from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.fleet.preview.differences import TEMPORARY, Difference, key_of_part
 from tars_settings.fleet.preview.words import Passage
 from tars_settings.mask import MASK

@@ -15,11 +15,11 @@ from typing import IO, Any
 from msgspec import Struct
 from msgspec.structs import asdict, replace
 
-from tars_settings.cli.style import Line, has_colour, styled, terminal_width
-from tars_settings.cli.table import Table as Table
-from tars_settings.cli.table import fit, format_plain
+from tars_settings.cli.terminal.style import Line, has_colour, styled, terminal_width
+from tars_settings.cli.terminal.table import Table as Table
+from tars_settings.cli.terminal.table import fit, format_plain
+from tars_settings.cli.terminal.wrapping import escape, wrap
 from tars_settings.cli.usage import UsageError
-from tars_settings.cli.wrapping import escape, wrap
 from tars_settings.errors import StorageError
 from tars_settings.limits import LATEST_UNIX_S
 from tars_settings.text import plural, printable

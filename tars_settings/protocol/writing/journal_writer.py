@@ -9,9 +9,7 @@ from msgspec import Raw
 
 from tars_settings.errors import PushError
 from tars_settings.limits import MAX_CONTENT_BYTES, MAX_INTEGER, MAX_JOURNAL_BYTES
-from tars_settings.protocol.compaction import Entry, EpochAndKey, compact
 from tars_settings.protocol.crypto import Signer, sealed_size
-from tars_settings.protocol.entries import add_markers, keep_covering
 from tars_settings.protocol.journal import (
     Delta,
     Deltas,
@@ -24,8 +22,10 @@ from tars_settings.protocol.journal import (
 from tars_settings.protocol.lines import Line, is_nested_too_deeply, sign_line
 from tars_settings.protocol.names import ENTRY, is_entry, is_key, is_plain, join_names, names_in, to_journal_key
 from tars_settings.protocol.store import JournalStore
-from tars_settings.protocol.takeover import NO_TAKEOVER, Takeover
 from tars_settings.protocol.trust import Writer
+from tars_settings.protocol.writing.compaction import Entry, EpochAndKey, compact
+from tars_settings.protocol.writing.entries import add_markers, keep_covering
+from tars_settings.protocol.writing.takeover import NO_TAKEOVER, Takeover
 
 COMPLETE_DELTAS = 10
 """The number of recent deltas that compaction leaves intact, so that they can be rolled back (W2)."""

@@ -8,10 +8,10 @@ from typing import Any
 from msgspec import UNSET, to_builtins
 from msgspec.structs import replace
 
-from tars_settings.cli.diff_text import Formatter, diff_lines, value_text
-from tars_settings.cli.display import format_value
-from tars_settings.cli.output import Result
-from tars_settings.cli.style import Line, Span
+from tars_settings.cli.terminal.output import Result
+from tars_settings.cli.terminal.style import Line, Span
+from tars_settings.cli.views.common import format_value
+from tars_settings.cli.views.diff import Formatter, diff_lines, value_text
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.preview.impact import Caveat, Impact, Kind

@@ -8,9 +8,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from tars_settings.cli.output import Table, format_duration, format_time
-from tars_settings.cli.style import Span, Style
-from tars_settings.cli.table import Column
+from tars_settings.cli.terminal.output import Table, format_duration, format_time
+from tars_settings.cli.terminal.style import Span, Style
+from tars_settings.cli.terminal.table import Column
 from tars_settings.fleet.history.log import PastPush, for_all_at
 from tars_settings.fleet.snapshot.notes import Note, with_source
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot

@@ -3,9 +3,9 @@
 import time
 from collections.abc import Iterator, Sequence
 
-from tars_settings.cli.display import format_origin, format_value
-from tars_settings.cli.output import format_duration
-from tars_settings.cli.style import Line, Span, Style
+from tars_settings.cli.terminal.output import format_duration
+from tars_settings.cli.terminal.style import Line, Span, Style
+from tars_settings.cli.views.common import format_origin, format_value
 from tars_settings.fleet.queries import format_source
 from tars_settings.fleet.snapshot.settings import Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot

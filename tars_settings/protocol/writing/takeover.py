@@ -7,14 +7,14 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from tars_settings.protocol.compaction import Entry, without_keys
-from tars_settings.protocol.epochs import MAX_EPOCH_GAP, next_epoch
 from tars_settings.protocol.journal import Delta, Deltas, collect_deltas, encode_delta, is_future_delta
 from tars_settings.protocol.merge import Assignment, effective, split_assignments
 from tars_settings.protocol.names import KeySet, keys_above, service_of
 from tars_settings.protocol.reasons import encode_field
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import Writer
+from tars_settings.protocol.writing.compaction import Entry, without_keys
+from tars_settings.protocol.writing.epochs import MAX_EPOCH_GAP, next_epoch
 
 
 class Takeover(NamedTuple):

@@ -1,0 +1,1 @@
+"""How commands present settings, diffs, the history and rollouts to people."""
