@@ -93,6 +93,8 @@ class Binding(Generic[S]):
         self._source: Source = lambda _: load_assignments(self.config, self.service)
         self._thread_starters: list[Callable[[], object]] = []
         self._schema = b""
+        self._described_fields = frozenset[str]()
+        """The `shared_fields` that the cached schema was built with."""
         self.shared_fields = frozenset[str]()
         """Fields that another class of the service also defines, but with a different environment variable."""
         self._saved: Sequence[Assignment] | None = None
@@ -118,7 +120,6 @@ class Binding(Generic[S]):
         common = {name for name, (own, others) in both.items() if own and others and own != others}
         for binding in (self, other) if common else ():
             binding.shared_fields |= common
-            binding._schema = b""
 
     def update(self, *, is_first: bool = False) -> None:
         """Rebuild the settings from the fleet's latest values.
@@ -196,15 +197,16 @@ class Binding(Generic[S]):
         self.is_closed = True
 
     def load_schema(self) -> bytes:
-        """Return the class's JSON Schema. It is built on first use, which takes milliseconds, and then cached."""
-        if not self._schema:
+        """Return the class's JSON Schema. Building it takes milliseconds, so it is cached per `shared_fields`."""
+        shared_fields = self.shared_fields
+        if not self._schema or shared_fields != self._described_fields:
             try:
-                self._schema = encode_schema(self._model, self.shared_fields)
+                self._schema = encode_schema(self._model, shared_fields)
             except Exception as error:
                 log_error(f"operators cannot see the types and descriptions of {self._model.__name__}", [self])
                 self.set_problem("schema", f"{type(error).__name__}, so operators cannot see the settings: {SEE_LOG}")
                 self._schema = b"{}"
-            self.schema_hash = hash_schema(self._schema)
+            self.schema_hash, self._described_fields = hash_schema(self._schema), shared_fields
         return self._schema
 
     def mark_in_use(self) -> None:

@@ -2,6 +2,7 @@
 
 import json
 import re
+import threading
 from dataclasses import dataclass
 from decimal import Decimal
 
@@ -133,6 +134,29 @@ def test_a_field_that_two_classes_share_is_reported_under_both_names(tars_fleet)
         assert not tars_fleet.push("bot", {"WEB_PORT": 2}).restart
         assert tars_fleet.push("bot", {"CACHE_PORT": 2}).restart
         assert tars_fleet.push("bot", {"port": 3}).restart
+
+
+def test_a_class_that_joins_while_a_schema_is_being_built_still_shares_its_field(tars_fleet, monkeypatch):
+    class Cache(Settings, service="bot", env_prefix="CACHE_"):
+        port: int = 1
+
+    class Web(Settings, service="bot", env_prefix="WEB_"):
+        port: int = 1
+
+    is_building, has_joined = threading.Event(), threading.Event()
+
+    def encode_slowly(model, shared_fields):
+        is_building.set()
+        assert has_joined.wait(60)
+        return encode_schema(model, shared_fields)
+
+    monkeypatch.setattr("tars_settings.live.binding.encode_schema", encode_slowly)
+    with join(Cache) as cache:
+        assert is_building.wait(60)
+        with join(Web) as web:
+            has_joined.set()
+            tars_fleet.push("bot", {"CACHE_PORT": 2}, force=False)
+            assert (cache.current.port, web.current.port) == (2, 1)
 
 
 def test_the_commands_show_what_needs_a_restart(tars_fleet, tmp_path):
