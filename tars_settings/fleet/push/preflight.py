@@ -31,7 +31,8 @@ def preflight(
 ) -> tuple[WorkerKey, ...]:
     """Validate a push on one worker of each kind. Return what was not validated, as in `PushResult.unvalidated`.
 
-    Raises ObjectionError if a worker rejects the push, or disconnects while validating it.
+    Raises ObjectionError if a worker rejects the push, or disconnects while validating it. An objection to a value that
+    the worker overrides is returned instead.
     """
     return _Preflight(observer, signer, scope, values, tuple(unset)).run()
 
@@ -53,6 +54,8 @@ class _Preflight:
         self._validated = defaultdict[tuple[str, ...], set[str]](set)
         """The keys whose new values were validated, by the workers' schemas."""
         self._answers: list[tuple[Worker, Answer]] = []
+        self._objections: dict[tuple[str, ...], WorkerKey] = {}
+        """What a worker would reject without its overrides, by the worker's schemas."""
 
     def run(self) -> tuple[WorkerKey, ...]:
         queue, skipped = deque[list[Worker]](), list[WorkerKey]()
@@ -89,7 +92,8 @@ class _Preflight:
     def _query_over_overrides(self) -> Worker | None:
         """Validate values that only reached workers with a group or worker value. Return the worker that timed out.
 
-        The query simulates a push to the worker's own scope, which takes precedence over both.
+        The query simulates a push to the worker's own scope, which takes precedence over both. The real push
+        does not reach that far, so an objection is only a warning.
         """
         if self._removed:  # In that scope, they would remove other values.
             return None
@@ -97,7 +101,12 @@ class _Preflight:
         for worker, first in self._answers:
             own = worker.scopes[-1]
             if self._missing(worker) & self._not_hidden(first) and writer and writer.may_set(own, *self._values):
-                if (answer := self._query(worker, own)) is None:
+                try:
+                    answer = self._query(worker, own)
+                except ObjectionError as error:  # The value may have crashed this worker, so spare the others.
+                    self._objections[worker.status.schemas] = WorkerKey(worker.name, "", str(error))
+                    return None
+                if answer is None:
                     return worker
                 self._validated[worker.status.schemas] |= self._not_hidden(answer)
         return None
@@ -130,9 +139,10 @@ class _Preflight:
         return {key for key in self._values.keys() - self._validated[schemas] if self._report.defines(schemas, key)}
 
     def _overridden(self) -> list[WorkerKey]:
-        return [
+        return [*self._objections.values()] + [
             WorkerKey(worker.name, key, f"{key} is overridden, so its new value was checked only against the schema")
             for worker, _ in self._answers
+            if worker.status.schemas not in self._objections
             for key in sorted(self._missing(worker))
         ]
 

@@ -82,7 +82,8 @@ class PushResult(Struct, frozen=True):
     """Workers on which pre-flight validation was incomplete, each with the reason. Empty with `force`.
 
     They timed out or were not queried, and each stands for its kind. If `key` is set, they override that key and no
-    worker with the same settings classes validated its new value.
+    worker with the same settings classes validated its new value. A worker that would reject a value without its group
+    or worker override is listed too.
     """
 
     @property
