@@ -191,7 +191,8 @@ class Timeline:
             if new is not UNSET:
                 values[key] = mask(new)
             if not is_cancellation:
-                found = find_differences(key, old.value if old else UNSET, new, mask)
+                schemas = self._snapshot.report(service_of(scope)).find(key)
+                found = find_differences(key, old.value if old else UNSET, new, mask, schemas)
                 differences += self._with_sources(found, scope, action.position, is_known=old is not None)
         rollback = None if rollout else rollback_of(push)
         return Entry(

@@ -57,6 +57,8 @@ class LocalKeys(Struct, frozen=True, omit_defaults=True):
     """Dotted paths of field names. The key of a nested model stands for all of its fields."""
     overridable: bool = False
     """Whether a push takes precedence over these values."""
+    indirect: bool = False
+    """Whether the source sets only other fields of the same nested model, so that these have their class's defaults."""
 
 
 class Status(Struct, frozen=True, omit_defaults=True):

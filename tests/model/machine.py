@@ -16,6 +16,7 @@ from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
 from tars_settings import PushError, explain
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.preview.differences import key_of_part
 from tars_settings.fleet.preview.plan import preview_push
 from tars_settings.testing import InMemoryFleet
 from tests.model.hosts import Host, holds, to_key
@@ -220,8 +221,9 @@ class FleetMachine(RuleBasedStateMachine):
         if result.is_unchanged:
             return False
         own.push(result.epoch, list(entries.values()))
+        before, was_valid = dict(self.states), dict(self.was_valid)
         self._check_push(scope, result)
-        self._check_preview(preview, result, has_unset=len(values) < len(spelled))
+        self._check_preview(preview, result, before, was_valid, has_unset=len(values) < len(spelled))
         return True
 
     def _fill(self, pattern, thousands):
@@ -293,21 +295,49 @@ class FleetMachine(RuleBasedStateMachine):
         for host in self._online(scope):
             self._check_report(host, scope, push, result, before[host.name])
 
-    def _check_preview(self, preview, result, has_unset):
+    def _check_preview(self, preview, result, before, was_valid, has_unset):
         """Unless a worker rejects a value, the preview predicts its report, which `_check_report` has verified."""
         for host in self._online(result.scope):
             name = f"app@{host.name}"
             if host.live.status.refused or not self._twin(host):
                 continue
-            predicted = {caveat.kind for caveat in preview.impact.caveats if name in caveat.workers}
+            caveats = [caveat for caveat in preview.impact.caveats if name in caveat.workers]
+            if was_valid[host.name]:
+                self._check_predicted_values(host, preview, caveats, before[host.name])
+            # A push reports only on the values that it sets, so it has no counterpart for these.
+            predicted = {caveat.kind for caveat in caveats} - {"other_old", "other_new", "local_old", "model_default"}
+            predicted -= set() if has_unset else {"local"}
             reported = {remark.kind for remark in result.notes if remark.worker == name}
-            if has_unset or "merged" in predicted:  # A push does not report the local values that an unset uncovers.
+            # A push does not report the local values that an unset uncovers, and two kinds of caveat only say "may".
+            if has_unset or predicted & {"merged", "retried"}:
                 assert predicted - {"restart"} or not reported - {"restart"}, f"{name} does not get the change"
             elif "hidden" in reported:  # The report of such a worker omits overriding scopes.
                 assert "hidden" in predicted
             else:
                 assert predicted - {"restart"} == reported - {"restart"}, f"incorrect prediction for {name}"
                 assert "restart" in predicted or "restart" not in reported, f"{name} needs a restart"
+
+    def _check_predicted_values(self, host, preview, caveats, before):
+        """Each pushed number in a preview is what the application held or holds, unless a caveat names the worker."""
+        after, old_names = self.states[host.name], {new: old for old, new in self.shape.renames.items()}
+
+        def holds_number(state, text, value):
+            is_pushed = type(value) is int and value in self.pushed
+            return not is_pushed or holds(state, to_key(old_names.get(text, text)), value)
+
+        for caveat in caveats:
+            if caveat.kind in ("other_old", "other_new"):
+                state = before if caveat.kind == "other_old" else after
+                assert holds_number(state, caveat.key, caveat.value), f"{host.name} contradicts {caveat}"
+            elif caveat.kind == "local":
+                key = to_key(old_names.get(caveat.key, caveat.key))
+                own = map(to_key, (*self.shape.arguments, *(self.shape.copy or ())))
+                assert overlaps(key, *flatten(host.environment), *own), f"{host.name} contradicts {caveat}"
+        for difference in preview.differences:
+            key = key_of_part(difference)
+            if not any(it.kind != "restart" and overlaps(to_key(it.key), to_key(key)) for it in caveats):
+                assert holds_number(before, key, difference.old), f"{host.name} had another value than {difference}"
+                assert holds_number(after, key, difference.new), f"{host.name} has another value than {difference}"
 
     def _check_report(self, host, scope, push, result, before):
         """Everything that a push reports about a worker is true."""

@@ -76,7 +76,8 @@ def _describe(difference: Difference, format_value: Formatter | None) -> Line:
     else:
         before, after = _side(old, difference.old_source, "bad"), _side(new, difference.new_source, "good")
         text = Line(before, " → " if before.spans and after.spans else "", after)
-    return Line(text, Span(" (secret changed)" if difference.is_secret and difference.kind == "changed" else "", "dim"))
+    remark = " (secret changed)" if difference.is_secret else " (masked value changed)" if difference.is_masked else ""
+    return Line(text, Span(remark if difference.kind == "changed" else "", "dim"))
 
 
 def _side(text: str, source: str, style: Style) -> Line:

@@ -14,6 +14,7 @@ from tars_settings.cli.views.common import format_value
 from tars_settings.cli.views.diff import Formatter, diff_lines, value_text
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.preview.differences import DEFAULT
 from tars_settings.fleet.preview.impact import Caveat, Impact, Kind
 from tars_settings.fleet.preview.plan import preview_push
 from tars_settings.fleet.snapshot.masking import masked_settings
@@ -29,6 +30,11 @@ CAVEATS: dict[Kind, str] = {
     "frozen": "frozen by TARS_SETTINGS_FOLLOW",
     "unknown": "no setting {keys}",
     "stronger": "{keys} overridden by {source}",
+    "other_new": "{keys} taken from {source} instead",
+    "other_old": "{keys} currently taken from {source}",
+    "local_old": "{keys} currently taken from {source}",
+    "retried": "{keys} overridden by {source} if its rejected value becomes valid",
+    "model_default": "{keys} reset to the nested model's own default, because {source} sets another of its fields",
     "hidden": "{keys} overridden by {source}",
     "local": "{keys} taken from {source} instead",
     "merged": "{keys} may be overridden by entries from {source}",
@@ -36,7 +42,7 @@ CAVEATS: dict[Kind, str] = {
     "unreported": "local overrides are not reported",
     "restart": "restart needed for {keys}",
 }
-_SOURCES = {"": "local configuration", "argument": "an argument"}
+_SOURCES = {"": "local configuration", "argument": "an argument", "assignment": "an assignment in the application"}
 
 
 def preview(fleet: Fleet, scope: str, changes: Changes, together_with: Mapping[str, Changes] = {}) -> Result:
@@ -88,7 +94,9 @@ def _caveat_lines(impact: Impact, formatter: Formatter) -> Iterator[Line]:
         groups[caveat.kind, caveat.source, caveat.workers].append(caveat)
     for first, *rest in groups.values():
         keys = ", ".join(_key_and_value(caveat, formatter) for caveat in (first, *rest))
-        if first.kind == "stronger":
+        if first.kind in ("other_new", "other_old"):
+            source = {"": "other scopes", DEFAULT: "the default"}.get(first.source, first.source)
+        elif first.kind in ("stronger", "retried"):
             is_own = all(name.partition("~")[0] == first.source for name in first.workers)
             source = "a worker override" if is_own else first.source or "group or worker overrides"
         else:
@@ -102,4 +110,5 @@ def _caveat_lines(impact: Impact, formatter: Formatter) -> Iterator[Line]:
 
 def _key_and_value(caveat: Caveat, formatter: Formatter) -> str:
     text = "" if caveat.value is UNSET else value_text(caveat.key, caveat.value, formatter)
-    return f"{caveat.key} (stays {text})" if 0 < len(text) <= MAX_VALUE_LENGTH else caveat.key
+    verb = {"other_new": "will be", "other_old": "now"}.get(caveat.kind, "stays")
+    return f"{caveat.key} ({verb} {text})" if 0 < len(text) <= MAX_VALUE_LENGTH else caveat.key

@@ -1,7 +1,8 @@
 """The structural diff of two values of a setting.
 
 The real values decide what has changed, so masking cannot hide a change. Everything in the result comes from the masked
-values, including the names of list items and the word diff, so the result cannot reveal a secret.
+values, including the names of list items and the word diff, so the result cannot reveal a secret. Of a value that is
+masked as a whole, the result names only list indexes and the fields that a schema declares.
 """
 
 import json
@@ -12,11 +13,14 @@ from functools import partial
 from typing import Any, Literal, NamedTuple
 
 from msgspec import UNSET, Struct
+from msgspec.structs import replace
 
 from tars_settings.fleet.preview.alignment import Pair, align, gaps
+from tars_settings.fleet.preview.outline import holds_only_secrets, outline
 from tars_settings.fleet.preview.words import Passage, diff_words
 from tars_settings.mask import MASK
 from tars_settings.protocol.names import quote_name
+from tars_settings.schema.model import Schema
 
 IDENTIFYING_FIELDS = ("name", "id", "key", "slug", "label", "title", "host", "url", "path")
 """The fields that can identify the objects in a list, in order of preference. `*_name` and `*_id` follow."""
@@ -47,13 +51,15 @@ class Difference(Struct, frozen=True, omit_defaults=True):
     moved_to: int | None = None
     """The new index of a moved list item."""
     is_secret: bool = False
-    """Whether a masked part has changed. If so, `old` and `new` can be equal."""
+    """Whether a secret has changed. If so, `old` and `new` can be equal."""
     passages: tuple[Passage, ...] = ()
     """The word diff of a long or multi-line string. If empty, show `old` and `new` in full."""
     old_source: str = ""
     """`default`, `temporary`, or the scope that the old value is inherited from. Empty for the scope's own value."""
     new_source: str = ""
     """The same for the new value, which an unset uncovers."""
+    is_masked: bool = False
+    """Whether the part is masked only because its setting contains a secret. `old` and `new` are then the mask."""
 
 
 class _Value(NamedTuple):
@@ -80,7 +86,9 @@ class _Place(NamedTuple):
         return _Place(self.key, f"{self.label}[{names[index] if names else index}]", (*self.path, index))
 
 
-def find_differences(key: str, old: Any, new: Any, mask: Callable[[Any], Any]) -> list[Difference]:
+def find_differences(
+    key: str, old: Any, new: Any, mask: Callable[[Any], Any], schemas: Sequence[Schema] = ()
+) -> list[Difference]:
     """Return every difference between two JSON values of a setting. Empty only if they are the same.
 
     Args:
@@ -88,9 +96,19 @@ def find_differences(key: str, old: Any, new: Any, mask: Callable[[Any], Any]) -
         old: The unmasked old value, or `msgspec.UNSET` if there was none.
         new: The unmasked new value, or `msgspec.UNSET` if there is none.
         mask: Returns a value of this setting with its secrets masked, as `FleetSnapshot.mask` does.
+        schemas: The schemas of this setting. Without them, any change of a masked value counts as a changed secret.
     """
     before, after = (_ABSENT if value is UNSET else _Value(value, mask(value)) for value in (old, new))
+    if schemas and before.shown == after.shown == MASK and any(isinstance(it, dict | list) for it in (old, new)):
+        outlines = (_Value(value, outline(value, schemas)) for value in (old, new))
+        return [_masked(difference, schemas) for difference in _compare(_Place(key, key), *outlines)]
     return list(_compare(_Place(key, key), before, after))
+
+
+def _masked(difference: Difference, schemas: Sequence[Schema]) -> Difference:
+    old, new = (UNSET if value is UNSET else MASK for value in (difference.old, difference.new))
+    is_secret = holds_only_secrets(schemas, difference.path)
+    return replace(difference, old=old, new=new, is_secret=is_secret, is_masked=not is_secret)
 
 
 def key_of_part(difference: Difference) -> str:

@@ -3,14 +3,16 @@
 Only a worker can run its validators, so a rejection is not predicted.
 """
 
+import json
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, get_args
 
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
+from tars_settings.fleet.preview.values import Outcome
 from tars_settings.fleet.push.shadowing import infer_shadows
 from tars_settings.fleet.snapshot.diff import is_same
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
@@ -18,29 +20,39 @@ from tars_settings.fleet.snapshot.usage import ASSIGNMENT
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.merge import Assignment, look_up, merge
 from tars_settings.protocol.names import KeySet, is_at_or_above, keys_above, overlap, quote_name
-from tars_settings.protocol.status import Status, is_frozen
+from tars_settings.protocol.status import Refusal, Status, is_frozen
 from tars_settings.schema.lookup import find_keys
 from tars_settings.schema.model import Schema
 
 MAX_OVERRIDING_SCOPES = 3
 """If more scopes than this override a key, they share one `Caveat`."""
+MODEL_DEFAULT = "nested model's own default"
+"""The `Caveat.source` of a value that a local source causes only indirectly, as for `model_default`."""
 
-Kind = Literal["frozen", "unknown", "stronger", "hidden", "local", "merged", "offline", "unreported", "restart"]
-KEEPING_KINDS: tuple[Kind, ...] = ("frozen", "unknown", "stronger", "hidden", "local", "merged")
+_KeepingKind = Literal[
+    "frozen", "unknown", "stronger", "other_new", "hidden", "local", "model_default", "merged", "retried"
+]
+Kind = Literal[_KeepingKind, "other_old", "local_old", "offline", "unreported", "restart"]
+KEEPING_KINDS: tuple[Kind, ...] = get_args(_KeepingKind)
 """The kinds of caveat whose workers do not count as getting the change."""
 
 
 class Caveat(Struct, frozen=True, omit_defaults=True):
-    """Workers that would not use a new value immediately, or might not, for the same reason."""
+    """Workers that would not change as the diff shows, or might not, for the same reason."""
 
     kind: Kind
     """
     - `frozen`: they receive no live updates.
     - `unknown`: they do not define the setting.
     - `stronger`: a group or worker override takes precedence.
+    - `other_new`: another of their scopes gives them a new value other than the one in the diff.
     - `hidden`: a local source, such as the environment, takes precedence.
     - `local`: without the pushed value, they use a value from a local source.
+    - `model_default`: they use the default of a nested model's class, because a local source sets another field.
     - `merged`: a local source sets entries of the same dict, and workers do not report which.
+    - `retried`: they reject an override, which takes precedence if this push makes it valid.
+    - `other_old`: they get the new value, but another of their scopes gives them a different value now.
+    - `local_old`: the push replaces a value from a local source, or one that the application has assigned.
     - `offline`: they get the push when they reconnect, and do not report their classes or local settings until then.
     - `unreported`: they do not report their local settings, as before version 0.5.0.
     - `restart`: they read the setting only at startup.
@@ -51,7 +63,7 @@ class Caveat(Struct, frozen=True, omit_defaults=True):
     source: str = ""
     """The overriding scope, or the kind of local source. Empty if it is unknown or differs between the workers."""
     value: Any = UNSET
-    """The masked value of the overriding scope, if there is one such value."""
+    """The masked value that they have from the scope in `source`, if there is one such value."""
 
 
 class Impact(Struct, frozen=True):
@@ -70,11 +82,14 @@ class _Cause(NamedTuple):
     kind: Kind
     key: str = ""
     source: str = ""
+    value: str = ""
+    """The masked value of a `Deviation`, as JSON so that it is hashable."""
 
 
-def find_impact(before: FleetSnapshot, after: FleetSnapshot, scope: str, push: Sequence[Assignment]) -> Impact:
-    """Return the impact of *push*, whose assignments are in *after* but not in *before*."""
-    predictor, workers = _Predictor(before, after, scope, push), before.workers(scope)
+def find_impact(outcome: Outcome, push: Sequence[Assignment]) -> Impact:
+    """Return the impact of *push*, whose assignments are in `outcome.after` but not in `outcome.before`."""
+    after, scope = outcome.after, outcome.scope
+    predictor, workers = _Predictor(outcome, push), outcome.before.workers(scope)
     affected, receiving = defaultdict[_Cause, list[str]](list), list[Worker]()
     for worker in workers:
         causes = predictor.predict(worker)
@@ -89,23 +104,25 @@ def find_impact(before: FleetSnapshot, after: FleetSnapshot, scope: str, push: S
 def _to_caveats(after: FleetSnapshot, scope: str, affected: Mapping[_Cause, Sequence[str]]) -> Iterator[Caveat]:
     by_key = defaultdict[_Cause, list[_Cause]](list)
     for cause in sorted(affected, key=lambda it: (*KEEPING_KINDS, it.kind).index(it.kind)):
-        by_key[cause._replace(source="")].append(cause)
-    for (kind, key, _), causes in by_key.items():
-        if kind == "stronger" and len(causes) > MAX_OVERRIDING_SCOPES:
+        by_key[cause._replace(source="", value="")].append(cause)
+    for (kind, key, *_), causes in by_key.items():
+        if kind in ("stronger", "retried", "other_new", "other_old") and len(causes) > MAX_OVERRIDING_SCOPES:
             yield Caveat(kind, tuple(sorted({name for cause in causes for name in affected[cause]})), key)
             continue
         name = after.current_names(scope, [key]).get(key, key) if kind == "stronger" else key
         for cause in causes:
             value = look_up(merge(after.assignments(cause.source)), name) if kind == "stronger" else UNSET
             masked = value if value is UNSET else after.mask(cause.source, {name: value})[name]
-            yield Caveat(kind, tuple(affected[cause]), key, cause.source, masked)
+            shown = json.loads(cause.value) if cause.value else masked
+            yield Caveat(kind, tuple(affected[cause]), key, cause.source, shown)
 
 
 class _Predictor:
     """Finds the causes for each worker. Most workers of a large fleet are alike, so each kind is examined once."""
 
-    def __init__(self, before: FleetSnapshot, after: FleetSnapshot, scope: str, push: Sequence[Assignment]) -> None:
-        self._before, self._after, self._scope = before, after, scope
+    def __init__(self, outcome: Outcome, push: Sequence[Assignment]) -> None:
+        before, after, scope = outcome.before, outcome.after, outcome.scope
+        self._outcome, self._before, self._after, self._scope = outcome, before, after, scope
         self._report = before.report(scope)
         self._keys = {it.key for it in push}
         self._values = {it.key: it.value for it in push if not (it.is_unset or it.is_ended)}
@@ -137,34 +154,51 @@ class _Predictor:
         unknown = {key for key in self._keys if schemas and not _find(schemas, names[key])}
         causes += [_Cause("unknown", key) for key in self._values if key in unknown]
         if len(contested := scopes[scopes.index(self._scope) :]) > 1:
-            causes += [
-                _Cause("stronger", shadow.key, shadow.by)
-                for shadow in infer_shadows(self._contested, self._scope, self._keys, contested, status.refused)
-                if shadow.scope == self._scope and shadow.key in self._keys - unknown
-            ]
+            stronger = self._overriding_scopes(contested, status.refused, self._keys - unknown)
+            causes += [_Cause("stronger", key, by) for key, by in stronger.items()]
+            if status.refused:  # A worker validates its rejected values again with each push.
+                retried = self._overriding_scopes(contested, (), self._keys - unknown - stronger.keys())
+                causes += [_Cause("retried", key, by) for key, by in retried.items()]
 
         @cache
         def pushed_values(snapshot: FleetSnapshot) -> dict[str, Any]:
             return merge(snapshot.with_current_names(snapshot.pushes.assignments(scopes), self._scope))
 
+        def pushed_at(key: str) -> tuple[Any, Any]:
+            return look_up(pushed_values(self._before), key), look_up(pushed_values(self._after), key)
+
         for key in sorted(self._keys - unknown):
             name = names[key]
-            if key in self._values:
-                leaves = _leaves(name, self._values[key])
-                found = [cause for leaf, value in leaves for cause in _local_causes(leaf, value, status, schemas)]
-            else:
-                found = list(_uncovered_causes(name, status, lambda: pushed_values(self._after)))
+            leaves = dict(_leaves(name, self._values[key])) if key in self._values else {}
+            found = [cause for leaf, value in leaves.items() for cause in _local_causes(leaf, value, status, schemas)]
+            found += _uncovered_causes(name, KeySet(leaves), status, pushed_at)
+            found += _replaced_causes(leaves, status, pushed_at)
             overridden = KeySet(cause.key for cause in found if cause.kind == "hidden")
             causes += found
             for setting in _restart_only(schemas, name):
                 if not overridden.overlaps(setting):
                     default = next((part.default for part in _find(schemas, setting)), UNSET)
-                    old, new = (look_up(pushed_values(it), setting) for it in (self._before, self._after))
-                    old, new = (default if value is UNSET else value for value in (old, new))
+                    old, new = (default if value is UNSET else value for value in pushed_at(setting))
                     is_changed = old is not new and (new is UNSET or not is_same(old, new))
                     if is_changed or KeySet(status.restart).overlaps(setting):
                         causes.append(_Cause("restart", setting))
+        keeping = {*unknown, *(cause.key for cause in causes if cause.kind in KEEPING_KINDS)}
+        causes += self._deviations(scopes, status, KeySet(names.get(key, key) for key in keeping), causes.copy())
         return list(dict.fromkeys(causes))
+
+    def _deviations(
+        self, scopes: Sequence[str], status: Status, explained: KeySet, known: Iterable[_Cause]
+    ) -> Iterator[_Cause]:
+        local = KeySet(cause.key for cause in known if cause.kind == "local_old")
+        for it in self._outcome.deviations(scopes, status.refused, explained):
+            if it.is_new or not local.overlaps(it.key):
+                value = "" if it.value is UNSET else json.dumps(it.value)
+                yield _Cause("other_new" if it.is_new else "other_old", it.key, it.source, value)
+
+    def _overriding_scopes(self, scopes: Sequence[str], refused: Sequence[Refusal], keys: set[str]) -> dict[str, str]:
+        """Return the scope that overrides each of the pushed *keys*, if any does."""
+        shadows = infer_shadows(self._contested, self._scope, self._keys, scopes, refused)
+        return {shadow.key: shadow.by for shadow in shadows if shadow.scope == self._scope and shadow.key in keys}
 
 
 def _find(schemas: Iterable[Schema], key: str) -> list[Schema]:
@@ -196,12 +230,34 @@ def _local_causes(key: str, value: Any, status: Status, schemas: Sequence[Schema
         yield _Cause("merged", *local)
 
 
-def _uncovered_causes(key: str, status: Status, pushed_values: Callable[[], Mapping[str, Any]]) -> Iterator[_Cause]:
-    """Yield the local values that a worker would use after a key is unset."""
-    for group in status.local or ():
-        for other in (other for other in group.keys if overlap(other, key) and group.source != ASSIGNMENT):
-            if not group.overridable or look_up(pushed_values(), max(key, other, key=len)) is UNSET:
-                yield _Cause("local" if is_at_or_above(key, other) else "merged", other, group.source)
+def _uncovered_causes(
+    key: str, leaves: KeySet, status: Status, pushed_at: Callable[[str], tuple[Any, Any]]
+) -> Iterator[_Cause]:
+    """Yield the local values that a worker would use for an unset key, or for the fields that a pushed object omits.
+
+    *leaves* are the keys that the push sets. *pushed_at* returns the worker's old and new pushed value at a key.
+    """
+    for group in (group for group in status.local or () if group.source != ASSIGNMENT):
+        for other in (other for other in group.keys if overlap(other, key) and not leaves.overlaps(other)):
+            old, new = pushed_at(max(key, other, key=len))
+            if (old is UNSET and new is UNSET) or (new is not UNSET and group.overridable):
+                continue
+            if not is_at_or_above(key, other) or isinstance(new, dict):
+                yield _Cause("merged", other, group.source)
+            elif new is not UNSET:
+                yield _Cause("hidden", other, group.source)
+            else:
+                yield _Cause("model_default" if group.indirect else "local", other, group.source)
+
+
+def _replaced_causes(
+    leaves: Iterable[str], status: Status, pushed_at: Callable[[str], tuple[Any, Any]]
+) -> Iterator[_Cause]:
+    """Yield the local values that a worker uses until the pushed *leaves* take precedence over them."""
+    for group in (group for group in status.local or () if group.overridable):
+        for key in filter(set(group.keys).__contains__, leaves):
+            if group.source == ASSIGNMENT or pushed_at(key)[0] is UNSET:
+                yield _Cause("local_old", key, MODEL_DEFAULT if group.indirect else group.source)
 
 
 def _restart_only(schemas: Sequence[Schema], key: str) -> Iterator[str]:

@@ -36,13 +36,16 @@ def add_env_overrides(
     return replace(result, hidden=hidden)
 
 
+def accepted(pushed: Iterable[Assignment], refused: Collection[Refusal]) -> list[Assignment]:
+    """Return the assignments that a worker has not rejected."""
+    return [a for a in pushed if not any(refusal.covers(a.scope, a.epoch, a.key) for refusal in refused)]
+
+
 def infer_shadows(
     snapshot: FleetSnapshot, scope: str, keys: Collection[str], scopes: Iterable[str], refused: Collection[Refusal]
 ) -> list[Shadow]:
     """Return the shadowed values of a worker that applies *scopes*. Those of *keys* keep their pushed spelling."""
-    pushed = snapshot.pushes.assignments(scopes)
-    accepted = [a for a in pushed if not any(refusal.covers(a.scope, a.epoch, a.key) for refusal in refused)]
-    renamed = effective(snapshot.with_current_names(accepted, scope))
+    renamed = effective(snapshot.with_current_names(accepted(snapshot.pushes.assignments(scopes), refused), scope))
     names = snapshot.current_names(scope, keys)
     as_pushed = {names.get(key, key): key for key in keys}
     return [Shadow(a.scope, as_pushed.get(a.key, a.key), by.scope, by.epoch) for a, by in shadowed_values(renamed)]

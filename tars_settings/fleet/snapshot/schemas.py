@@ -144,6 +144,10 @@ class ScopeSchema:
         """Return the schemas of the application whose classes have these hashes."""
         return [self._classes[hash_] for hash_ in hashes if hash_ in self._classes]
 
+    def find(self, key: str) -> list[Schema]:
+        """Return the schema of a key in each class that defines it."""
+        return [part for schema in self.schemas for part in schema.find(key)]
+
     def is_required(self, key: str) -> bool:
         """Return whether a setting has no default in any class that defines it."""
         schemas = [schema for schema in self.schemas if schema.find(key)]

@@ -26,15 +26,17 @@ class LocalKey(NamedTuple):
     key: str
     source: str
     overridable: bool
+    indirect: bool = False
 
 
 def local_keys(model: type[BaseModel], local: LocalValues) -> list[LocalKey]:
     """Return the settings that the local sources set, each with its highest-precedence source."""
     found: dict[str, LocalKey] = {}
 
-    def add(key: str, source: str, *, overridable: bool) -> None:
+    def add(key: str, source: str, *, overridable: bool, indirect: bool = False) -> None:
         if found.keys().isdisjoint(keys_above(key)):
-            found[key] = LocalKey(key, source, overridable and not any(f.is_local for f in path_to(model, key)))
+            overridable = overridable and not any(f.is_local for f in path_to(model, key))
+            found[key] = LocalKey(key, source, overridable, indirect)
 
     sources = list(local.by_source)
     fleet = sources.index("FleetSettingsSource") if "FleetSettingsSource" in sources else len(sources)
@@ -50,7 +52,7 @@ def local_keys(model: type[BaseModel], local: LocalValues) -> list[LocalKey]:
             add(key, names[name], overridable=True)
     for key, parent in _lost_defaults([model], local.values):
         if cause := next((other for other in found.values() if parent in keys_above(other.key)), None):
-            add(key, cause.source, overridable=True)
+            add(key, cause.source, overridable=True, indirect=True)
     return list(found.values())
 
 
@@ -70,15 +72,15 @@ def assigned_keys(model: type[BaseModel], paths: Iterable[Path]) -> Iterator[Loc
 
 def group_by_source(keys: Iterable[LocalKey]) -> tuple[LocalKeys, ...] | None:
     """Return the keys in the form of `Status.local`, or None if they exceed its limits."""
-    groups: dict[tuple[str, bool], list[str]] = {}
-    for key, source, overridable in dict.fromkeys(keys):
-        groups.setdefault((source[:MAX_STATUS_TEXT_LENGTH], overridable), []).append(key)
+    groups: dict[tuple[str, bool, bool], list[str]] = {}
+    for key, source, overridable, indirect in dict.fromkeys(keys):
+        groups.setdefault((source[:MAX_STATUS_TEXT_LENGTH], overridable, indirect), []).append(key)
     lengths = [len(key) for group in groups.values() for key in group]
     if len(groups) > MAX_STATUS_ITEMS or max(lengths, default=0) > MAX_STATUS_TEXT_LENGTH:
         return None
     if sum(lengths) + 3 * len(lengths) > MAX_LOCAL_LENGTH:
         return None
-    return tuple(LocalKeys(source, tuple(group), overridable) for (source, overridable), group in groups.items())
+    return tuple(LocalKeys(source, tuple(group), *flags) for (source, *flags), group in groups.items())
 
 
 def _declared(types: Sequence[Any]) -> dict[str, Field]:

@@ -54,7 +54,7 @@ def test_the_status_has_neither_values_nor_entry_names(api: Join, tars_fleet: In
     (worker,) = tars_fleet.workers("api")
     assert worker.status.local == (
         LocalKeys("environment", ("url", "audio.gain", "levels")),
-        LocalKeys("environment", ("audio.rate",), overridable=True),
+        LocalKeys("environment", ("audio.rate",), overridable=True, indirect=True),
     )
     assert not any(text in encode_status(worker.status).lower() for text in (b"sk_live", b"hush", b"http"))
 

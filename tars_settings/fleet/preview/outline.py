@@ -1,0 +1,44 @@
+"""The structure of a value that is masked as a whole, as far as its schemas declare it.
+
+A schema cannot clear a value for display. `Secret[int]` looks like `int` in it, and a push signs only which settings
+are secret, so an item's field may have been a secret when it was pushed. Field names are code, and safe to show.
+"""
+
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from tars_settings.mask import MASK
+from tars_settings.schema.model import Schema
+
+
+def outline(value: Any, schemas: Sequence[Schema]) -> Any:
+    """Return a value with everything masked, except that models keep their fields and lists of models their items."""
+    if isinstance(value, list) and any(item.has_fields for item in _below(schemas, 0)):
+        return [outline(item, _below(schemas, 0)) for item in value]
+    if isinstance(value, dict) and any(schema.has_fields for schema in schemas):
+        fields = {name: _below(schemas, name) for name in value}
+        if all(fields.values()):  # An undeclared name is data.
+            return {name: outline(value[name], fields[name]) for name in value}
+    return MASK
+
+
+def holds_only_secrets(schemas: Sequence[Schema], path: Iterable[str | int] = ()) -> bool:
+    """Return whether the part at a path is declared as a secret string, or as a list or dict of those."""
+    for step in path:
+        schemas = _below(schemas, step)
+    options = [option for schema in schemas for option in schema.options if option.type != "null"]
+    return bool(options) and all(map(_is_secret, options))
+
+
+def _is_secret(option: Schema) -> bool:
+    inner = option.items or option.additional_properties
+    if isinstance(inner, Schema) and not (option.properties or option.prefix_items):
+        return holds_only_secrets([inner])
+    return option.format == "password"
+
+
+def _below(schemas: Sequence[Schema], step: str | int) -> list[Schema]:
+    """Return the schemas of a declared field, or of the items of a list."""
+    options = (option for schema in schemas for option in schema.options)
+    parts = (option.items if isinstance(step, int) else option.properties.get(step) for option in options)
+    return [part for part in parts if part is not None]

@@ -1,0 +1,212 @@
+"""A preview names every worker whose values differ from its diff, and says only what is true of a masked value."""
+
+import json
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from pydantic import BaseModel, Secret, SecretStr, model_validator
+
+from tars_settings import Settings
+from tars_settings.mask import MASK
+from tars_settings.protocol.merge import look_up
+from tests.fleet.preview.test_preview import dry_run
+from tests.support.command_line import Person
+
+pytestmark = pytest.mark.in_memory
+
+Join = Callable[..., Any]
+
+
+class Audio(BaseModel):
+    gain: float = 1.0
+    device: str = "default"
+
+
+class Tool(BaseModel):
+    name: str
+    cred: SecretStr | None = None
+    pin: Secret[int] | None = None
+    on: bool = False
+    env: dict[str, str] = {}
+
+
+class Api(Settings, service="api", env_prefix="APP_", env_nested_delimiter="__"):
+    rate: int = 100
+    limit: int = 1000
+    audio: Audio = Audio(gain=3.0, device="mic")
+    quotas: dict[str, int] = {"a": 1}
+    tools: list[Tool] = []
+    by_name: dict[str, Tool] = {}
+    vault: dict[str, SecretStr] = {}
+
+    @model_validator(mode="after")
+    def _check(self) -> "Api":
+        if self.rate > self.limit:
+            raise ValueError("rate is above limit")
+        return self
+
+
+GROUPS = {"TARS_SETTINGS_GROUPS": "berlin,revb"}
+GAIN = {"APP_AUDIO__GAIN": "9"}
+MODEL_DEFAULT = "reset to the nested model's own default, because the environment sets another of its fields"
+
+
+@pytest.mark.parametrize(
+    ("variables", "earlier", "command", "count", "caveat", "held"),
+    [
+        (
+            GROUPS,
+            ["api rate=5", "api@berlin rate=7", "api@revb rate=20"],
+            "unset api@revb rate",
+            0,
+            "rate (will be 7) taken from api@berlin instead",
+            ("rate", 20, 7),
+        ),
+        (
+            GROUPS,
+            ["api rate=5", "api@berlin rate=7", "api@revb rate=20 --for 1h"],
+            "rollback api@revb",
+            0,
+            "rate (will be 7) taken from api@berlin instead",
+            ("rate", 20, 7),
+        ),
+        (
+            GROUPS,
+            ["api rate=5", "api@berlin rate=7"],
+            "push api@revb rate=5",
+            1,
+            "rate (now 7) currently taken from api@berlin",
+            ("rate", 7, 5),
+        ),
+        (GROUPS, ["api rate=5", "api@berlin rate=5"], "push api@revb rate=6", 1, "", ("rate", 5, 6)),
+        (GROUPS, ["api@berlin quotas.b=2"], "push api@revb quotas.c=3", 1, "", ("quotas.b", 2, 2)),
+        (
+            GROUPS,
+            ["api quotas.a=5", "api@berlin quotas.a=7", "api@revb quotas.a=5"],
+            'push api@revb quotas:={"b":2}',
+            0,
+            "quotas.a (will be 7) taken from api@berlin instead",
+            ("quotas.a", 5, 7),
+        ),
+        (
+            GROUPS,
+            ["api audio.gain=2", "api@berlin audio.gain=7"],
+            'push api audio:={"device":"x"}',
+            0,
+            "audio.gain (will be 7) taken from api@berlin instead",
+            ("audio.gain", 7, 7),
+        ),
+        (
+            GROUPS,
+            ["api@revb rate=2000 --force"],
+            "push api rate=5 limit=3000",
+            0,
+            "rate overridden by api@revb if its rejected value becomes valid",
+            ("rate", 100, 2000),
+        ),
+        (
+            GAIN,
+            ["api audio.gain=2 audio.device=y"],
+            'push api audio:={"device":"x"}',
+            0,
+            "audio.gain taken from the environment instead",
+            ("audio.gain", 9, 9),
+        ),
+        (
+            GAIN,
+            ["_all audio.gain=4", "api audio.gain=2 audio.device=y"],
+            'push api audio:={"device":"x"}',
+            0,
+            "audio.gain overridden by the environment",
+            ("audio.gain", 9, 9),
+        ),
+        (
+            GAIN,
+            [],
+            'push api audio:={"device":"x"}',
+            1,
+            "audio.device currently taken from the nested model's own default",
+            ("audio.device", "default", "x"),
+        ),
+        (
+            GAIN,
+            ["api audio.gain=2"],
+            "unset api audio",
+            0,
+            "audio.gain taken from the environment instead",
+            ("audio.device", "default", "default"),
+        ),
+        (
+            GAIN,
+            ["api audio.device=x"],
+            "unset api audio",
+            0,
+            f"audio.device {MODEL_DEFAULT}",
+            ("audio.device", "x", "default"),
+        ),
+    ],
+)
+def test_a_worker_that_deviates_from_the_diff_is_named(
+    ann: Person,
+    join: Join,
+    variables: dict[str, str],
+    earlier: list[str],
+    command: str,
+    count: int,
+    caveat: str,
+    held: tuple[str, Any, Any],
+) -> None:
+    live, (key, old, new) = join("w3", Api, **variables), held
+    for other in earlier:
+        ann.run("push", *other.split())
+    lines = dry_run(ann, *command.split())
+    assert f" {count} of 1 worker " in lines[0]
+    assert [line for line in lines if line.startswith("!")] == ([f"! api@w3: {caveat}"] if caveat else [])
+    assert look_up(live.current.model_dump(), key) == old
+    ann.type(*command.split())
+    assert look_up(live.current.model_dump(), key) == new
+
+
+def test_the_secrets_of_another_group_stay_masked(ann: Person, join: Join) -> None:
+    join("w3", Api, **GROUPS)
+    ann.type("push", "api@berlin", 'vault:={"hush-name":"hush-1"}')
+    ann.type("push", "api@revb", 'vault:={"hush-name":"hush-2"}')
+    preview = ann.read("unset", "api@revb", "vault", "--dry-run")
+    assert [(it["kind"], it["key"], it["value"]) for it in preview["impact"]["caveats"]] == [
+        ("other_new", "vault", MASK)
+    ]
+    assert "hush" not in json.dumps(preview)
+
+
+TOOL = {"name": "hush-a", "cred": "hush-1", "pin": 424242, "on": False, "env": {"hush-k": "hush-v"}}
+MASKED, SECRET = (f"{MASK} → {MASK} ({what} changed)" for what in ("masked value", "secret"))
+
+
+@pytest.mark.parametrize(
+    ("key", "old", "new", "line"),
+    [
+        ("tools", [TOOL], [TOOL | {"on": True}], f"~ tools[0].on: {MASKED}"),
+        ("tools", [TOOL], [TOOL | {"cred": "hush-2"}], f"~ tools[0].cred: {SECRET}"),
+        ("tools", [TOOL], [TOOL | {"pin": 424243}], f"~ tools[0].pin: {MASKED}"),
+        ("tools", [TOOL], [TOOL | {"env": {"hush-j": "hush-v"}}], f"~ tools[0].env: {MASKED}"),
+        ("tools", [TOOL], [TOOL | {"hush-extra": 1}], f"~ tools[0]: {MASKED}"),
+        ("tools", [TOOL], [TOOL, TOOL | {"name": "hush-b"}], f"+ tools[1]: {MASK}"),
+        ("by_name", {"hush": TOOL}, {"hush": TOOL | {"on": True}}, f"~ by_name: {MASKED}"),
+        ("vault", {"hush": "hush-1"}, {"hush": "hush-2"}, f"~ vault: {SECRET}"),
+    ],
+)
+def test_a_change_beside_a_secret_is_located_but_not_shown(
+    ann: Person, join: Join, key: str, old: Any, new: Any, line: str
+) -> None:
+    join("w3", Api)
+    ann.type("push", "api", f"{key}:={json.dumps(old)}", "--force")
+    command = "push", "api", f"{key}:={json.dumps(new)}", "--force"
+    assert [it for it in dry_run(ann, *command) if it[0] in "+-~"] == [line]
+    preview = ann.read(*command, "--dry-run")
+    ann.type(*command)
+    history = ann.type("history", "api")
+    assert line in history
+    output = history + json.dumps([preview, ann.read("history", "api")])
+    assert "hush" not in output
+    assert "42424" not in output
