@@ -13,17 +13,18 @@ from typing import Any, NoReturn
 from msgspec.structs import replace
 
 from tars_settings.cli.command import emit, is_json
-from tars_settings.cli.pushing import Findings, report, report_push, suggest_force
+from tars_settings.cli.pushing import Findings, preflight, report, report_push, suggest_force
 from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, format_duration, is_interactive, warn
 from tars_settings.cli.terminal.style import Line, Span, has_colour
 from tars_settings.cli.views.common import notes_table
+from tars_settings.cli.views.preview import preview
 from tars_settings.cli.views.rollout import describe_rollout, format_stages
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.push.result import PushResult, describe_unvalidated
-from tars_settings.fleet.rollout.ending import find_rollout
+from tars_settings.fleet.rollout.ending import find_rollout, plan_abort
 from tars_settings.fleet.rollout.runner import RolloutResult
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.progress import use_display
@@ -186,6 +187,19 @@ def find_rollout_to_abort(snapshot: FleetSnapshot, scope: str, undo: Changes) ->
     rollback = marked_rollback(undo.reason)
     rollouts = snapshot.rollouts(scope) if rollback and undo.for_s else []
     return next((it for it in rollouts if rollback and it.is_active and (scope, rollback.undo) in it.pushes), None)
+
+
+def preview_abort(fleet: Fleet, scope: str, rollout: Rollout) -> Result:
+    """Return the preview of each rollback that `abort_rollout` would push. Publishes nothing."""
+    undos = plan_abort(fleet, rollout)
+    for other, undo in undos.items():
+        preflight(fleet, other, undo, force=True, ask=False)
+    previews = {other: preview(fleet, other, undo, undos) for other, undo in undos.items()}
+    summary = f"This would abort the rollout of {', '.join(rollout.values)} by {author(rollout)}. Nothing was pushed."
+    text = [*(line for result in previews.values() for line in result.text), "", summary]
+    own = previews[scope].data if scope in previews else {}
+    assert isinstance(own, dict)
+    return _with_rollout(fleet, Result(own | {"stages": [it.data for it in previews.values()]}, text), rollout)
 
 
 def abort_rollout(fleet: Fleet, scope: str, rollout: Rollout, *, yes: bool) -> Iterator[Result]:

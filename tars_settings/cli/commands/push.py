@@ -218,10 +218,13 @@ def rollback(service: str, epoch: int | None, to: int | None, dry_run: bool, yes
         snapshot = fleet.snapshot(service)
         undo, last = snapshot.plan_rollback(service, epoch, to), snapshot.history(service)[0]
         if undo.for_s:
-            from tars_settings.cli.rollout import abort_rollout, find_rollout_to_abort  # Rarely needed.
+            from tars_settings.cli.rollout import abort_rollout, find_rollout_to_abort, preview_abort  # Rarely needed.
 
             if rollout := find_rollout_to_abort(snapshot, service, undo):
-                yield from abort_rollout(fleet, service, rollout, yes=yes)
+                if dry_run:
+                    yield preview_abort(fleet, service, rollout)
+                else:
+                    yield from abort_rollout(fleet, service, rollout, yes=yes)
                 return
         is_repeated = epoch is None and to is None and last.is_rollback
         if dry_run:

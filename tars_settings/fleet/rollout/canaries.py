@@ -17,12 +17,12 @@ from tars_settings.errors import BrokerError, ObjectionError, PushError, TarsSet
 from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.rollout.ending import describe_failures, end_stages, find_rollout
 from tars_settings.fleet.rollout.operator import Operator
-from tars_settings.fleet.rollout.plan import Plan
+from tars_settings.fleet.rollout.plan import Plan, require_testable
 from tars_settings.fleet.snapshot.notes import Note, status_notes
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.merge import Assignment, PushId
-from tars_settings.protocol.names import KeySet, overlap
+from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import promotion_note
 from tars_settings.text import author
 
@@ -130,18 +130,7 @@ class Canaries:
             raise
         self._applied_s = dict.fromkeys(result.applied, start_s) | self._applied_s
         self._refused += [note for note in result.notes if note.kind == "refused"]
-        unused = [note for note in result.notes if note.kind in ("hidden", "unknown", "restart")]
-        for key in self._plan.changes.values:
-            if result.online and result.online == {it.worker for it in result.restart if overlap(it.key, key)}:
-                raise PushError(
-                    f"no worker of {scope} can apply {key} without a restart, so a canary would not test it. "
-                    f"Push it to {scope} without a canary, and restart those workers"
-                )
-            if result.online and result.online == {note.worker for note in unused if overlap(note.key, key)}:
-                raise PushError(
-                    f"no worker of {scope} can apply {key}: the setting is unknown, set by the environment, "
-                    "or needs a restart. Choose another group"
-                )
+        require_testable(scope, self._plan.changes.values, result.online, result.notes)
         return result
 
     def _is_own(self, scope: str) -> bool:

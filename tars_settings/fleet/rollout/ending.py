@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.credentials import login_name
+from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.rollout.operator import Operator
 from tars_settings.protocol.merge import Assignment
@@ -48,6 +49,12 @@ def describe_failures(failures: list[tuple[str, BrokerError | PushError]]) -> st
 def _in_effect(fleet: Operator, scope: str, epoch: int) -> Assignment | None:
     """Return a value of a stage, unless the stage has expired or another push has superseded it."""
     return next((value for value in fleet.snapshot(scope).assignments(scope) if value.epoch == epoch), None)
+
+
+def plan_abort(fleet: Operator, rollout: Rollout) -> dict[str, Changes]:
+    """Return the rollbacks that `abort` would push now, by scope."""
+    stages = [stage for stage in rollout.stages[:-1] if stage.epoch and _in_effect(fleet, stage.scope, stage.epoch)]
+    return {stage.scope: fleet.snapshot(stage.scope).plan_rollback(stage.scope, stage.epoch) for stage in stages}
 
 
 def abort(fleet: Operator, service: str, rollout_id: str, reason: str, by: str) -> Rollout:

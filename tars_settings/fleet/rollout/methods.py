@@ -70,8 +70,8 @@ class RolloutMethods(Operator):
     ) -> tuple[str, ...]:
         """Run the checks with which `roll_out` starts, without pushing or querying workers. Return any warnings.
 
-        Raises PushError if a value is invalid or already in effect, if a group is unknown, offline or overrides one of
-        the keys, or if this operator lacks a permission. A failed `seen_epoch` check raises ConflictError.
+        Raises PushError if a value is invalid or already in effect, if a group is unknown, offline or cannot test one
+        of the keys, or if this operator lacks a permission. A failed `seen_epoch` check raises ConflictError.
         """
         plan = Plan(service, Changes(values, reason=reason), parse_groups(service, canary), bake_s, force)
         return Runner(self, plan).check(seen_epoch)

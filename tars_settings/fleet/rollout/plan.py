@@ -1,7 +1,7 @@
 """What a rollout is asked to do, and the checks that need no push."""
 
 import secrets
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from math import ceil
 from typing import Any
 
@@ -12,12 +12,15 @@ from tars_settings.errors import PushError
 from tars_settings.fleet.history.log import CANARY_MARGIN_S, Changes
 from tars_settings.fleet.history.rollouts import GRACE_S
 from tars_settings.fleet.push.publisher import TIMEOUT_S
+from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.merge import look_up
-from tars_settings.protocol.names import ALL, quote_name
+from tars_settings.protocol.names import ALL, KeySet, overlap, quote_name
 from tars_settings.protocol.reasons import RolloutStep, canary_marker, with_note
 
 DEFAULT_BAKE_S = 600
+UNUSED_KINDS = ("hidden", "unknown", "restart")
+"""The kinds of note and caveat whose worker does not test a value."""
 
 
 class Plan(Struct, frozen=True):
@@ -64,6 +67,39 @@ def parse_groups(service: str, canary: Iterable[str]) -> tuple[str, ...]:
     if isinstance(canary, str):
         raise PushError("canary must be a list of groups, not a string", f"use [{canary!r}]")
     return tuple(dict.fromkeys(name.removeprefix(f"{service}@") for name in canary))
+
+
+def require_testable(scope: str, keys: Iterable[str], online: set[str], notes: Collection[Note]) -> None:
+    """Raise PushError if the *notes* on a stage show that none of its *online* workers can use one of the keys."""
+    for key in keys if online else ():
+        unused = [note for note in notes if note.kind in UNUSED_KINDS and overlap(note.key, key)]
+        if online <= {note.worker for note in unused if note.kind == "restart"}:
+            raise PushError(
+                f"no worker of {scope} can apply {key} without a restart, so a canary would not test it. "
+                f"Push it to {scope} without a canary, and restart those workers"
+            )
+        if online <= {note.worker for note in unused}:
+            raise PushError(
+                f"no worker of {scope} can apply {key}: the setting is unknown, set by the environment, "
+                "or needs a restart. Choose another group"
+            )
+
+
+def check_stages(snapshot: FleetSnapshot, plan: Plan) -> None:
+    """Raise PushError if the workers' schemas and statuses already show that a stage would fail `require_testable`."""
+    from tars_settings.fleet.preview.plan import preview_push  # Most commands do not need it, so imported lazily.
+
+    for stage, scope in enumerate(plan.scopes):
+        # A worker with a pending restart may have started with the new value.
+        pending = {it.name: KeySet(it.status.restart) for it in snapshot.workers(scope) if it.is_online}
+        notes = [
+            Note(name, caveat.kind, caveat.key)
+            for caveat in preview_push(snapshot, scope, plan.canary_changes(stage)).impact.caveats
+            if caveat.kind in UNUSED_KINDS
+            for name in caveat.workers
+            if name in pending and not (caveat.kind == "restart" and pending[name].overlaps(caveat.key))
+        ]
+        require_testable(scope, plan.changes.values, set(pending), notes)
 
 
 def describe_untested(snapshot: FleetSnapshot, service: str, values: Mapping[str, Any]) -> tuple[str, ...]:

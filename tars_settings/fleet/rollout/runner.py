@@ -14,7 +14,7 @@ from tars_settings.fleet.push.result import PushResult, WorkerKey
 from tars_settings.fleet.rollout.canaries import Canaries
 from tars_settings.fleet.rollout.ending import find_rollout
 from tars_settings.fleet.rollout.operator import Operator
-from tars_settings.fleet.rollout.plan import Plan, describe_untested
+from tars_settings.fleet.rollout.plan import Plan, check_stages, describe_untested
 from tars_settings.fleet.snapshot.diff import diff_values
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.protocol.journal import Delta
@@ -69,6 +69,7 @@ class Runner:
         check_seen(snapshot.pushes, plan.service, Delta(0, 0, values=encoded), seen_epoch)
         if not diff_values(snapshot.assignments(plan.service), values):
             raise PushError(f"{plan.service} already has these values, so there is nothing to roll out")
+        check_stages(snapshot, plan)
         if fleet.config.writer_key:  # Users without a writer key can still preview a rollout.
             fleet.try_signing(plan.service, **asdict(plan.changes))
             for stage, scope in enumerate(plan.scopes):
