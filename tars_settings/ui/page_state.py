@@ -1,6 +1,5 @@
 """The state that the web UI renders for one scope. Long lists of workers are truncated and counted."""
 
-from collections.abc import Iterable
 from typing import Any
 
 from msgspec import Struct
@@ -9,14 +8,14 @@ from tars_settings.errors import ConfigurationError, ObjectionError, PushError
 from tars_settings.fleet.credentials import without_credentials
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.history.log import for_all_at
-from tars_settings.fleet.snapshot.notes import Note, override_note
+from tars_settings.fleet.snapshot.diff import parse_edits
+from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.mask import mask_value
+from tars_settings.mask import MASK, mask_value
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.status import is_frozen
 from tars_settings.schema.parsing import write_text
-from tars_settings.text import to_text
 from tars_settings.ui.answers import (
     MAX_PUSHES,
     NoteGroup,
@@ -32,6 +31,8 @@ from tars_settings.ui.answers import (
     list_settings,
     search_workers,
 )
+from tars_settings.ui.chips import list_chips
+from tars_settings.ui.rows import Row, describe_rows, find_syntax_error
 
 MAX_WORKERS = 100
 """The maximum number of workers listed. The rest can be found by searching."""
@@ -79,9 +80,8 @@ class PageState(Struct, frozen=True):
     workers: WorkersAnswer
     worker_problems: list[NoteGroup]
     lost_workers: list[str]
-    setting_notes: list[NoteGroup]
     settings: list[SettingAnswer]
-    compared: list[SettingAnswer]
+    rows: dict[str, Row]
     history: list[dict[str, Any]]
     older_pushes: int
     push: PushAnswer | None
@@ -96,7 +96,6 @@ def describe_page(
     search: str = "",
     words: str = "",
     push: int = 0,
-    other: str = "",
     before: int = 0,
     pushes: int = MAX_PUSHES,
     *,
@@ -106,12 +105,12 @@ def describe_page(
     """Return the web UI's state for a scope, by default the first service.
 
     *search* filters the workers and *words* the history, which lists up to *pushes* entries older than the Unix time
-    *before*. *push* is the revision whose acknowledgements are shown, and *other* is a scope to compare with.
+    *before*. *push* is the revision whose acknowledgements are shown.
     """
     scope = scope or next(iter(fleet.services()), ALL)
     # Taken first, so that an edit based on this state conflicts with any newer push.
-    snapshot = fleet.snapshot(*filter(None, (scope, other)))
-    in_use, in_use_there = ask_worker(fleet, scope), ask_worker(fleet, other) if other else {}
+    snapshot = fleet.snapshot(scope)
+    settings = list_settings(snapshot, scope, ask_worker(fleet, scope))
     result = fleet.follow_push(scope, push) if push else None
     notes_by_worker = [(worker, snapshot.notes(worker)) for worker in snapshot.workers()]
     all_workers = describe_workers(notes_by_worker)
@@ -136,9 +135,12 @@ def describe_page(
         workers=search_workers(workers, search, MAX_WORKERS),
         worker_problems=group_notes(n for n in notes if n.is_problem and n.worker not in lost)[:MAX_PROBLEMS],
         lost_workers=sorted(lost),
-        setting_notes=group_notes([*own_notes, *_query_kept_values(fleet, own_notes), *map(override_note, overrides)]),
-        settings=list_settings(snapshot, scope, in_use),
-        compared=list_settings(snapshot, other, in_use_there) if other else [],
+        settings=settings,
+        rows=describe_rows(
+            snapshot.schema(service_of(scope)),
+            settings,
+            list_chips(fleet, snapshot, scope, settings, own_notes, overrides),
+        ),
         history=history,
         older_pushes=older,
         push=describe_result(result) if result else None,
@@ -149,14 +151,20 @@ def describe_page(
 
 
 def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str, str | bool | None]:
-    """Return the normalised form of an input string, or its validation error. Workers are not queried."""
+    """Return the normalised form of an input string, or its validation error. Workers do not validate it."""
     snapshot = fleet.snapshot(scope)
     values = snapshot.parse(scope, {key: text})
+    in_use = ask_worker(fleet, scope, [key]) if MASK in (text or "") else {}  # A masked entry may be the worker's own.
+    shown = {setting.info.key: setting.value for setting in masked_settings(snapshot, scope, key, in_use=in_use)}
+    parts = snapshot.schema(scope).find(key)
+    if values[key] not in (None, []) and (syntax_error := find_syntax_error(parts, shown.get(key), text or "")):
+        return {"error": syntax_error, "can_force": False}
+    changed, removed = parse_edits(snapshot, scope, {key: text}, shown)
     try:
-        fleet.check_grants(scope, values)
-        fleet.check(scope, values, ask=False)
+        fleet.check_grants(scope, [*changed, *removed])
+        fleet.check(scope, changed, removed, ask=False)
     except (ConfigurationError, PushError) as error:
-        text = error.message.removeprefix(f"{key} ")
+        text = error.message.removeprefix(f"{key} ").removeprefix(f"{key}.")
         return {"error": text, "can_force": isinstance(error, ObjectionError)}
     return {"error": "", "meaning": write_text(snapshot.schema(scope), key, values[key])}
 
@@ -168,17 +176,6 @@ def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment) -> Temp
     text = write_text(snapshot.schema(service_of(scope)), key, shown)
     origin = assignment.epoch, assignment.writer, assignment.by, assignment.at
     return Temporary(scope, key, text, *origin, assignment.for_s, for_all_at(assignment))
-
-
-def _query_kept_values(fleet: Fleet, notes: Iterable[Note]) -> list[Note]:
-    """Query workers for the values that they kept in place of rejected ones. A large fleet is only sampled."""
-    refused = {(note.worker, note.key) for note in notes if note.kind == "refused"}
-    if not refused or not fleet.config.writer_key:
-        return []
-    names, keys = ({*column} for column in zip(*refused, strict=True))
-    answers = fleet.ask([worker for worker in fleet.workers() if worker.name in names], keys)
-    in_use = [(name, used.key, to_text(used.value)) for name, answer in answers.items() for used in answer.settings]
-    return [Note(name, "stronger", key, text) for name, key, text in in_use if (name, key) in refused]
 
 
 def _list_targets(snapshot: FleetSnapshot, scope: str) -> Targets:

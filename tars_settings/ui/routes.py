@@ -104,14 +104,14 @@ class Routes:
         search: str = "",
         words: str = "",
         push: Count = 0,
-        other: str = "",
+        other: str = "",  # noqa: ARG002 - pages that an earlier version served still send it
         before: Count = 0,
         pushes: Count = MAX_PUSHES,
         **options: Any,
     ) -> StreamingResponse:
         """Stream the web UI's state, initially and after each change. The format is not stable across versions."""
         options |= {"can_reveal": self._reveal_secrets}
-        describe = partial(describe_page, self._fleet, scope, search, words, push, other, before, pushes, **options)
+        describe = partial(describe_page, self._fleet, scope, search, words, push, before, pushes, **options)
         return stream_state(self._fleet, describe)
 
     def plan(self, scope: ScopeName, epoch: Count) -> dict[str, Any]:

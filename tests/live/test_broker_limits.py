@@ -142,8 +142,8 @@ def test_an_operator_finds_values_although_the_broker_hides_stored_messages_from
             operator.push("stt-worker@berlin", {"text": host}, force=True)
     with limit(fleet.broker.port, hides_retained=True) as port, fleet.operator("third", port) as operator:
         assert operator.services() == [], "nothing names them"
-        state = describe_page(operator, "stt-worker", other="stt-worker@berlin")
-        assert [(setting.info.key, setting.value) for setting in state.compared] == [("text", MASK)]
+        state = describe_page(operator, "stt-worker@berlin")
+        assert [(setting.info.key, setting.value) for setting in state.settings] == [("text", MASK)]
         assert operator.values("stt-worker", "berlin") == {"text": "new"}
 
 

@@ -34,6 +34,7 @@ def address(workers: InMemoryFleet) -> Iterator[str]:
 
 def test_a_link_leads_to_each_section(page: Page) -> None:
     heading = page.get_by_role("heading", name="mqtt")
+    expect(page.locator("section", has=heading).get_by_role("listitem")).to_have_count(8)
     expect(heading).not_to_be_in_viewport()
     page.get_by_role("link", name="mqtt 8").click()
     expect(heading).to_be_in_viewport()

@@ -55,17 +55,17 @@ def test_a_value_that_workers_would_refuse_is_pushed_only_on_purpose(page: Page,
     expect(row(page, "vad_threshold")).to_contain_text("must be at most 1")
     expect(page.get_by_role("button", name="Push", exact=True)).to_be_disabled()
     anyway.click()
-    expect(row(page, "vad_threshold")).to_contain_text("hallway, kitchen, studio: rejects vad_threshold")
+    expect(row(page, "vad_threshold")).to_contain_text("hallway, kitchen, studio reject it: ")
     undo(page, "Roll back")
 
 
 def test_a_refusal_is_shown_beside_its_setting_and_can_be_undone(page: Page, fleet: BrokerFleet) -> None:
     with fleet.operator() as operator:
         epoch = operator.push("stt-worker", {"wake_words": ["hey tars", "yo"]}, force=True).epoch
-    expect(row(page, "wake_words")).to_contain_text("hallway, kitchen, studio: rejects wake_words")
-    expect(row(page, "wake_words")).to_contain_text('hallway, kitchen, studio: keeps wake_words = ["hey tars"]')
+    expect(row(page, "wake_words")).to_contain_text(re.compile("hallway, kitchen, studio reject it: .*so short"))
+    expect(row(page, "wake_words")).to_contain_text("hallway, kitchen, studio keep hey tars")
     undo(page, f"Roll back revision {epoch}")
-    expect(row(page, "wake_words")).not_to_contain_text("rejects")
+    expect(row(page, "wake_words")).not_to_contain_text("reject")
     expect(control(page, "wake_words")).to_have_value("hey tars")
 
 
@@ -179,7 +179,7 @@ def test_a_temporary_value_is_pushed_with_its_duration(page: Page, ben: Fleet) -
     control(page, "silence").fill("5")
     page.get_by_label("Expiry").select_option("Expires in 10 minutes")
     push(page)
-    expect(row(page, "silence")).to_contain_text("Expires in 10 minutes")
+    expect(row(page, "silence")).to_contain_text("expires in 10 minutes")
     wait_until(lambda: ben.history("stt-worker")[0].for_s == 600)
 
 
@@ -278,26 +278,16 @@ def test_an_undo_says_what_became_of_it_wherever_the_user_is(page: Page, ben: Fl
     expect(page.get_by_label("Last push")).to_have_count(0)
 
 
-def test_a_comparison_follows_changes_and_stays_with_its_service(page: Page, ben: Fleet) -> None:
-    show = page.get_by_label("Show", exact=True)
-    show.select_option("Different from studio")
-    expect(control(page, "vad_threshold")).to_have_count(0)
+def test_a_chip_follows_changes(page: Page, ben: Fleet) -> None:
     ben.push("stt-worker@studio", {"vad_threshold": 0.3})
-    expect(row(page, "vad_threshold")).to_contain_text("studio: 0.3")
-    page.get_by_role("link", name="tts-worker").click()
-    expect(control(page, "volume")).to_be_visible()
-    expect(show).to_have_value("all")
-    page.get_by_role("link", name="stt-worker 3 workers online").click()
-    expect(row(page, "vad_threshold")).to_contain_text("studio: 0.3")
+    expect(row(page, "vad_threshold")).to_contain_text("studio 0.3")
     ben.push("stt-worker@studio", unset=["vad_threshold"])
-    expect(control(page, "vad_threshold")).to_have_count(0)
-    show.select_option("All settings")
-    expect(control(page, "vad_threshold")).to_be_visible()
+    expect(row(page, "vad_threshold")).not_to_contain_text("studio")
 
 
 def test_a_value_of_its_own_is_no_problem(page: Page, ben: Fleet) -> None:
     ben.push("stt-worker", {"language": "de"})
-    expect(row(page, "language")).to_contain_text("studio: overridden")
+    expect(row(page, "language")).to_contain_text("studio en")
     page.get_by_label("Show", exact=True).select_option("With problems")
     expect(control(page, "language")).to_have_count(0)
 
@@ -465,12 +455,12 @@ def test_what_changed_has_a_place_that_a_colleague_can_open(page: Page, ben: Fle
     expect(page.locator(".history").get_by_text("Revision").first).to_be_visible()
 
 
-def test_a_worker_is_compared_with_its_service(page: Page, ben: Fleet) -> None:
+def test_a_worker_shows_its_own_value_and_the_source(page: Page, ben: Fleet) -> None:
     ben.push("stt-worker", {"language": "fr"})
     expect(control(page, "language")).to_have_value("fr")
-    page.get_by_label("Show", exact=True).select_option("Different from studio")
-    expect(row(page, "language")).to_contain_text("studio: en. From its environment: STT_LANGUAGE")
-    expect(control(page, "silence")).to_have_count(0)
+    row(page, "language").get_by_role("link", name="studio").click()
+    expect(control(page, "language")).to_have_value("en")
+    expect(row(page, "language")).to_contain_text("from environment: STT_LANGUAGE")
 
 
 def test_a_search_also_finds_settings_of_other_services(page: Page) -> None:
@@ -552,17 +542,18 @@ def test_an_edit_ends_if_somebody_else_pushes_the_same(page: Page, ben: Fleet) -
 
 def test_a_value_that_a_worker_overrides_is_marked(page: Page, ben: Fleet) -> None:
     ben.push("stt-worker", {"language": "fr"})
-    expect(row(page, "language")).to_contain_text("studio: overridden (environment)")
+    expect(row(page, "language")).to_contain_text("studio en · environment")
 
 
 def test_a_default_that_a_worker_replaces_is_marked(page: Page, ben: Fleet) -> None:
     ben.push("stt-worker", {}, unset=["language"])
-    expect(row(page, "language")).to_contain_text(re.compile(r"Set on 1 of \d workers \(environment\)"))
+    expect(row(page, "language")).to_contain_text("studio en · environment")
+    expect(row(page, "language")).to_contain_text("Set locally on 1 of 3 workers")
 
 
 def test_a_worker_with_a_value_of_its_own_is_marked(page: Page, ben: Fleet) -> None:
     ben.push("stt-worker@kitchen", {"model": "tiny"})
-    expect(row(page, "model")).to_contain_text("kitchen: overridden")
+    expect(row(page, "model")).to_contain_text("kitchen tiny")
     row(page, "model").get_by_role("link", name="kitchen").click()
     expect(control(page, "model")).to_have_value("tiny")
     expect(control(page, "model")).to_be_focused()
@@ -596,7 +587,7 @@ def test_a_push_to_a_group_changes_its_workers(page: Page, workers: dict[str, Wo
         "usb",
     ]
     page.get_by_label("Workers to change").select_option("All workers")
-    expect(row(page, "microphone.device")).to_contain_text("rev-b: overridden")
+    expect(row(page, "microphone.device")).to_contain_text("rev-b usb")
     expect(page.locator("optgroup[label='With overrides']")).to_contain_text("Group rev-b")
 
 
@@ -606,13 +597,13 @@ def test_searching_finds_words_of_descriptions_and_advanced_settings(page: Page)
     expect(control(page, "beam_size")).to_be_visible()
 
 
-def test_a_long_list_has_sections_and_filters(page: Page, ben: Fleet) -> None:
+def test_a_filter_shows_only_changed_settings(page: Page, ben: Fleet) -> None:
     ben.push("_all", {"cloud.region": "us"})
     page.get_by_role("link", name="All services").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("All services")
     page.get_by_label("Advanced").check()
-    section = page.locator("section", has=page.get_by_role("heading", name="cloud"))
-    expect(section.get_by_role("listitem")).to_have_count(3)
+    page.evaluate("location.hash = '_all/humor'")
+    expect(control(page, "humor")).to_be_visible()
     page.get_by_label("Show", exact=True).select_option("Changed")
     expect(control(page, "humor")).to_have_count(0)
     expect(control(page, "cloud.region")).to_have_value("us")
@@ -660,7 +651,7 @@ def test_on_a_phone_a_link_leads_from_another_view_to_its_setting(
     ben.roll_back("stt-worker", epoch)
 
 
-@pytest.mark.parametrize("selection", ["language", "Different from studio", "With problems"])
+@pytest.mark.parametrize("selection", ["language", "With problems"])
 def test_a_link_leads_to_a_setting_that_is_not_shown(page: Page, selection: str) -> None:
     control(page, "microphone.gain").fill("5")
     if selection == "language":
@@ -675,6 +666,8 @@ def test_a_link_leads_to_a_setting_that_is_not_shown(page: Page, selection: str)
 def test_pushed_changes_are_forgotten_also_if_the_user_leaves_at_once(page: Page) -> None:
     page.get_by_role("link", name="All services").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("All services")
+    page.evaluate("location.hash = '_all/humor'")
+    expect(control(page, "humor")).to_be_focused()
     # No later state of this place arrives.
     page.evaluate("""async () => {
       const { model } = await import("./model.js");
@@ -694,6 +687,7 @@ def test_changes_are_visible_from_other_services_until_they_are_pushed(page: Pag
     control(page, "vad_threshold").fill("0.8")
     page.get_by_role("link", name="All services").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("All services")
+    page.evaluate("location.hash = '_all/humor'")
     control(page, "humor").fill("60")
     push(page)
     expect(page.get_by_role("status")).to_contain_text("1 of 1 worker applied it")

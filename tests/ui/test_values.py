@@ -75,6 +75,7 @@ def test_a_typed_text_means_the_same_as_on_the_command_line(page: Page, workers:
         "sizes": ("1\n2", [1, 2]),
         "ids": ('{"id": 9007199254740995}', {"id": 2**53 + 3}),
     }
+    page.get_by_label("JSON, ids").click()
     for key, (text, _) in texts.items():
         type_(page, key, text)
     expect(page.get_by_role("form")).to_contain_text("offset-PT1M30S → -PT1.5S")
@@ -86,9 +87,10 @@ def test_a_refusal_shows_an_accepted_spelling_before_anything_is_pushed(page: Pa
     errors = {
         "gain": ("1,234", "must be a number such as 0.5, not '1,234'"),
         "silence": ("soon", "must be a duration such as 10m or PT10M, not 'soon'"),
-        "sizes": ("[1", 'must be a list such as a,b or ["a","b"], not \'[1\''),
+        "sizes": ("[1", "invalid JSON at line 1, column 3: expecting ',' delimiter"),
         "ids": ("5", 'must be an object such as {"a": 1}'),
     }
+    page.get_by_label("JSON, ids").click()
     for key, (text, error) in errors.items():
         type_(page, key, text)
         expect(row(page, key)).to_contain_text(error)
@@ -110,6 +112,7 @@ def test_no_value_differs_from_an_empty_text(page: Page, workers: dict[str, Work
 
 def test_a_shown_text_means_the_value_again(page: Page, workers: dict[str, WorkerProcess], ben: Fleet) -> None:
     defaults = SttSettings().model_dump(exclude={"loud", "model", "token"})
+    page.get_by_label("JSON, ids").click()
     texts = {key: control(page, key).input_value() for key in defaults}
     for key, text in texts.items():
         control(page, key).fill("5")

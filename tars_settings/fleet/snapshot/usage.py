@@ -53,6 +53,24 @@ def add_usage(
     return result
 
 
+def find_local_workers(
+    settings: Sequence[Setting], workers: Iterable[Worker], report: ScopeSchema
+) -> dict[tuple[str, str], set[str]]:
+    """Return the names of the online workers that set a value themselves, by key and kind of source.
+
+    A worker that only falls back to a local value, because it rejects the pushed one, is omitted.
+    """
+    by_status = defaultdict[Status, list[str]](list)
+    for worker in workers:
+        if worker.is_online:
+            by_status[_relevant_part(worker.status)].append(worker.name)
+    index, found = _SettingIndex(settings), defaultdict[tuple[str, str], set[str]](set)
+    for status, names in by_status.items():
+        for key, source in _local_sources(status, set(), index, report).items():
+            found[key, source].update(names)
+    return found
+
+
 def overriding_source(status: Status, key: str) -> str:
     """Return the source that a worker has reported for a key in `Status.hidden`. Empty if it has reported none."""
     if key in status.assigned:

@@ -7,7 +7,7 @@ import { toLabel } from "./text.js";
 const MAX_SLIDER_STEPS = { integer: 100, number: 1000 };
 const MAX_LINES = 10;
 /** Stops phones from autocorrecting names and tokens. */
-const PLAIN = { autocapitalize: "off", autocorrect: "off", spellcheck: "false" };
+export const PLAIN = { autocapitalize: "off", autocorrect: "off", spellcheck: "false" };
 
 /**
  * Render a setting's control. `text` is the value as a string, or null. `edit` is called with each new input.
@@ -52,8 +52,8 @@ function number({ type, unit, minimum: min, maximum: max, differs }, field) {
     unit && h("span", { class: "unit" }, unit));
 }
 
-/** @param {SettingInfo} info */
-function textArea({ type, secret }, text, edit, props) {
+/** @param {Pick<SettingInfo, "type" | "secret">} info */
+export function textArea({ type, secret }, text, edit, props) {
   const value = text ?? "";
   // Ignore Enter in a single-line string, where it is probably accidental. Shift+Enter adds a line.
   const isLine = !value.includes("\n") && (secret || !/list|object|any|unknown/.test(type));

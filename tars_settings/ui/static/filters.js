@@ -2,9 +2,9 @@
 
 import { h } from "./dom.js";
 import { linkTo } from "./links.js";
-import { ask, here, model, search } from "./model.js";
+import { ask, here, model } from "./model.js";
 import { at } from "./places.js";
-import { digits, shortName } from "./text.js";
+import { digits } from "./text.js";
 
 const LONG_LIST = 15;
 const MIN_SECTION = 3;
@@ -19,9 +19,8 @@ function change(values) {
 
 /** Reset a scope's filters so that a linked setting is visible. */
 export function showSetting(scope, key) {
-  const { filter, selection } = Object.assign(at(scope), { view: "settings" }); // Phones show only one view.
+  const { filter } = Object.assign(at(scope), { view: "settings" }); // Phones show only one view.
   Object.assign(filter, { query: "", show: "all", linked: key });
-  selection.other = "";
 }
 
 async function searchSettings({ target }) {
@@ -32,53 +31,48 @@ async function searchSettings({ target }) {
   model.update();
 }
 
-/** Handle the "Show" menu, which selects either a filter or a scope to compare with. */
-function choose({ target: { value } }) {
-  here().filter.show = value in SHOW ? value : "all";
-  search("other", value in SHOW ? "" : value);
-}
-
 /**
- * Return the same setting in the compared scope if its value differs, or else null.
+ * Return whether the user has navigated to a setting, or to the model that contains it.
  * @param {SettingAnswer} setting
  */
-export function differentSetting({ info, text }) {
-  const { other: scope } = here().selection;
-  const { compared } = model.state;
-  const other = scope && compared.find((setting) => setting.info.key === info.key);
-  return other && other.text !== text ? { ...other, scope } : null;
-}
+const isLinked = ({ info }) => `${info.key}.`.startsWith(`${here().filter.linked}.`);
+
+/**
+ * Return the settings that a scope lists. "All services" omits those of a single service, unless they are in use here.
+ * @param {PageState} state
+ */
+export const listedSettings = ({ scope, settings }) => settings.filter((setting) =>
+  scope !== "_all" || setting.services.length !== 1 || setting.assignment || here().edits[setting.info.key] || isLinked(setting));
 
 /**
  * Render links to the matching settings of other services.
  * @param {PageState} state
  */
-export function otherMatches({ scope }) {
-  if (!here().filter.query || scope === "_all") return null;
-  const links = everything.filter(isMatch).flatMap(({ info, services }) =>
+export function otherMatches(state) {
+  const { scope } = state;
+  if (!here().filter.query) return null;
+  const listed = new Set(scope === "_all" ? listedSettings(state).map(({ info }) => info.key) : []);
+  const links = everything.filter((setting) => isMatch(setting) && !listed.has(setting.info.key)).flatMap(({ info, services }) =>
     services.filter((service) => service !== scope.split("@")[0])
       .map((service) => h("li", { key: `${service}/${info.key}` }, linkTo(service, info.key, `${service}/${info.key}`))));
   return links.length > 0 && h("section", { key: "others", class: "soft", "aria-label": "Other services" },
-    "In other services:", h("ul", {}, links.slice(0, LONG_LIST)));
+    scope === "_all" ? "In one service only:" : "In other services:", h("ul", {}, links.slice(0, LONG_LIST)));
 }
 
 /**
  * Render the search and filter controls.
  * @param {PageState} state
  */
-export function filterFields({ scope, settings, targets: { instances } }) {
-  const { filter, selection: { other: compared } } = here();
-  const others = [scope.split("@")[0], ...instances].filter((other) => other !== scope);
-  const advanced = settings.filter(({ info }) => info.advanced).length;
+export function filterFields(state) {
+  const { filter } = here();
+  const advanced = listedSettings(state).filter(({ info }) => info.advanced).length;
   return h("div", { key: "tools", class: "tools" },
     h("input", {
       type: "search", placeholder: "Search", "aria-label": "Search", value: filter.query,
       oninput: searchSettings, "aria-keyshortcuts": "/",
     }),
-    h("select", { "aria-label": "Show", value: compared || filter.show, oninput: choose },
-      Object.entries(SHOW).map(([value, label]) => h("option", { value, selected: value === (compared || filter.show) }, label)),
-      scope !== "_all" && others.map((other) =>
-        h("option", { key: other, value: other, selected: other === compared }, `Different from ${shortName(other, scope)}`))),
+    h("select", { "aria-label": "Show", value: filter.show, oninput: ({ target }) => change({ show: target.value }) },
+      Object.entries(SHOW).map(([value, label]) => h("option", { value, selected: value === filter.show }, label))),
     advanced > 0 && h("label", {},
       h("input", {
         type: "checkbox", role: "switch", checked: filter.advanced,
@@ -91,15 +85,14 @@ export function filterFields({ scope, settings, targets: { instances } }) {
  * Return the settings that pass the search and filters.
  * @param {PageState} state
  */
-export function selectSettings({ scope, settings }, hasProblem) {
-  const { edits, filter: { query, show, advanced, linked }, selection: { other } } = here();
-  const isLinked = ({ info }) => `${info.key}.`.startsWith(`${linked}.`);
+export function selectSettings(state, hasProblem) {
+  const { edits, filter: { query, show, advanced } } = here();
   const isWanted = (setting) => ({
     all: () => advanced || query || !setting.info.advanced || edits[setting.info.key] || isLinked(setting),
-    changed: () => setting.assignment?.scope === scope || edits[setting.info.key],
+    changed: () => setting.assignment?.scope === state.scope || edits[setting.info.key],
     problems: () => hasProblem(setting),
   })[show]();
-  return settings.filter((setting) => isMatch(setting) && (other ? differentSetting(setting) : isWanted(setting)));
+  return listedSettings(state).filter((setting) => isMatch(setting) && isWanted(setting));
 }
 
 /**

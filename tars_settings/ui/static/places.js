@@ -28,9 +28,9 @@ const create = () => ({
    * The server-side filters.
    *
    * `search` filters workers, and `words` the fleet's pushes. The history lists up to `pushes` entries older than
-   * `before`. `other` is a scope to compare with.
+   * `before`.
    */
-  selection: { search: "", words: "", before: 0, pushes: SHOWN_PUSHES, other: "" },
+  selection: { search: "", words: "", before: 0, pushes: SHOWN_PUSHES },
   /** The names of the expanded lists. */
   openLists: new Set(),
   /** The selected view on a phone, which has room for only one. */

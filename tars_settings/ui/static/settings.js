@@ -1,28 +1,31 @@
 /** The settings list of the current scope. */
 
+import { isProblem, settingChips } from "./chips.js";
 import { control } from "./controls.js";
 import { button, focusAfter, h, paragraphs, quote, time } from "./dom.js";
+import { structuredEditor } from "./editors.js";
+import { isOpen } from "./lists.js";
 import {
   currentText, discard, edit, here, isConflict, keepEdit, model, reset, reveal, revealed,
 } from "./model.js";
-import { differentSetting, filterFields, otherMatches, selectSettings, toSections } from "./filters.js";
-import { linkTo, noteOnWorkers } from "./links.js";
-import { author, listNames, overlap, shortName, toLabel } from "./text.js";
+import { filterFields, listedSettings, otherMatches, selectSettings, toSections } from "./filters.js";
+import { linkTo } from "./links.js";
+import { author, count, listNames, toLabel } from "./text.js";
 
 /**
  * Render the filter controls and the matching settings.
  * @param {PageState} state
  */
 export function settingList(state) {
-  const hasProblem = (setting) => notesOn(setting, state, true).length > 0;
-  const settings = selectSettings(state, hasProblem);
+  const settings = selectSettings(state, (setting) => rowOf(setting, state).chips?.some(isProblem));
+  const listed = listedSettings(state);
+  const none = state.scope === "_all" ? "The services have no settings in common." : "This service has not reported any settings.";
   return [
     filterFields(state),
-    toSections(state.settings, settings).map(([title, group]) => h("section", { key: `section ${title}` },
+    toSections(listed, settings).map(([title, group]) => h("section", { key: `section ${title}` },
       title && h("h2", { id: `section-${title}`, tabindex: -1 }, title),
       h("ul", { class: "card" }, group.map((setting) => settingRow(setting, state))))),
-    !settings.length && h("p", { key: "none", class: "empty" },
-      state.settings.length ? "No matching settings." : "This service has not reported any settings."),
+    !settings.length && h("p", { key: "none", class: "empty" }, listed.length ? "No matching settings." : none),
     otherMatches(state),
   ];
 }
@@ -31,127 +34,165 @@ export function settingList(state) {
  * @param {SettingAnswer} setting
  * @param {PageState} state
  */
+const rowOf = ({ info }, { rows }) => (Object.hasOwn(rows, info.key) ? rows[info.key] : /** @type {Row} */ ({}));
+
+const idOf = ({ info }) => `setting-${info.key}`;
+
+/** Return a click handler that runs an action on a setting and then focuses its field. */
+const stay = (setting, action) => () => focusAfter(idOf(setting), () => action(setting));
+
+/** Return the text in a setting's field. */
+const textOf = (setting) => (here().edits[setting.info.key] ?? { text: currentText(setting) }).text;
+
+/**
+ * @param {SettingAnswer} setting
+ * @param {PageState} state
+ */
 function settingRow(setting, state) {
-  const { info, assignment, services } = setting;
-  const edited = here().edits[info.key];
-  const id = `setting-${info.key}`;
-  const isInvalid = edited?.error ? "true" : null;
-  const text = edited ? edited.text : currentText(setting);
-  const placeholder = text == null ? toLabel(info, text) : info.secret && !edited && (assignment || isLocalEverywhere(setting) ? "••••••••" : "default");
+  const { key } = setting.info;
+  const row = rowOf(setting, state);
+  const isSetHere = setting.assignment?.scope === state.scope;
+  const { beside, below, link, isGroup } = fields(setting, row);
+  const name = `details ${key}`;
+  const toggle = () => focusAfter(`more-${key}`, () => {
+    if (!here().openLists.delete(name)) here().openLists.add(name);
+    model.update();
+  });
+  const classes = [here().edits[key] ? "edited" : isSetHere && "set", isOpen(name) && "open"];
+  return h("li", { key, class: classes.filter(Boolean).join(" ") },
+    h("button", {
+      type: "button", id: `more-${key}`, class: "more", onclick: toggle, title: "Details",
+      "aria-label": `Details of ${key}`, "aria-expanded": String(isOpen(name)),
+    }),
+    h("div", { key: "head", class: "head" },
+      heading(setting.info, state.scope, isGroup),
+      h("span", { key: "chips", id: `chips-${key}`, class: "chips" }, settingChips(setting, row, state.scope, isOpen(name), toggle)),
+      h("span", { key: "links", class: "links" }, link, actions(setting, isSetHere))),
+    beside && h("div", { key: "control", class: "control" }, beside),
+    below,
+    h("div", { key: "notes", id: `notes-${key}`, class: "notes" }, editMessages(setting)),
+    h("div", { key: "details", class: "notes", hidden: !isOpen(name) }, details(setting, row, state.scope)));
+}
+
+/**
+ * Render a setting's key and description. A group of fields cannot have a `label` element.
+ * @param {SettingInfo} info
+ */
+function heading({ key, description }, scope, isGroup) {
+  const names = key.split(".");
+  return [
+    h("span", { key: "name", class: "name" },
+      h(isGroup ? "span" : "label", { for: !isGroup && `setting-${key}`, class: "mono", translate: "no" },
+        names.slice(0, -1).map((name) => h("span", { class: "soft" }, `${name}.`)), names.at(-1)),
+      h("a", { class: "anchor", tabindex: -1, href: `#${scope}/${key}`, "aria-label": `Link to ${key}`, title: "Link to this setting" }, "#")),
+    description && h("span", { key: "description", id: `about-${key}`, class: "description", title: description }, description),
+  ];
+}
+
+/**
+ * Render a setting's field or editor. See `structuredEditor` for the result.
+ * @param {SettingAnswer} setting
+ * @param {Row} row
+ */
+function fields(setting, { editor }) {
+  const { info } = setting;
+  const text = textOf(setting);
   const props = {
-    id, translate: "no", placeholder, disabled: info.local, "aria-label": info.key, "aria-describedby": `${id}-notes`, "aria-invalid": isInvalid,
+    id: idOf(setting), translate: "no", placeholder: placeholder(setting, text), disabled: info.local, "aria-label": info.key,
+    "aria-describedby": [info.description && "about", "chips", "notes"].filter(Boolean).map((part) => `${part}-${info.key}`).join(" "),
+    "aria-invalid": here().edits[info.key]?.error ? "true" : null,
   };
   const onEdit = (newText) => {
     edit(setting, newText);
     document.activeElement.scrollIntoView({ block: "nearest" }); // On a phone, the pending edits can cover the field.
   };
-  const isSetHere = assignment?.scope === state.scope;
-  // Omit the "No value" button if a reset or `Discard` already results in null.
-  const canClear = info.nullable && text != null && setting.inherited !== null
-    && !["choice", "boolean"].includes(info.type);
-  const names = info.key.split(".");
-  const different = differentSetting(setting);
-  const stay = (action) => () => focusAfter(id, () => action(setting));
-  return h("li", { key: info.key, class: edited ? "edited" : isSetHere && "set" },
-    h("div", {},
-      h("label", { for: id, translate: "no" }, names.slice(0, -1).map((name) => h("span", {}, `${name}.`)), names.at(-1)),
-      h("a", { class: "anchor", tabindex: -1, href: `#${state.scope}/${info.key}`, "aria-label": `Link to ${info.key}`, title: "Link to this setting" }, "#"),
-      h("div", { id: `${id}-notes`, class: "notes" },
-        paragraphs([info.description], "description"),
-        info.help && h("details", { key: "help" }, h("summary", {}, "More"), paragraphs([info.help])),
-        paragraphs([
-          info.examples && `For example: ${listNames(info.examples)}`,
-          info.pattern && ["Pattern: ", quote(info.pattern)],
-          state.scope === "_all" && services.length > 0
-            && ["In ", services.map((service, i) => [i > 0 && ", ", linkTo(service, info.key, service)])],
-          info.restart && "Takes effect after a restart",
-          info.local && "Can be set only in the worker's environment",
-          setting.required && !assignment && !setting.source && "Required: has no default",
-          origin(setting, state.scope),
-          different && [`${shortName(different.scope, state.scope)}: `, quote(toLabel(info, different.text)), ". ", origin(different, different.scope)],
-        ]),
-        paragraphs([edited?.error, ...notesOn(setting, state, true)], "error"),
-        paragraphs([
-          info.secret && /^\s|\s$/.test(edited?.text ?? "") && "This value has leading or trailing whitespace",
-          localValues(setting),
-          ...notesOn(setting, state, false),
-        ], "warning"),
-        isConflict(setting) && h("p", { key: "conflict", class: "error", role: "alert" },
-          conflict(setting), " ", button("Use theirs", stay(discard)), " ", button("Keep mine", stay(keepEdit))))),
-    h("div", { class: "control" },
-      info.secret ? secret(setting, text, onEdit, props) : control(info, text, onEdit, props),
-      h("span", { class: "links" },
-        canClear && button("No value", stay(() => edit(setting, null)), `Set ${info.key} to no value`),
-        edited && button("Discard", stay(discard), `Discard the change to ${info.key}`),
-        !edited && isSetHere && resetButton(setting, stay(reset)))));
+  const plainProps = { ...props, class: info.secret && revealed(setting) === undefined && "hidden" };
+  return structuredEditor(setting, editor, text, onEdit, props) ?? { beside: control(info, text, onEdit, plainProps) };
 }
 
 /** @param {SettingAnswer} setting */
-function secret(setting, text, onEdit, props) {
-  const isShown = revealed(setting) !== undefined;
-  const action = isShown ? "Hide" : "Show";
-  return h("span", { class: "secret" },
-    control(setting.info, text, onEdit, { ...props, class: !isShown && "hidden" }),
-    setting.assignment && model.state.can_reveal
-      && button(action, () => reveal(setting), `${action} ${setting.info.key}`));
+function placeholder({ info, assignment, set_locally: local, workers }, text) {
+  if (text == null) return toLabel(info, text);
+  if (!info.secret || here().edits[info.key]) return null;
+  return assignment || (local > 0 && local >= workers) ? "••••••••" : "default";
+}
+
+/**
+ * Render the buttons that act on one setting.
+ * @param {SettingAnswer} setting
+ */
+function actions(setting, isSetHere) {
+  const { info, inherited, assignment } = setting;
+  // Omit the "No value" button if a reset or `Discard` already results in null.
+  const canClear = info.nullable && textOf(setting) != null && inherited !== null && !["choice", "boolean"].includes(info.type);
+  const verb = revealed(setting) === undefined ? "Show" : "Hide";
+  return [
+    info.secret && assignment && model.state.can_reveal && button(verb, () => reveal(setting), `${verb} ${info.key}`),
+    canClear && button("No value", stay(setting, () => edit(setting, null)), `Set ${info.key} to no value`),
+    here().edits[info.key]
+      ? button("Discard", stay(setting, discard), `Discard the change to ${info.key}`)
+      : isSetHere && resetButton(setting),
+  ].filter(Boolean);
 }
 
 /**
  * Render the reset button. Its accessible name starts with its visible text, for voice control.
  * @param {SettingAnswer} setting
  */
-function resetButton({ info, inherited }, onclick) {
+function resetButton(setting) {
+  const { info, inherited } = setting;
   const label = toLabel(info, inherited);
-  return info.secret || info.differs || !/^.{1,20}$/.test(label)
-    ? button("Reset", onclick, `Reset ${info.key}`)
-    : button(["Reset to ", quote(label)], onclick, `Reset to ${label}, ${info.key}`);
+  return info.secret || info.differs || !/^.{1,10}$/.test(label)
+    ? button("Reset", stay(setting, reset), `Reset ${info.key}`)
+    : button(["Reset to ", quote(label)], stay(setting, reset), `Reset to ${label}, ${info.key}`);
 }
-
-/** Render the source of a setting's value. */
-const origin = ({ source, assignment }, scope) => (source ? `From its ${source}` : assignment && describePush(assignment, scope));
-
-const isLocalEverywhere = ({ set_locally: count, workers }) => count > 0 && count >= workers;
 
 /**
- * Say how many workers use a value of their own instead of the default. `notesOn` covers pushed values.
+ * Render the errors and warnings about a setting's pending edit.
  * @param {SettingAnswer} setting
  */
-function localValues(setting) {
-  const { assignment, source, required, workers, set_locally: count, local_sources: sources } = setting;
-  if (assignment || source || !count) return null;
-  const isAll = isLocalEverywhere(setting);
-  const share = isAll ? `${count} ${count === 1 ? "worker" : "workers"}` : `${count} of ${workers} workers`;
-  const kinds = sources.length > 0 ? ` (${sources.join(", ")})` : "";
-  return `Set on ${share}${kinds}${isAll && !required ? ". No worker uses the default" : ""}`;
+function editMessages(setting) {
+  const { info, text, assignment } = setting;
+  const edited = here().edits[info.key];
+  return [
+    paragraphs([edited?.error], "error"),
+    paragraphs([info.secret && /^\s|\s$/.test(edited?.text ?? "") && "This value has leading or trailing whitespace"], "warning"),
+    isConflict(setting) && h("p", { key: "conflict", class: "error", role: "alert" },
+      assignment ? quote(author(assignment)) : "Another operator", " changed this",
+      !info.secret && [" to ", quote(toLabel(info, text))], " while you were editing. ",
+      button("Use theirs", stay(setting, discard)), " ", button("Keep mine", stay(setting, keepEdit))),
+  ];
 }
+
+/**
+ * Render what an expanded row adds.
+ * @param {SettingAnswer} setting
+ * @param {Row} row
+ */
+function details(setting, { reason }, scope) {
+  const { info, assignment, services, source, required, workers, set_locally: local } = setting;
+  return paragraphs([
+    info.help,
+    [describeType(info), info.variable && [". Environment variable: ", h("span", { class: "mono" }, info.variable)]],
+    info.examples && `For example: ${listNames(info.examples)}`,
+    info.pattern && ["Pattern: ", quote(info.pattern)],
+    scope === "_all" && services.length > 0 && ["In ", services.map((service, i) => [i > 0 && ", ", linkTo(service, info.key, service)])],
+    info.restart && "Takes effect after a restart",
+    info.local && "Can be set only in the worker's environment",
+    !source && (assignment ? describePush(assignment, reason, scope) : required && "Required: has no default"),
+    !source && local > 0 && `Set locally on ${local.toLocaleString("en")} of ${count(workers, "worker")}`,
+  ]);
+}
+
+/** @param {SettingInfo} info */
+const describeType = ({ type, minimum, maximum, excludes_minimum: isAbove, excludes_maximum: isBelow }) => [
+  `Type: ${type}`,
+  minimum != null && `${isAbove ? "greater than" : "at least"} ${minimum}`,
+  maximum != null && `${isBelow ? "less than" : "at most"} ${maximum}`,
+].filter(Boolean).join(", ");
 
 /** @param {Assignment} assignment */
-function describePush({ scope, by, writer, at, for_s: forS, reason }, currentScope) {
+function describePush({ scope, by, writer, at }, reason, currentScope) {
   const place = { [currentScope]: "Set", _all: "Set for all services" }[scope] ?? `Set for ${scope}`;
-  const end = forS > 0 && ["Expires ", time(at + forS), ". "];
-  return [end, `${place} by `, quote(author({ by, writer })), " ", time(at), reason && [": ", quote(reason)]];
-}
-
-/**
- * Render the message that another operator has changed a setting that the user is editing.
- * @param {SettingAnswer} setting
- */
-function conflict({ info, text, assignment }) {
-  return [assignment ? quote(author(assignment)) : "Another operator", " changed this", !info.secret && [" to ", quote(toLabel(info, text))], " while you were editing."];
-}
-
-/** Shorter messages, by kind, for notes that appear next to their setting. */
-const SHORT_NOTES = { "own value": "overridden", hidden: "overridden" };
-
-/**
- * Render the workers' notes on a setting: either the problems or the remarks.
- * @param {SettingAnswer} setting
- * @param {PageState} state
- */
-function notesOn({ info, source, local_sources: sources }, { scope, setting_notes: notes }, isProblem) {
-  const isKnown = ({ kind }) => kind === "hidden" && source; // Already shown as the value's source.
-  return notes.filter((note) => note.is_problem === isProblem && overlap(note.key, info.key) && !isKnown(note)).map((note) => [
-    noteOnWorkers({ ...note, text: SHORT_NOTES[note.kind] ?? note.text }, scope),
-    note.kind === "hidden" && sources.length === 1 && ` (${sources[0]})`,
-  ]);
+  return [`${place} by `, quote(author({ by, writer })), " ", time(at), reason && [": ", quote(reason)]];
 }

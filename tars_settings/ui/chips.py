@@ -1,0 +1,174 @@
+"""The chips beside a setting: the groups and workers that override its value, reject it or have yet to apply it."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, Literal, get_args
+
+from msgspec import UNSET, Struct
+from msgspec.structs import replace
+
+from tars_settings.fleet.fleet import Fleet
+from tars_settings.fleet.queries import MAX_ASKED
+from tars_settings.fleet.snapshot.notes import Note
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.usage import find_local_workers
+from tars_settings.mask import mask_value
+from tars_settings.protocol.merge import Assignment, look_up
+from tars_settings.protocol.names import keys_above, overlap, service_of
+from tars_settings.schema.parsing import write_text
+from tars_settings.ui.answers import MAX_NAMES, SettingAnswer
+
+MAX_SCOPES = 50
+"""The maximum number of overriding scopes that one chip lists. The rest are counted."""
+MAX_TEXT_LENGTH = 80
+
+Noun = Literal["worker", "group", "service", "scope"]
+Kind = Literal["rejected", "problem", "kept", "local", "restart", "override"]
+"""The kinds of chip, in display order."""
+
+
+class Chip(Struct, frozen=True):
+    """One fact about a setting, and the scopes or workers that it applies to."""
+
+    kind: Kind
+    key: str
+    """The key of the setting."""
+    detail: str = ""
+    """The reason for a rejection, the source of a local value, or `temporary`."""
+    entry: str = ""
+    """The dict entry that is overridden. Empty for the whole setting."""
+    has_value: bool = False
+    text: str | None = None
+    """The masked value on one line, truncated. None for a null value."""
+    noun: Noun = "worker"
+    count: int = 0
+    names: tuple[str, ...] = ()
+    """The scopes or workers, truncated if there are many."""
+
+
+_Facts = Mapping[Chip, set[str]]
+"""The names that each chip applies to. The chips have no `count` or `names` yet."""
+
+
+def list_chips(
+    fleet: Fleet,
+    snapshot: FleetSnapshot,
+    scope: str,
+    settings: Sequence[SettingAnswer],
+    notes: Iterable[Note],
+    overrides: Iterable[Assignment],
+) -> list[Chip]:
+    """Return the chips of a scope's settings, problems first, given its workers' notes and its overrides.
+
+    Blocks while it queries a few workers for the values that only they know.
+    """
+    keys = [setting.info.key for setting in settings]
+    reported = _reported_facts(notes, keys) | _local_facts(snapshot, scope, settings)
+    facts = _with_worker_values(fleet, snapshot, reported) | _override_facts(snapshot, scope, overrides, keys)
+    chips = []
+    for chip, names in facts.items():
+        limit = MAX_SCOPES if chip.kind == "override" else MAX_NAMES
+        chips.append(replace(chip, count=len(names), names=tuple(sorted(names)[:limit])))
+    return sorted(chips, key=lambda chip: (get_args(Kind).index(chip.kind), -chip.count, chip.names))
+
+
+def _reported_facts(notes: Iterable[Note], keys: Sequence[str]) -> dict[Chip, set[str]]:
+    """Return the problems and pending restarts that workers report."""
+    reports = defaultdict[tuple[Kind, str, str], set[str]](set)
+    for note in notes:
+        if note.kind == "refused":
+            reports["rejected", note.key, note.message].add(note.worker)
+        elif note.kind == "restart":
+            reports["restart", note.key, ""].add(note.worker)
+        elif note.is_problem:
+            reports["problem", note.key, str(note)].add(note.worker)
+    facts = defaultdict[Chip, set[str]](set)
+    for (kind, reported_key, detail), names in reports.items():
+        for key in (key for key in keys if overlap(key, reported_key)):
+            facts[Chip(kind, key, detail)] |= names
+    return facts
+
+
+def _local_facts(snapshot: FleetSnapshot, scope: str, settings: Sequence[SettingAnswer]) -> dict[Chip, set[str]]:
+    """Return the workers that set a value themselves. On a worker's own page, the field already shows that value."""
+    keys = {setting.info.key for setting in settings if setting.set_locally and not setting.source}
+    if not keys:
+        return {}
+    found = find_local_workers(snapshot.settings(scope), snapshot.workers(scope), snapshot.report(service_of(scope)))
+    return {Chip("local", key, source or "local"): names for (key, source), names in found.items() if key in keys}
+
+
+def _with_worker_values(fleet: Fleet, snapshot: FleetSnapshot, facts: _Facts) -> dict[Chip, set[str]]:
+    """Add local values, and the values that workers keep in place of rejected ones.
+
+    Only chips whose workers all fit into one query get values, so that no count is taken from a sample.
+    """
+    asked, keys, wanted = set[str](), set[str](), set[Chip]()
+    for chip, names in sorted(facts.items(), key=lambda fact: (fact[0].kind != "rejected", len(fact[1]))):
+        if chip.kind in ("rejected", "local") and len(asked | names) <= MAX_ASKED:
+            asked |= names
+            keys.add(chip.key)
+            wanted.add(chip)
+    if not asked or not fleet.config.writer_key or fleet.disconnected_at:
+        return dict(facts)
+    answers = fleet.ask([worker for worker in snapshot.workers() if worker.name in asked], keys)
+    values = {(name, used.key): used.value for name, answer in answers.items() for used in answer.settings}
+    result = defaultdict[Chip, set[str]](set, {chip: set(names) for chip, names in facts.items()})
+    for chip in wanted:
+        for name in (name for name in facts[chip] if (name, chip.key) in values):
+            text = _write_line(snapshot, name, chip.key, values[name, chip.key])
+            if chip.kind == "local":
+                result[chip].remove(name)
+            known = chip if chip.kind == "local" else Chip("kept", chip.key)
+            result[replace(known, has_value=True, text=text)].add(name)
+    return {chip: names for chip, names in result.items() if names}
+
+
+def _override_facts(
+    snapshot: FleetSnapshot, scope: str, overrides: Iterable[Assignment], keys: Sequence[str]
+) -> dict[Chip, set[str]]:
+    """Return the values that were pushed to scopes with higher precedence."""
+    values = {}  # By scope and key, because a later assignment can replace one field of a nested model.
+    for assignment in overrides:
+        for setting, key, value in _split_by_setting(assignment, keys):
+            values[assignment.scope, key] = assignment, setting, value
+    workers = snapshot.workers(scope) if values else []
+    nouns: dict[str, Noun] = {worker.scopes[-1]: "worker" for worker in workers}
+    nouns.update((group, "group") for worker in workers for group in worker.group_scopes)
+    facts = defaultdict[Chip, set[str]](set)
+    for (name, key), (assignment, setting, value) in values.items():
+        masked = mask_value(snapshot.mask(service_of(name), {key: value})[key], assignment.is_secret)
+        chip = Chip(
+            "override",
+            setting,
+            detail="temporary" if assignment.for_s else "",
+            entry=key[len(setting) + 1 :],
+            has_value=True,
+            text=_write_line(snapshot, name, key, masked),
+            noun=nouns.get(name, "scope" if "@" in name else "service"),
+        )
+        facts[chip].add(name)
+    return facts
+
+
+def _split_by_setting(assignment: Assignment, keys: Sequence[str]) -> Iterator[tuple[str, str, Any]]:
+    """Yield the setting, key and value of each part of an assignment, which may set a dict entry or a nested model."""
+    above, prefix = keys_above(assignment.key), f"{assignment.key}."
+    for key in keys:
+        if key in above:
+            yield key, assignment.key, assignment.value
+        elif key.startswith(prefix):
+            is_model = isinstance(assignment.value, dict)
+            value = look_up(assignment.value, key.removeprefix(prefix)) if is_model else assignment.value
+            if value is not UNSET:
+                yield key, key, value
+
+
+def _write_line(snapshot: FleetSnapshot, scope: str, key: str, value: Any) -> str | None:
+    """Format a masked value as it would be typed, on one line of limited length."""
+    text = write_text(snapshot.schema(service_of(scope)), key, value)
+    if text is None:
+        return None
+    is_item_per_line = isinstance(value, list) and not text.startswith("[")
+    line = (", " if is_item_per_line else " ").join(map(str.strip, text.split("\n"))) if "\n" in text else text
+    return line if len(line) <= MAX_TEXT_LENGTH else f"{line[: MAX_TEXT_LENGTH - 1]}…"

@@ -1,0 +1,81 @@
+/** The chips beside a setting: where its value comes from, and who uses another one. */
+
+import { h, quote, time } from "./dom.js";
+import { linkTo } from "./links.js";
+import { count, digits, shortName, toLabel } from "./text.js";
+
+/** The number of chips from the server that a closed row shows. */
+const MAX_CHIPS = 3;
+/** The number of names that a chip in a closed row shows. More are only counted. */
+const MAX_NAMES = 3;
+const TONES = { rejected: "error", problem: "error", kept: "warning", local: "warning", restart: "warning" };
+const MASK = /\*{10}/g;
+
+/** @param {Chip} chip */
+export const isProblem = ({ kind }) => TONES[kind] === "error";
+
+const chip = (tone, ...content) => h("span", { class: `chip ${tone}` }, content);
+
+/**
+ * Render a setting's chips. `open` expands the row, which then lists every chip and name that the server has sent.
+ * @param {SettingAnswer} setting
+ * @param {Row} row
+ */
+export function settingChips(setting, { chips = [], omitted = 0, source }, scope, isOpen, open) {
+  const shown = isOpen ? chips : chips.slice(0, MAX_CHIPS);
+  const hidden = chips.slice(shown.length).reduce((total, other) => total + other.count, omitted);
+  const more = `+${digits(hidden)} more`;
+  return [
+    ownChips(setting, source, scope),
+    shown.map((other) => workerChip(setting.info, other, scope, isOpen, open)),
+    hidden > 0 && chip("", isOpen ? more : h("button", { type: "button", onclick: open }, more)),
+  ];
+}
+
+/**
+ * Render the chips about the value in the field.
+ * @param {SettingAnswer} setting
+ */
+function ownChips({ info, assignment, required }, source, scope) {
+  const pushed = !source && assignment;
+  return [
+    source && chip("warning", "from ", quote(source)),
+    pushed && pushed.scope !== scope && chip("",
+      linkTo(pushed.scope, info.key, `from ${pushed.scope === "_all" ? "all services" : shortName(pushed.scope, scope)}`)),
+    pushed && pushed.for_s > 0 && chip("active", "expires ", time(pushed.at + pushed.for_s)),
+    required && !assignment && !source && chip("", "required"),
+    info.restart && chip("", "restart"),
+    info.local && chip("", "local only"),
+  ].filter(Boolean);
+}
+
+/**
+ * Render a chip about other scopes or workers.
+ * @param {SettingInfo} info
+ * @param {Chip} fact
+ */
+function workerChip(info, fact, scope, isOpen, open) {
+  const { kind, names, count: total, noun, detail } = fact;
+  const links = names.map((name, i) => [i > 0 && ", ", linkTo(name.split("~")[0], info.key, shortName(name, scope))]);
+  const who = isOpen || total <= MAX_NAMES
+    ? [links, total > names.length && ` and ${digits(total - names.length)} more`]
+    : h("button", { type: "button", onclick: open }, count(total, noun));
+  const value = fact.has_value && [" ", valueOf(info, fact)];
+  const ending = total === 1 ? "s" : "";
+  const what = {
+    rejected: [` reject${ending} it: `, quote(detail)],
+    problem: [": ", quote(detail)],
+    kept: [` keep${ending}`, value],
+    restart: " · restart pending",
+  }[kind] ?? [value, detail && [" · ", quote(detail)]];
+  return chip(TONES[kind] ?? "", who, what);
+}
+
+/**
+ * @param {SettingInfo} info
+ * @param {Chip} fact
+ */
+function valueOf(info, { entry, text }) {
+  const label = toLabel(entry ? {} : info, text).replace(MASK, "••••••••");
+  return h("bdi", { class: "mono", translate: "no" }, entry ? `${entry}=${label}` : label);
+}
