@@ -421,7 +421,8 @@ def test_of_a_long_text_only_the_changed_words_are_shown(page: Page) -> None:
 
 
 def test_each_setting_has_a_link_for_a_colleague(page: Page, open_page: OpenPage) -> None:
-    link = page.get_by_role("link", name="Link to vad_threshold")
+    page.get_by_label("Details of vad_threshold").click()
+    link = page.get_by_role("link", name="Link to this setting")
     address = page.evaluate("location.href").partition("#")[0] + link.get_attribute("href")
     page.goto("about:blank")
     page.goto(address)

@@ -142,6 +142,17 @@ def test_removing_an_entry_keeps_the_others(page: Page, workers: Any) -> None:
     assert workers.current.traits == {"id": BIG, "10": 1}
 
 
+def test_removing_a_pushed_entry_restores_only_what_it_overrides(
+    page: Page, fleet: InMemoryFleet, workers: Any
+) -> None:
+    fleet.push("stt-worker", {"traits.humor": 40, "traits.new": 2})
+    for name in "new", "humor":
+        page.get_by_label(f"Remove traits.{name}").click()
+    push_and_wait(page)
+    assert workers.current.traits == {"humor": 75, "id": BIG, "10": 1}
+    expect(control(page, "traits.humor")).to_have_value("75")
+
+
 @pytest.mark.parametrize("is_revealed", [False, True])
 def test_a_masked_entry_keeps_its_value(page: Page, fleet: InMemoryFleet, workers: Any, is_revealed: bool) -> None:
     headers = {"token": "open-sesame", "proxy": "http://ann:open-sesame@proxy", "version": "1"}
@@ -205,7 +216,7 @@ def test_all_services_lists_a_setting_of_one_service_only_if_it_is_set_or_linked
     page: Page, fleet: InMemoryFleet
 ) -> None:
     page.get_by_role("link", name="All services").click()
-    names = page.locator(".settings .name .mono")
+    names = page.locator(".settings .name")
     expect(names).to_have_text(["log_level"])
     fleet.push("_all", {"volume": 5})
     expect(names).to_have_count(2)
@@ -222,10 +233,9 @@ def test_chips_and_editors_are_accessible(
     axe = pytest.importorskip("axe_playwright_python.sync_playwright").Axe()
     fleet.push("_all", {"log_level": "DEBUG"}, for_s=600)
     fleet.push("stt-worker@site-1", {"temperature": 0.9, "model": "long " * 30})
-    fleet.push("stt-worker", {"retry.attempts": "many", "headers": {"token": "a", "version": "1"}}, force=True)
+    fleet.push("stt-worker", {"retry.attempts": "many", "headers": {"token": "sesame", "version": "1"}}, force=True)
     page = open_page(address, viewport={"width": width, "height": 1000}, color_scheme=scheme)
     expect(row(page, "retry.attempts").locator(".chip.error")).to_contain_text("nas rejects it: ")
     page.get_by_label("Details of temperature").click()
-    page.screenshot(path=f"/tmp/values_{width}.png", full_page=True)  # SHOT
     assert axe.run(page).response["violations"] == []
     assert page.evaluate("document.scrollingElement.scrollWidth") == width

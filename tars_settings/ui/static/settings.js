@@ -12,6 +12,8 @@ import { filterFields, listedSettings, otherMatches, selectSettings, toSections 
 import { linkTo } from "./links.js";
 import { author, count, listNames, toLabel } from "./text.js";
 
+const LONG_LINE = 45;
+
 /**
  * Render the filter controls and the matching settings.
  * @param {PageState} state
@@ -41,6 +43,12 @@ const idOf = ({ info }) => `setting-${info.key}`;
 /** Return a click handler that runs an action on a setting and then focuses its field. */
 const stay = (setting, action) => () => focusAfter(idOf(setting), () => action(setting));
 
+/**
+ * Return whether a value needs the full width. Edits do not count, so that a field stays in place while the user types.
+ * @param {SettingAnswer} setting
+ */
+const isLong = ({ text }) => (text ?? "").split("\n").some((line) => line.length > LONG_LINE);
+
 /** Return the text in a setting's field. */
 const textOf = (setting) => (here().edits[setting.info.key] ?? { text: currentText(setting) }).text;
 
@@ -58,15 +66,16 @@ function settingRow(setting, state) {
     if (!here().openLists.delete(name)) here().openLists.add(name);
     model.update();
   });
-  const classes = [here().edits[key] ? "edited" : isSetHere && "set", isOpen(name) && "open"];
+  const classes = [here().edits[key] ? "edited" : isSetHere && "set", isOpen(name) && "open", isLong(setting) && "long"];
   return h("li", { key, class: classes.filter(Boolean).join(" ") },
     h("button", {
       type: "button", id: `more-${key}`, class: "more", onclick: toggle, title: "Details",
       "aria-label": `Details of ${key}`, "aria-expanded": String(isOpen(name)),
     }),
     h("div", { key: "head", class: "head" },
-      heading(setting.info, state.scope, isGroup),
-      h("span", { key: "chips", id: `chips-${key}`, class: "chips" }, settingChips(setting, row, state.scope, isOpen(name), toggle)),
+      h("div", { class: "about" },
+        heading(setting.info, isGroup),
+        h("span", { key: "chips", id: `chips-${key}`, class: "chips" }, settingChips(setting, row, state.scope, isOpen(name), toggle))),
       h("span", { key: "links", class: "links" }, link, actions(setting, isSetHere))),
     beside && h("div", { key: "control", class: "control" }, beside),
     below,
@@ -78,13 +87,11 @@ function settingRow(setting, state) {
  * Render a setting's key and description. A group of fields cannot have a `label` element.
  * @param {SettingInfo} info
  */
-function heading({ key, description }, scope, isGroup) {
+function heading({ key, description }, isGroup) {
   const names = key.split(".");
   return [
-    h("span", { key: "name", class: "name" },
-      h(isGroup ? "span" : "label", { for: !isGroup && `setting-${key}`, class: "mono", translate: "no" },
-        names.slice(0, -1).map((name) => h("span", { class: "soft" }, `${name}.`)), names.at(-1)),
-      h("a", { class: "anchor", tabindex: -1, href: `#${scope}/${key}`, "aria-label": `Link to ${key}`, title: "Link to this setting" }, "#")),
+    h(isGroup ? "span" : "label", { key: "name", for: !isGroup && `setting-${key}`, class: "name mono", translate: "no" },
+      names.slice(0, -1).map((name) => h("span", { class: "soft" }, `${name}.`)), names.at(-1)),
     description && h("span", { key: "description", id: `about-${key}`, class: "description", title: description }, description),
   ];
 }
@@ -181,6 +188,7 @@ function details(setting, { reason }, scope) {
     info.local && "Can be set only in the worker's environment",
     !source && (assignment ? describePush(assignment, reason, scope) : required && "Required: has no default"),
     !source && local > 0 && `Set locally on ${local.toLocaleString("en")} of ${count(workers, "worker")}`,
+    h("a", { href: `#${scope}/${info.key}`, "aria-label": `Link to this setting, ${info.key}` }, "Link to this setting"),
   ]);
 }
 
