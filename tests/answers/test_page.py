@@ -62,7 +62,7 @@ def test_the_page_shows_what_it_has_shown_before(page: Page) -> None:
     expect(page.get_by_role("heading", level=1)).to_have_text("tts-worker")
     answers.append(describe("A service whose only worker is offline.", everything))
 
-    page.get_by_role("link", name="All services").click()
+    page.get_by_role("link", name="All services").first.click()
     expect(page.get_by_role("heading", level=1)).to_have_text("All services")
     page.get_by_label("Search all changes").fill("slow speakers")  # Pushes of the same second have no order.
     expect(page.locator(".history ol > li")).to_have_count(1)

@@ -46,7 +46,7 @@ def address(workers: InMemoryFleet) -> Iterator[str]:
 def test_what_services_do_not_have_in_common_is_not_shown_as_the_value_of_all(
     page: Page, workers: InMemoryFleet
 ) -> None:
-    page.get_by_role("link", name="All services").click()
+    page.get_by_role("link", name="All services").first.click()
     expect(row(page, "language")).to_contain_text("In llm-worker, stt-worker")
     expect(control(page, "language")).to_have_value("de")
     temperature = control(page, "temperature")

@@ -264,7 +264,7 @@ def test_an_undo_says_what_became_of_it_wherever_the_user_is(page: Page, ben: Fl
         page.locator(".history li").filter(has_text=text).get_by_role("button", name="Roll back").click()
         return page.get_by_label("Rollback", exact=True).get_by_role("button", name="Roll back")
 
-    page.get_by_role("link", name="All services").click()
+    page.get_by_role("link", name="All services").first.click()
     for volume in 30, 31:
         ben.push("tts-worker", {"volume": volume})
     undo_change("→ 31 %").click()
@@ -402,7 +402,7 @@ def test_the_log_has_the_changes_of_all_services_with_former_values(page: Page, 
     wait_until(lambda: ben.values("tts-worker")["volume"] == 60)
     page.get_by_label("Search all changes").fill("")
     expect(entries.filter(has_text="volume")).to_have_count(0)
-    page.get_by_role("link", name="All services").click()
+    page.get_by_role("link", name="All services").first.click()
     expect(entries.filter(has_text="volume").first).to_be_visible()
 
 
@@ -600,7 +600,7 @@ def test_searching_finds_words_of_descriptions_and_advanced_settings(page: Page)
 
 def test_a_filter_shows_only_changed_settings(page: Page, ben: Fleet) -> None:
     ben.push("_all", {"cloud.region": "us"})
-    page.get_by_role("link", name="All services").click()
+    page.get_by_role("link", name="All services").first.click()
     expect(page.get_by_role("heading", level=1)).to_have_text("All services")
     page.get_by_label("Advanced").check()
     page.evaluate("location.hash = '_all/humor'")
@@ -665,7 +665,7 @@ def test_a_link_leads_to_a_setting_that_is_not_shown(page: Page, selection: str)
 
 
 def test_pushed_changes_are_forgotten_also_if_the_user_leaves_at_once(page: Page) -> None:
-    page.get_by_role("link", name="All services").click()
+    page.get_by_role("link", name="All services").first.click()
     expect(page.get_by_role("heading", level=1)).to_have_text("All services")
     page.evaluate("location.hash = '_all/humor'")
     expect(control(page, "humor")).to_be_focused()
@@ -686,7 +686,7 @@ def test_pushed_changes_are_forgotten_also_if_the_user_leaves_at_once(page: Page
 
 def test_changes_are_visible_from_other_services_until_they_are_pushed(page: Page, ben: Fleet) -> None:
     control(page, "vad_threshold").fill("0.8")
-    page.get_by_role("link", name="All services").click()
+    page.get_by_role("link", name="All services").first.click()
     expect(page.get_by_role("heading", level=1)).to_have_text("All services")
     page.evaluate("location.hash = '_all/humor'")
     control(page, "humor").fill("60")

@@ -35,7 +35,7 @@ def address(tmp_path: Path) -> Iterator[str]:
 
 def test_the_pictures_fit_into_the_documentation(address: str, open_page: OpenPage, tmp_path: Path) -> None:
     page = open_page(address, viewport={"width": 1280, "height": 800})
-    expect(page.get_by_text("Quiet speakers were cut off").first).to_be_visible()
+    expect(page.get_by_text("Quiet speakers were cut off").filter(visible=True).first).to_be_visible()
     page.get_by_label("vad_threshold", exact=True).fill("0.65")
     page.get_by_label("Reason").fill("The dishwasher is running")
     page.get_by_label("Expiry").select_option("Expires in 1 hour")

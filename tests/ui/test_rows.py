@@ -215,7 +215,7 @@ def test_only_input_that_is_meant_as_json_must_be_json(fleet: InMemoryFleet, key
 def test_all_services_lists_a_setting_of_one_service_only_if_it_is_set_or_linked(
     page: Page, fleet: InMemoryFleet
 ) -> None:
-    page.get_by_role("link", name="All services").click()
+    page.get_by_role("link", name="All services").first.click()
     names = page.locator(".settings .name")
     expect(names).to_have_text(["log_level"])
     fleet.push("_all", {"volume": 5})

@@ -29,7 +29,7 @@ export function structuredEditor(setting, editor, text, edit, props) {
     if (!here().openLists.delete(mode)) here().openLists.add(mode);
     model.update();
   }), `${label}, ${key}`);
-  if (parts && !isOpen(mode)) return { ...parts, link: switchTo(editor.kind === "entries" ? "JSON" : "Text") };
+  if (parts && !isOpen(mode)) return { ...parts, link: switchTo(editor.kind === "entries" ? "As JSON" : "As text") };
   const oninput = ({ target }) => {
     here().openLists.add(mode); // Otherwise the field would vanish as soon as its text becomes valid.
     edit(target.value);
@@ -37,7 +37,7 @@ export function structuredEditor(setting, editor, text, edit, props) {
   const rows = Math.min(MAX_JSON_LINES, (text ?? "").split("\n").length);
   return {
     below: h("textarea", { key: "json", ...props, ...PLAIN, class: "json", rows, oninput, value: text ?? "" }),
-    link: parts && switchTo(editor.kind === "entries" ? "Entries" : "Choices"),
+    link: parts && switchTo(editor.kind === "entries" ? "As entries" : "As choices"),
   };
 }
 
