@@ -22,7 +22,7 @@ def send(url, message, **headers):
 
 for line in sys.stdin:
     push = json.loads(line)
-    if "epoch" in push:  # Lines without a revision are worker events.
+    if "epoch" in push:  # Only pushes have this field.
         changes = [f"{key}={value}" for key, value in push["values"].items()]
         changes += [f"unset {key}" for key in push["unset"]]
         reason = push["reason"] or "no reason"

@@ -8,7 +8,6 @@ from contextlib import suppress
 from datetime import date
 from pathlib import Path
 
-from msgspec import UNSET
 from msgspec.structs import replace
 
 from tars_settings.config import ENVIRONMENT_FILE, PREFIX, CompleteConfig
@@ -19,19 +18,25 @@ from tars_settings.fleet.credentials import (
     require_writer_key,
     save_operator_config,
 )
-from tars_settings.fleet.history.roster import Roster
+from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.history.roster import Removal, Roster
 from tars_settings.fleet.observer import MAX_NAMES, Observer
+from tars_settings.fleet.push.prepare import prepare_delta
 from tars_settings.fleet.push.signing import write_journal
+from tars_settings.fleet.snapshot.revocation import Revocation, plan_revocation
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.lines import join_lines, sign_line
-from tars_settings.protocol.merge import Assignment, effective
+from tars_settings.protocol.merge import Assignment, split_assignments
 from tars_settings.protocol.names import ALL, is_name
+from tars_settings.protocol.reasons import undo_marker, with_note
 from tars_settings.protocol.store import JournalStore
+from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.protocol.trust import FREE_VERSIONS, TrustDocument, Writer, encode_document, is_grant
-from tars_settings.protocol.writing.epochs import last_epoch
+from tars_settings.protocol.writing.epochs import last_epoch, next_epoch, next_order
 from tars_settings.protocol.writing.journal_writer import REVISION_KEY, check_grants
+from tars_settings.protocol.writing.revisions import place_after
 from tars_settings.protocol.writing.takeover import take_over
 from tars_settings.storage.private_files import read_private_file, replace_file, write_private_file
 from tars_settings.text import list_names
@@ -51,7 +56,7 @@ class Keys:
         self, observer: Observer, config: CompleteConfig, roster: Roster, require_fresh_server: Callable[[], None]
     ) -> None:
         self.problems: tuple[str, ...] = ()
-        """One warning per removed writer whose values may still be lost on offline workers."""
+        """Warnings about removed writers, such as values that may still be lost on offline workers."""
         self._client = observer.client
         self._observer = observer
         self._config = config
@@ -122,18 +127,8 @@ class Keys:
         return self._roster.missing_workers(self._observer.snapshot().worker_scopes())
 
     def find_lost(self, name: str, since: date | None = None) -> list[Assignment]:
-        """Return the values that `revoke` would drop, without changing anything."""
-        writer, store, lost = self._get_other_writer(name), self._store, []
-        for scope in sorted(store.scopes):
-            former = self._deltas_before(writer, scope, since)
-            kept = {(delta.epoch, key): delta.values.get(key) for delta in former for key in delta.keys}
-            lost += [
-                assignment
-                for assignment in effective(store.assignments([scope]))
-                if assignment.writer_id == writer.id
-                if kept.get((assignment.epoch, assignment.key), UNSET) != assignment.value
-            ]
-        return lost
+        """Return what `revoke` would return, without changing anything."""
+        return self._plan_revocation(name, since).lost
 
     def revoke(self, name: str, since: date | None = None) -> list[Assignment]:
         """Remove a compromised writer immediately, and return the values that no longer apply (X2).
@@ -141,9 +136,18 @@ class Keys:
         Review those values before pushing them again, because the attacker may have set them. *since* is the day of the
         compromise: values that this host had received before that day stay in effect, and this operator's journals take
         them over (J6). Timestamps in the pushes are ignored, because the attacker controls them.
+
+        The result includes temporary values. An item with `is_unset` means that an earlier value applies again, because
+        the writer had unset or cancelled it. A canary stage that the writer had ended does not return: this operator
+        cancels it again first, if its own writer key permits that.
         """
         self._require_fresh_server()
-        writer, lost = self._get_other_writer(name), self.find_lost(name, since)
+        writer, plan = self._get_other_writer(name), self._plan_revocation(name, since)
+        if plan.stages:
+            self._observer.require_open()
+            self._load_root_key()  # Fail before changing any journal.
+            for stage in plan.stages:
+                self._cancel_again(stage, writer)
         former = {scope: self._deltas_before(writer, scope, since) for scope in self._store.scopes}
         last_epochs = {scope: last_epoch(self._store.journals(scope)) for scope in former}
         self._remove(writer, f"revoke {name}")
@@ -154,7 +158,7 @@ class Keys:
         for scope, epoch in last_epochs.items():
             self._reserve_revision(scope, epoch)
         self._client.catch_up(TIMEOUT_S)
-        return lost
+        return plan.lost
 
     def rotate_root(self) -> Path:
         """Rotate the root key, and return the path of the new key file. The old key loses all authority (T2)."""
@@ -293,6 +297,32 @@ class Keys:
         if not self._client.signal.wait(lambda: all(map(self._client.peer.is_stored, topics)), TIMEOUT_S):
             raise BrokerError(f"nothing was changed, because the broker did not store the values of {writer.name}")
 
+    def _plan_revocation(self, name: str, since: date | None) -> Revocation:
+        writer, snapshot = self._get_other_writer(name), self._observer.snapshot()
+        kept = {scope: self._deltas_before(writer, scope, since) for scope in snapshot.pushes.store.scopes}
+        return plan_revocation(snapshot, writer, kept, self._may_cancel)
+
+    def _may_cancel(self, stage: Sequence[Assignment]) -> bool:
+        own = self._config.writer_key and self._store.trust.writers.get(self._config.writer_key.key_id)
+        return bool(own and own.may_set(stage[0].scope, *(value.key for value in stage)))
+
+    def _cancel_again(self, stage: Sequence[Assignment], writer: Writer) -> None:
+        """Cancel a canary stage that only *writer* has ended, and block until the broker has the cancellation."""
+        first, snapshot, signer = stage[0], self._observer.snapshot(), require_writer_key(self._config)
+        scope, store, runtime = first.scope, snapshot.pushes.store, self._client.runtime
+        note = f"ended by {writer.name}, whose key was revoked"
+        step = first.rollout and replace(first.rollout, result="aborted", outcome=note)
+        changes = Changes(*split_assignments(stage), with_note(undo_marker(first.epoch), note), CANCEL_TTL_S)
+        try:
+            own, journals = store.trust.writers[signer.key_id], store.journals(scope)
+            delta = prepare_delta(snapshot, scope, changes, own, runtime.clock.time(), step=step)
+            epoch = next_epoch(journals, own.id, delta.keys, runtime.revision_time(), store.trust.document)
+            delta = replace(delta, epoch=epoch, order=next_order(store, scope, delta.pushed_at))
+            write_journal(self._observer, signer, scope, [place_after(journals, delta)])
+        except PushError as error:  # Nothing may prevent a revocation.
+            self.problems += (f"the ended canary in revision {first.epoch} of {scope} applies again: {error}",)
+        self._client.catch_up(TIMEOUT_S)
+
     def _deltas_before(self, writer: Writer, scope: str, since: date | None) -> list[Delta]:
         """Return the writer's deltas that this host is known to have held before the day *since*."""
         topic = self._store.topics.journal(scope, writer.id)
@@ -327,6 +357,9 @@ class Keys:
             self._client.save_now(store.topics.journal(scope, writer.id) for scope in store.scopes)
         writers = tuple(other for other in document.writers if other != writer)
         self._publish(replace(document, writers=writers, removed=(*document.removed, writer.id)), reason)
+        scopes = (scope for scope in store.scopes if store.lines(store.topics.journal(scope, writer.id)))
+        epochs = {scope: last_epoch(store.journals(scope)) for scope in scopes}
+        self._roster.add_removals([writer.id], Removal(self._document.at, epochs))
 
     def _load_root_key(self) -> Signer:
         """Return the root key. Raises ConfigurationError or PushError if this host cannot change the trust document."""

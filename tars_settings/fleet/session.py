@@ -12,7 +12,7 @@ from tars_settings.fleet.backup import restore_lines
 from tars_settings.fleet.credentials import MESSAGES_FILE
 from tars_settings.fleet.history.archive import JournalArchive
 from tars_settings.fleet.history.journals import LocalHistory
-from tars_settings.fleet.history.roster import Roster
+from tars_settings.fleet.history.roster import Removal, Roster
 from tars_settings.fleet.keys import Keys
 from tars_settings.fleet.observer import WHOLE_FLEET, Focus, Observer
 from tars_settings.fleet.push.publisher import TIMEOUT_S, Publisher
@@ -74,6 +74,8 @@ class Session:
         self._widen_if_needed()
         self.publisher.start()
         self.roster.load(self.observer.store.cipher, self.keys.writers, self.snapshot().worker_scopes())
+        if document := self.observer.store.trust.document:
+            self.roster.add_removals(document.removed, Removal(document.at))
         if is_restore and not self.client.signal.wait(self.publisher.is_stored, TIMEOUT_S):
             raise BrokerError("the broker did not store the messages from the backup", "run `tars-settings doctor`")
 

@@ -105,8 +105,8 @@ def press_ctrl_c_often(_: Live[Any], process: subprocess.Popen[str]) -> None:
         (
             leave,
             "3s",
-            "stt-worker@kitchen  went offline before acknowledging the push",
-            "stt-worker@kitchen went offline before acknowledging the push",
+            "stt-worker@kitchen  went offline during the rollout",
+            "stt-worker@kitchen went offline during the rollout",
             1,
         ),
         (
@@ -420,7 +420,7 @@ def test_the_rollback_of_one_stage_aborts_a_rollout_whose_process_has_died(
     assert "hunter2" not in json.dumps(rollout) + ann.type("status")
     result = ann.read("rollback", "stt-worker@canary", rollout["stages"][0]["epoch"])
     assert (result["scope"], result["applied"]) == ("stt-worker@canary", ["stt-worker@kitchen"])
-    assert (result["rollout"]["state"], result["rollout"]["outcome"]) == ("aborted", "stopped by ann")
+    assert (result["rollout"]["state"], result["rollout"]["outcome"]) == ("aborted", "stopped by ann (operator)")
     assert "hunter2" not in json.dumps(result)
     assert canary.current.api_key is hall.current.api_key is None
     assert ann.read("status")["rollouts"] == []

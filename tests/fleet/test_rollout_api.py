@@ -23,6 +23,7 @@ from tars_settings.fleet.rollout.canaries import Canaries
 from tars_settings.fleet.rollout.plan import Plan
 from tars_settings.fleet.snapshot.masking import mask_rollout
 from tars_settings.testing import InMemoryFleet
+from tests.support.command_line import Person
 
 GROUPS = ("canary", "berlin")
 VALUES = {"limit": 9}
@@ -112,7 +113,7 @@ def test_a_rollout_reports_what_the_workers_hold(tars_fleet: InMemoryFleet, work
 @pytest.mark.parametrize(
     ("action", "outcome"),
     [
-        (lambda other, _: other.abort_rollout("app", reason="slow", by="ben"), "stopped by ben: slow"),
+        (lambda other, _: other.abort_rollout("app", reason="slow", by="ben"), "stopped by ben (test): slow"),
         (lambda other, _: other.roll_back("app@canary", by="ben"), "ben (test) rolled back the canary on app@canary"),
         (lambda other, _: other.push("app@berlin", {"limit": 1}, by="ben"), "ben (test) changed the same settings"),
         (lambda other, _: other.push("app", {"limit": 1}, by="ben"), "ben (test) changed limit of app during"),
@@ -170,10 +171,35 @@ def test_an_abandoned_rollout_stalls_and_then_expires(tars_fleet: InMemoryFleet,
     assert read(tars_fleet).stages[0].applied is None
 
 
+def test_no_command_promises_the_promotion_of_an_abandoned_rollout(tmp_path: Path) -> None:
+    def show(command: str) -> str:
+        return " ".join(Person("ann", tmp_path).type(command, "app").split())
+
+    with InMemoryFleet(manual_clock=True) as fleet:
+        live = fleet.join(App, groups=GROUPS)
+        abandon(fleet, 2)
+        assert "app@berlin limit 9 15m " in show("history")
+        fleet.advance(601)
+        assert "all 1 worker not started" in show("status")
+        assert "promoted" not in show("history")
+        values = Person("ann", tmp_path).read("status")["temporary_values"]
+        assert [it["for_all_at"] for it in values if it["scope"] == "app@berlin"] == [0]
+        fleet.advance(99)
+        outcome = "the next stage is overdue, so its process has probably stopped"
+        assert f"Stalled: {outcome}. The canary values expire in 3m20s." in show("status")
+        assert f"Rollout stalled: {outcome}" in show("history")
+        assert "promoted" not in show("history") + show("status")
+        assert live.current.limit == 9
+        fleet.advance(801)
+        assert "Rollout" not in show("status")
+        assert "Rollout expired: its process stopped, and the canary values expired" in show("history")
+        assert live.current.limit == 1
+
+
 def test_an_abandoned_rollout_can_be_aborted(tars_fleet: InMemoryFleet, workers: list[Live[App]]) -> None:
     abandon(tars_fleet, 2)
     aborted = tars_fleet.abort_rollout("app", by="ben")
-    assert (aborted.outcome, limits(tars_fleet, workers)) == ("stopped by ben", [1, 1, 1])
+    assert (aborted.outcome, limits(tars_fleet, workers)) == ("stopped by ben (test)", [1, 1, 1])
     assert tars_fleet.abort_rollout("app", aborted.id) == aborted
     with pytest.raises(PushError, match="no active rollout"):
         tars_fleet.abort_rollout("app")

@@ -1,10 +1,9 @@
 """`keys`: access control and key rotation."""
 
-from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from datetime import date
 from itertools import groupby
 from operator import attrgetter
-from typing import Any
 
 import click
 
@@ -14,17 +13,18 @@ from tars_settings.cli.terminal.output import UNCHANGED, Result, Table, confirm,
 from tars_settings.cli.terminal.style import Line, Span, styled
 from tars_settings.cli.terminal.table import Column
 from tars_settings.cli.usage import UsageError
-from tars_settings.cli.views.common import LOGIN_NOTE, describe_push
+from tars_settings.cli.views.common import LOGIN_NOTE, describe_loss, describe_push, format_loss
 from tars_settings.errors import PushError
 from tars_settings.fleet.credentials import login_name
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.keys import Keys
+from tars_settings.fleet.snapshot.revocation import Replacement, find_replacement
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.crypto import FleetKey
-from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.merge import Assignment, split_assignments
 from tars_settings.protocol.names import to_name
 from tars_settings.protocol.reasons import format_reason
-from tars_settings.text import author, list_names, to_text
+from tars_settings.text import author, list_names
 
 FLEET_KEY = "TARS_SETTINGS_FLEET_KEY"
 ROOT_ID = "TARS_SETTINGS_ROOT_ID"
@@ -127,41 +127,42 @@ def revoke(name: str, since: date | None) -> Iterator[Result]:
         if is_interactive() and not (yield from _keep_values(fleet, name, since)):
             yield Result(None, [UNCHANGED])
             return
-        lost = _mask(fleet.snapshot(), fleet.keys.revoke(name, since))
+        dropped, snapshot = fleet.keys.revoke(name, since), fleet.snapshot()
+        lost = [(a, find_replacement(snapshot, a)) for a in dropped]
         notes = ["These values no longer apply. Push any that you want to keep."] if lost else []
         yield Result(
-            [{"key": a.key, "value": value, **describe_push(a)} for a, value in lost],
-            [styled(f"{name} can no longer change settings.", "good"), _lost_table("LOST VALUE", lost)],
+            [describe_loss(snapshot, a, replacement) | describe_push(a) for a, replacement in lost],
+            [styled(f"{name} can no longer change settings.", "good"), _lost_table(snapshot, "LOST VALUE", lost)],
             [*notes, *fleet.keys.problems, _read_access_note(name)],
         )
 
 
 def _keep_values(fleet: Fleet, name: str, day: date | None) -> Generator[Result, None, bool]:
     """Show the values that revocation would drop, and offer to push them again. Return whether to proceed."""
-    lost = _mask(fleet.snapshot(), fleet.keys.find_lost(name, day))
+    plan, snapshot = fleet.keys._plan_revocation(name, day), fleet.snapshot()
+    lost = [(a, find_replacement(snapshot, a, plan.remaining)) for a in plan.lost]
     if not lost:
         return True
-    yield Result([], [_lost_table("WILL BE LOST", lost)])
+    yield Result([], [_lost_table(snapshot, "WILL BE LOST", lost)])
     # Sign only what the user could review: an attacker may have changed a masked secret.
-    visible = [a for a, value in lost if value == a.value and not a.for_s]
+    visible = [a for a, new in lost if describe_loss(snapshot, a, new)["value"] == a.value and not a.for_s]
     if not visible:
         return confirm("Remove the key and these values?")
     if confirm("Keep all of them except secrets and temporary overrides, and push them with your own key?"):
         for scope, group in groupby(visible, key=attrgetter("scope")):
-            values, reason = {a.key: a.value for a in group}, f"keep before revoking {name}"
-            fleet.push(scope, values, reason=reason, force=True, timeout_s=0)  # Do not wait for the workers.
+            (values, unset), reason = split_assignments(list(group)), f"keep before revoking {name}"
+            fleet.push(scope, values, unset=unset, reason=reason, force=True, timeout_s=0)  # Do not wait for workers.
     return True
 
 
-def _mask(snapshot: FleetSnapshot, assignments: Iterable[Assignment]) -> list[tuple[Assignment, Any]]:
-    """Pair each assignment with its value, masked if secret. Unsets are skipped."""
-    return [(a, snapshot.mask(a.scope, {a.key: a.value})[a.key]) for a in assignments if not a.is_unset]
-
-
-def _lost_table(title: str, lost: Sequence[tuple[Assignment, Any]]) -> Table:
+def _lost_table(snapshot: FleetSnapshot, title: str, lost: Sequence[tuple[Assignment, Replacement]]) -> Table:
     """Return a table of values. None is truncated, because the user may sign them after reading it."""
-    rows = [(a.scope, a.key, Span(to_text(value), "bad"), author(a), format_reason(a.reason)) for a, value in lost]
-    return Table((Column("SCOPE", "keep"), Column("KEY", "keep"), title, Column("BY", "keep"), "REASON"), rows)
+    rows = []
+    for a, replacement in lost:
+        old, new = format_loss(snapshot, a, replacement)
+        rows.append((a.scope, a.key, Span(old, "bad"), new, author(a), format_reason(a.reason)))
+    columns = Column("SCOPE", "keep"), Column("KEY", "keep"), title, "REPLACED BY", Column("BY", "keep"), "REASON"
+    return Table(columns, rows)
 
 
 def _read_access_note(name: str) -> str:

@@ -1,7 +1,6 @@
 """Formatting of pushes, workers and settings that several commands share."""
 
 import re
-import time
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
@@ -13,10 +12,12 @@ from tars_settings.cli.terminal.style import Span, Style
 from tars_settings.cli.terminal.table import Column
 from tars_settings.fleet.history.log import PastPush, for_all_at
 from tars_settings.fleet.snapshot.notes import Note, with_source
+from tars_settings.fleet.snapshot.revocation import Replacement
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import service_of
-from tars_settings.protocol.reasons import format_reason
+from tars_settings.protocol.reasons import format_reason, is_canary
 from tars_settings.protocol.temporary import ends_at
 from tars_settings.schema.model import SettingInfo
 from tars_settings.schema.parsing import write_text
@@ -121,25 +122,49 @@ def describe_temporary_values(snapshot: FleetSnapshot, service: str) -> list[dic
     ]
 
 
+def describe_loss(snapshot: FleetSnapshot, lost: Assignment, replacement: Replacement) -> dict[str, Any]:
+    """Return a value that no longer applies and its replacement for `--json`, with secrets masked."""
+
+    def mask(value: Any, source: Assignment) -> Any:
+        # The snapshot knows only the secrets that are in effect, which these values may not be.
+        is_secret = lost.is_secret or source.is_secret
+        return mask_value(snapshot.mask(lost.scope, {lost.key: value})[lost.key], is_secret)
+
+    value, source = replacement
+    return {
+        "key": lost.key,
+        "value": None if lost.is_unset else mask(lost.value, lost),
+        "is_unset": lost.is_unset,
+        "replacement": source and {"value": mask(value, source), **describe_push(source)},
+    }
+
+
+def format_loss(snapshot: FleetSnapshot, lost: Assignment, replacement: Replacement) -> tuple[str, str]:
+    """Format a value that no longer applies, and its replacement with its origin. Secrets are masked."""
+    data, source = describe_loss(snapshot, lost, replacement), replacement.source
+    old = ("(cancelled)" if lost.for_s else "(unset)") if lost.is_unset else to_text(data["value"])
+    old += " (temporary)" if lost.for_s and not lost.is_unset else ""
+    if source is None:
+        return old, "default"
+    kind = "canary, " if is_canary(source) else "temporary, " if source.for_s else ""
+    origin = f"by {author(source)}" if source.scope == lost.scope else f"from {source.scope}"
+    return old, f"{to_text(data['replacement']['value'])} ({kind}{origin})"
+
+
 def _promoted_at(snapshot: FleetSnapshot, value: Assignment) -> int:
-    """Return `for_all_at`, or 0 if the value remains from a rollout that is no longer running."""
-    rollouts = snapshot.rollouts(value.scope) if for_all_at(value) else []
+    """Return `for_all_at`, or 0 if the value remains from a rollout that is no longer running or is overdue."""
+    rollouts = snapshot.rollouts(value.scope) if for_all_at(value) > snapshot.pushes.now() else []
     is_running = any(it.state == "running" and (value.scope, value.epoch) in it.pushes for it in rollouts)
     return for_all_at(value) if is_running else 0
 
 
 def format_temporary_values(snapshot: FleetSnapshot, values: Sequence[Mapping[str, Any]]) -> list[Table | str]:
     """Return a table of temporary overrides, and the commands that cancel them."""
-
-    def describe_end(value: Mapping[str, Any]) -> str:
-        if value["for_all_at"]:
-            return f"{format_duration(max(0, value['for_all_at'] - int(time.time())))}, then promoted to all workers"
-        return format_duration(value["seconds_left"])
-
     rows = []
     for v in values:
         text = format_value(snapshot, v["scope"], v["key"], v["value"])
-        rows.append((v["scope"], v["key"], text, describe_end(v), v["by"], format_reason(v["reason"])))
+        reason = format_reason(v["reason"])
+        rows.append((v["scope"], v["key"], text, format_duration(v["seconds_left"]), v["by"], reason))
     table = Table(("TEMPORARY OVERRIDE", "KEY", "VALUE", "EXPIRES IN", "BY", "REASON"), rows)
     commands = dict.fromkeys(f"tars-settings rollback {value['scope']} {value['epoch']}" for value in values)
     return [table, f"To cancel now, run: {'; '.join(commands)}"] if values else []

@@ -60,6 +60,8 @@ def format_stages(rollout: Rollout, now_unix_s: float, bake_left_s: float | None
             room = get_terminal_size().columns - len(str(line)) - len("  59m59s left ")
             done = 1 - bake_left_s / max(1, rollout.bake_s)
             lines.append(Line(line, _bar(done, min(BAR_WIDTH, room) if is_unicode else 0), left))
+        elif stage.state == "pending" and bake_left_s == 0:  # The stage is overdue, and may never start.
+            lines.append(Line(line, Span("not started", style)))
         else:
             lines.append(Line(line, Span(_describe(stage, rollout, starts_at), base if style == "good" else style)))
         starts_at += rollout.bake_s if stage.state == "pending" else 0

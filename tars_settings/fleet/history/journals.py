@@ -9,9 +9,9 @@ from typing import NamedTuple
 
 from tars_settings.fleet.history.archive import JournalArchive
 from tars_settings.fleet.history.inversions import find_order_problems
-from tars_settings.fleet.history.log import PastPush, add_revoked, find_gaps, list_pushes
+from tars_settings.fleet.history.log import PastPush, find_gaps, find_revoked, group_pushes, list_assignments, rename
 from tars_settings.fleet.history.lost_entries import find_lost_entries
-from tars_settings.fleet.history.roster import Roster
+from tars_settings.fleet.history.roster import Removal, Roster
 from tars_settings.protocol.journal import Journal
 from tars_settings.protocol.merge import Assignment, Period
 from tars_settings.protocol.store import JournalStore
@@ -42,6 +42,7 @@ class Journals:
         self._histories: dict[object, list[PastPush]] = {}
         self._assignments: dict[str, list[Assignment]] = {}
         self._revisions: dict[str, int] = {}
+        self._revoked: dict[str, list[Assignment]] = {}
 
     def assignments(self, scopes: Iterable[str]) -> list[Assignment]:
         """Return the unexpired assignments of the given scopes, in scope order."""
@@ -73,10 +74,29 @@ class Journals:
         """
         key = scope, frozenset((names or {}).items())
         if key not in self._histories:
-            past = self.past_journals(scope, self._with_removed)
-            known, of_all = (list_pushes(store, scope, past, names) for store in (self.store, self._with_removed))
-            self._histories[key] = add_revoked(known, of_all)
+            revoked, known = self._revoked_in(scope), self._list_assignments(self.store, scope)
+            assignments = rename(sorted([*revoked, *known], key=attrgetter("epoch")), names or {})
+            self._histories[key] = group_pushes(assignments, {a.writer_id: self._removal(a) for a in revoked})
         return list(self._histories[key])
+
+    def revoked_at(self, scope: str) -> dict[int, int]:
+        """Return the Unix time at which each revoked push to a scope stopped applying, by revision."""
+        return {assignment.epoch: self._removal(assignment).at for assignment in self._revoked_in(scope)}
+
+    def _revoked_in(self, scope: str) -> list[Assignment]:
+        if self.with_removed is not self.store and scope not in self._revoked:
+            known, of_all = (self._list_assignments(store, scope) for store in (self.store, self.with_removed))
+            self._revoked[scope] = [
+                a for a in find_revoked(known, of_all) if a.writer_id not in self.store.trust.writers
+            ]
+        return self._revoked.get(scope, [])
+
+    def _list_assignments(self, store: JournalStore, scope: str) -> list[Assignment]:
+        return list_assignments(store, scope, self.past_journals(scope, self.with_removed))
+
+    def _removal(self, revoked: Assignment) -> Removal:
+        document = self.store.trust.document
+        return self._local.roster.removal(revoked.writer_id) or Removal(document.at if document else 0)
 
     def history_keys(self, scope: str) -> set[str]:
         """Return every key in a scope's history, under the name that was pushed."""
@@ -84,7 +104,7 @@ class Journals:
 
     def history_gaps(self, scope: str) -> list[str]:
         """Return the ranges of revisions that are missing from this host's history of a scope."""
-        return find_gaps(self.store, scope, self.past_journals(scope, self.store))
+        return find_gaps(self.with_removed, scope, self.past_journals(scope, self.with_removed))
 
     def past_journals(self, scope: str, store: JournalStore) -> list[Journal]:
         """Return the journals that hold earlier pushes to a scope by the writers that *store* trusts."""
@@ -96,7 +116,7 @@ class Journals:
         return find_lost_entries(self.store)
 
     @cached_property
-    def _with_removed(self) -> JournalStore:
+    def with_removed(self) -> JournalStore:
         """The store extended by the journals of removed writers. Used only to display the history."""
         document = self.store.trust.document
         removed = self._local.roster.writers(document.removed) if document else []

@@ -9,6 +9,7 @@ from typing import Any
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
+from tars_settings.fleet.history.roster import Removal
 from tars_settings.protocol.journal import Journal
 from tars_settings.protocol.merge import (
     Assignment,
@@ -17,6 +18,7 @@ from tars_settings.protocol.merge import (
     copy_dicts,
     find_assignments,
     look_up,
+    merge,
     split_assignments,
 )
 from tars_settings.protocol.reasons import Rollback, RolloutStep, is_canary, rollback_of
@@ -111,18 +113,34 @@ def list_pushes(
     store: JournalStore, scope: str, past: Iterable[Journal] = (), names: Mapping[str, str] | None = None
 ) -> list[PastPush]:
     """Return the known pushes to a scope, newest first. *past* are journals that the store no longer has."""
-    pushes, values = [], dict[str, Any]()
-    for _, group in groupby(rename(list_assignments(store, scope, past), names or {}), key=attrgetter("push")):
+    return group_pushes(rename(list_assignments(store, scope, past), names or {}), {})
+
+
+def group_pushes(assignments: Iterable[Assignment], removals: Mapping[str, Removal]) -> list[PastPush]:
+    """Return the pushes of a scope, newest first, given their assignments, oldest first.
+
+    The pushes of the writers in *removals* are revoked. They supply the previous values only until the removal.
+    """
+    pushes, values, applied, pending = [], dict[str, Any](), list[Assignment](), dict(removals)
+    for _, group in groupby(assignments, key=attrgetter("push")):
         push = list(group)
         first = push[0]
+        # A revoked push tells nothing about the time, because an attacker may have dated it.
+        for writer_id, removal in list(pending.items()) if first.writer_id not in removals else ():
+            if removal.precedes(first.scope, first.epoch, first.at):
+                del pending[writer_id]
+                applied = [assignment for assignment in applied if assignment.writer_id != writer_id]
+                values = merge(applied)
         # Copied, because a temporary push leaves the dict in `values`, where later pushes modify it.
         former = {a.key: copy_dicts(value) for a in push if (value := look_up(values, a.key)) is not UNSET}
         secret = tuple(assignment.key for assignment in push if assignment.is_secret)
         for assignment in push if not first.for_s else ():
             apply(values, assignment)
+            applied.append(assignment)
         metadata = first.scope, first.epoch, first.writer, first.at, first.by, first.reason, first.for_s
         entry = PastPush(*metadata, *split_assignments(push), former=former, secret=secret, signers=first.signers)
-        pushes.append(replace(entry, rollback=rollback_of(first), rollout=first.rollout))
+        is_revoked = first.writer_id in removals
+        pushes.append(replace(entry, rollback=rollback_of(first), rollout=first.rollout, is_revoked=is_revoked))
     return pushes[::-1]
 
 
@@ -140,6 +158,8 @@ def find_gaps(store: JournalStore, scope: str, past: Iterable[Journal]) -> list[
     known = sorted({0, *(delta.epoch for delta in deltas)})
     gaps = {}
     for delta in deltas:
+        if not (delta.keys or delta.at):  # It only reserves a revoked revision, and does not record its predecessor.
+            continue
         last = min(delta.after or delta.epoch, delta.epoch - 1)
         position = bisect_left(known, last)
         if last != known[position] and known[position - 1] < dropped_until:
@@ -148,8 +168,7 @@ def find_gaps(store: JournalStore, scope: str, past: Iterable[Journal]) -> list[
     return [f"{scope} {name}" for name in names]
 
 
-def add_revoked(pushes: list[PastPush], all_pushes: Iterable[PastPush]) -> list[PastPush]:
-    """Add the pushes of removed writers, marked as revoked, unless another writer has re-signed them (X1)."""
-    known = {(push.epoch, push.at, push.by) for push in pushes}
-    revoked = (push for push in all_pushes if (push.epoch, push.at, push.by) not in known)
-    return sorted([*pushes, *(replace(push, is_revoked=True) for push in revoked)], key=lambda push: -push.epoch)
+def find_revoked(assignments: Iterable[Assignment], with_removed: Iterable[Assignment]) -> list[Assignment]:
+    """Return the assignments of removed writers, unless another writer has re-signed their push (X1)."""
+    known = {(a.epoch, a.at, a.by) for a in assignments}
+    return [a for a in with_removed if (a.epoch, a.at, a.by) not in known]

@@ -30,8 +30,9 @@ class PastValues:
 
     def __init__(self, journals: Journals, scope: str, history: Sequence[PastPush]) -> None:
         self._journals, self._scope = journals, scope
-        self._past = journals.past_journals(scope, journals.store)
-        known = (*journals.store.journals(scope), *self._past)
+        self._past = journals.past_journals(scope, journals.with_removed)
+        self._revoked_at = journals.revoked_at(scope)
+        known = (*journals.with_removed.journals(scope), *self._past)
         orders = {delta.epoch: delta.order for journal in known for delta in journal.deltas}
         self.pushes = history[::-1]
         self.positions: list[Position] = []
@@ -41,7 +42,7 @@ class PastValues:
 
     def is_complete_at(self, epoch: int) -> bool:
         """Return whether this host knows every value that was in effect at a revision."""
-        return not self._has_gaps or is_complete_at(self._journals.store, self._scope, self._past, epoch)
+        return not self._has_gaps or is_complete_at(self._journals.with_removed, self._scope, self._past, epoch)
 
     def value_before(self, position: Position, key: str) -> PastValue | None:
         """Return the value of a key just before a position, or None if a missing push may have changed it."""
@@ -51,7 +52,10 @@ class PastValues:
             return None
         indexes, relevant = self._by_field.get(_field(key), []), []
         for place in reversed(range(bisect_left(indexes, count))):
-            relevant.append(push := self.pushes[indexes[place]])
+            push = self.pushes[indexes[place]]
+            if push.is_revoked and self._revoked_at[push.epoch] < position[0]:
+                continue
+            relevant.append(push)
             if any(is_at_or_above(other, key) for other in push_keys(push)):
                 break
         tree: dict[str, Any] = {}
@@ -69,7 +73,7 @@ class PastValues:
         """The indexes of the permanent pushes to each top-level field."""
         indexes = defaultdict[str, list[int]](list)
         for index, push in enumerate(self.pushes):
-            for field in () if push.for_s or push.is_revoked else set(map(_field, push_keys(push))):
+            for field in () if push.for_s else set(map(_field, push_keys(push))):
                 indexes[field].append(index)
         return indexes
 

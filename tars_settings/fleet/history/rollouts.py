@@ -147,7 +147,7 @@ class RolloutReader:
         """Return the push that rolled back or superseded a canary stage before it expired."""
         keys = KeySet(start.values)
         for push in reversed(self.histories[start.scope]):
-            is_later = (push.epoch, push.writer) > (start.epoch, start.writer) and not push.is_revoked
+            is_later = (push.epoch, push.writer) > (start.epoch, start.writer)  # A revocation resumes no rollout.
             if is_later and any(map(keys.overlaps, (*push.values, *push.unset))):
                 return push if push.at < start.at + start.for_s or _undoes(push, start) else None
         return None
@@ -187,7 +187,8 @@ class RolloutReader:
             return "aborted", reverted[0].outcome
         if completions or (final and not final.is_revoked):  # This also overrules an abort that came too late.
             return "completed", completions[0].outcome if completions else promoted
-        if any(start.is_revoked for start in record.starts.values()):
+        # A stage that had already ended keeps its own outcome.
+        if any(start.is_revoked for start in record.starts.values()) and (final or not ends):
             return "aborted", "its operator was removed"
         # If another push ended a stage, the rollout's own rollbacks only follow from that.
         for start, end in sorted(ends, key=lambda pair: pair[1].at):

@@ -17,6 +17,19 @@ MAX_WORKERS = 5_000
 """Bounds the file, because any fleet member can forge workers."""
 
 
+class Removal(Struct, frozen=True):
+    """When a writer was removed. Workers held its values until then."""
+
+    at: int
+    """The Unix time of the first trust document without the writer that this host has seen."""
+    epochs: dict[str, int] = {}
+    """The latest revision of each of the writer's scopes at that moment. Known only on the host that removed it."""
+
+    def precedes(self, scope: str, epoch: int, at: int) -> bool:
+        """Return whether the writer had been removed when a push was made."""
+        return epoch > self.epochs[scope] if scope in self.epochs else at > self.at
+
+
 class _Content(Struct):
     writers: dict[str, Writer] = {}
     """Every writer that a trust document has listed, by ID."""
@@ -24,6 +37,8 @@ class _Content(Struct):
     """Used only by version 0.3.0. Later versions sign the list of secret keys into each push."""
     workers: set[str] = set()
     """The scopes, such as `stt-worker@kitchen`, of all workers that have been online and were not forgotten."""
+    removals: dict[str, Removal] = {}
+    """By writer ID."""
 
 
 class Roster:
@@ -51,6 +66,19 @@ class Roster:
     def writers(self, ids: Iterable[str]) -> list[Writer]:
         """Return the writers with the given IDs, skipping unknown IDs."""
         return [self._content.writers[writer_id] for writer_id in ids if writer_id in self._content.writers]
+
+    def removal(self, writer_id: str) -> Removal | None:
+        """Return when a writer was removed, if that is recorded."""
+        return self._content.removals.get(writer_id)
+
+    def add_removals(self, ids: Iterable[str], removal: Removal) -> None:
+        """Record the removal of those writers for which there is no record yet."""
+        if new := set(ids) - self._content.removals.keys():
+            writers = self._content.writers
+            self._read()  # Other processes may have changed the file since this one loaded it.
+            self._content.writers |= writers
+            self._content.removals = dict.fromkeys(new, removal) | self._content.removals
+            self._save()
 
     def missing_workers(self, present: Iterable[str]) -> list[str]:
         """Return the recorded workers that are not in *present*."""

@@ -208,7 +208,7 @@ class Canaries:
         late = [worker.name for worker in workers if worker.is_online and not snapshot.is_up_to_date(worker)]
         return [
             *find_new_problems(self._before, workers, self._stages, self._clean_exits()),
-            *(Note(name, "left") for name in lost),
+            *(Note(name, "disconnected") for name in lost),
             *(Note(name, "late") for name in late),
         ]
 

@@ -1,6 +1,7 @@
 """Ending a rollout: rolling back its canary stages, and recording why."""
 
 from collections.abc import Mapping
+from types import SimpleNamespace
 from typing import Literal
 
 from msgspec.structs import replace
@@ -11,6 +12,7 @@ from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.rollout.operator import Operator
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.reasons import MAX_OUTCOME_LENGTH, with_note
+from tars_settings.text import author
 
 
 def find_rollout(fleet: Operator, service: str, rollout_id: str) -> Rollout | None:
@@ -54,7 +56,7 @@ def abort(fleet: Operator, service: str, rollout_id: str, reason: str, by: str) 
     """Implement `Fleet.abort_rollout`."""
     fleet.refresh()
     rollout = _choose(fleet.snapshot(service).rollouts(service), service, rollout_id)
-    outcome = rollout.outcome if not rollout.is_active else with_note(f"stopped by {by or login_name()}", reason)
+    outcome = with_note(f"stopped by {_own_name(fleet, by)}", reason) if rollout.is_active else rollout.outcome
     ended: dict[str, int] = {}
     # The rollout's own process may start the next stage, or promote the change, in the meantime.
     while rollout.state != "completed":
@@ -70,6 +72,13 @@ def abort(fleet: Operator, service: str, rollout_id: str, reason: str, by: str) 
     epoch = rollout.stages[-1].epoch
     hint = f"To undo it, roll back revision {epoch} of {service}" if epoch else ""
     raise PushError(f"rollout {rollout.id} has already completed", hint, separator=". ")
+
+
+def _own_name(fleet: Operator, by: str) -> str:
+    """Return this operator as the history shows it."""
+    user, key = by or login_name(), fleet.config.writer_key
+    writer = fleet.snapshot().pushes.store.trust.writers.get(key.key_id) if key else None
+    return author(SimpleNamespace(by=user, writer=writer.name)) if writer else user
 
 
 def _choose(rollouts: list[Rollout], service: str, rollout_id: str) -> Rollout:

@@ -31,6 +31,7 @@ PROBLEMS = {
     "catching up": "is still syncing with the broker",
     "late": "has not received the latest revision yet",
     "left": "went offline before acknowledging the push",
+    "disconnected": "went offline during the rollout",
     "restarted": "has restarted",
 }
 """Message templates, by kind, for notes that need an operator's attention."""

@@ -33,7 +33,7 @@ from tests.support.waiting import wait_until
 
 KINDS_NOT_IN_STATUS = {
     "push": ("left", "waiting", "offline", "stronger", "own value", "own entries", "unknown"),
-    "push --canary": ("restarted",),
+    "push --canary": ("restarted", "disconnected"),
     "check": ("new", "still refused"),
     "explain": ("local",),
 }

@@ -1,0 +1,109 @@
+"""What revoking a writer changes (PROTOCOL rule X2), and what takes the place of a value that stops applying."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import groupby
+from operator import attrgetter
+from typing import Any, NamedTuple
+
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.protocol.journal import Delta, Journal, encode_delta
+from tars_settings.protocol.lines import Line
+from tars_settings.protocol.merge import Assignment, effective, find_assignments, look_up, merge
+from tars_settings.protocol.names import is_at_or_above, overlap
+from tars_settings.protocol.reasons import is_canary
+from tars_settings.protocol.temporary import CANCEL_TTL_S, ends_at
+from tars_settings.protocol.trust import Writer
+
+
+class Revocation(NamedTuple):
+    """The effect of revoking a writer."""
+
+    lost: list[Assignment]
+    """See `find_lost`."""
+    stages: list[list[Assignment]]
+    """The values of each canary stage that the writer had ended, and that must be cancelled again."""
+    remaining: dict[str, list[Assignment]]
+    """The assignments of each scope afterwards."""
+
+
+class Replacement(NamedTuple):
+    """The unmasked value that applies in place of another."""
+
+    value: Any
+    source: Assignment | None
+    """None if no push sets the key, so that workers use their default or local value."""
+
+
+def plan_revocation(
+    snapshot: FleetSnapshot,
+    writer: Writer,
+    kept: Mapping[str, Sequence[Delta]],
+    may_cancel: Callable[[Sequence[Assignment]], bool],
+) -> Revocation:
+    """Return the effect of revoking a writer. *kept* has the writer's deltas that are taken over, for every scope."""
+    plan = Revocation([], [], {})
+    for scope in sorted(kept):
+        before = snapshot.pushes.assignments([scope])
+        others = [a for a in before if a.writer_id != writer.id]
+        after = sorted([*others, *_assignments_in(snapshot, scope, writer, kept[scope])], key=attrgetter("epoch"))
+        # Workers hold only `others` for a moment, until the kept deltas arrive.
+        returning = {_identity(a): a for part in (others, after) for a in _only_in(part, before) if is_canary(a)}
+        for _, group in groupby(returning.values(), key=attrgetter("push")):
+            if may_cancel(stage := list(group)):
+                plan.stages.append(stage)
+                after += [replace(a, for_s=CANCEL_TTL_S, is_ended=True) for a in stage]
+        plan.lost.extend(find_lost(before, after, writer.id))
+        plan.remaining[scope] = after
+    return plan
+
+
+def find_lost(before: Sequence[Assignment], after: Sequence[Assignment], writer_id: str) -> Iterator[Assignment]:
+    """Yield an assignment of a writer for each change between two states of one scope.
+
+    These are the writer's values that no longer apply, and its unsets that no longer remove a value. Ending a temporary
+    value that now returns counts as an unset with a TTL.
+    """
+    old, new = merge(before), merge(after)
+    dropped = [a for a in _only_in(before, after) if a.writer_id == writer_id]
+    lost = [a for a in dropped if not a.is_unset or look_up(old, a.key) != look_up(new, a.key)]
+    for back in _only_in(after, before):
+        is_listed = any(is_at_or_above(a.key, back.key) for a in lost)
+        if not is_listed and look_up(old, back.key) != look_up(new, back.key):
+            causes = [a for a in before if a.writer_id == writer_id and is_at_or_above(a.key, back.key)]
+            lost += [replace(cause, key=back.key, value=None, is_unset=True) for cause in causes[-1:]]
+    yield from lost
+
+
+def find_replacement(
+    snapshot: FleetSnapshot, lost: Assignment, planned: Mapping[str, Sequence[Assignment]] | None = None
+) -> Replacement:
+    """Return what applies to the key and scope of *lost* in a snapshot, or with the *planned* assignments by scope."""
+    scopes = snapshot.scopes_above(lost.scope)
+    found = snapshot.pushes.assignments(scopes) if planned is None else [a for s in scopes for a in planned.get(s, ())]
+    current = effective(snapshot.with_current_names(found, lost.scope))
+    key = snapshot.current_names(lost.scope, [lost.key]).get(lost.key, lost.key)
+    value = look_up(merge(current), key)
+    if value is UNSET:
+        return Replacement(None, None)
+    return Replacement(value, next(a for a in reversed(current) if not a.is_unset and overlap(a.key, key)))
+
+
+def _assignments_in(snapshot: FleetSnapshot, scope: str, writer: Writer, deltas: Sequence[Delta]) -> list[Assignment]:
+    journal = Journal(Line("", b"", {}), writer.id, deltas_by_text={encode_delta(delta): delta for delta in deltas})
+    found, now = find_assignments(scope, [journal], {writer.id: writer}, snapshot.pushes.ended), snapshot.pushes.now()
+    # The snapshot does not track the expiry of deltas that have left the writer's journal.
+    return [replace(a, is_ended=True) if a.for_s and ends_at(a) <= now else a for a in found]
+
+
+def _only_in(assignments: Sequence[Assignment], others: Sequence[Assignment]) -> list[Assignment]:
+    """Return the effective assignments that are not effective in *others*."""
+    values = {_identity(a): a.value for a in effective(others)}
+    return [a for a in effective(assignments) if values.get(_identity(a), UNSET) != a.value]
+
+
+def _identity(assignment: Assignment) -> tuple[object, ...]:
+    """Identify an assignment, whoever has signed it."""
+    return assignment.epoch, assignment.key, assignment.at, assignment.by, assignment.for_s, assignment.is_unset
