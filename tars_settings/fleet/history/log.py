@@ -134,12 +134,13 @@ def group_pushes(assignments: Iterable[Assignment], removals: Mapping[str, Remov
         # Copied, because a temporary push leaves the dict in `values`, where later pushes modify it.
         former = {a.key: copy_dicts(value) for a in push if (value := look_up(values, a.key)) is not UNSET}
         secret = tuple(assignment.key for assignment in push if assignment.is_secret)
-        for assignment in push if not first.for_s else ():
+        is_revoked = first.writer_id in removals
+        is_void = is_revoked and first.writer_id not in pending
+        for assignment in () if first.for_s or is_void else push:
             apply(values, assignment)
             applied.append(assignment)
         metadata = first.scope, first.epoch, first.writer, first.at, first.by, first.reason, first.for_s
         entry = PastPush(*metadata, *split_assignments(push), former=former, secret=secret, signers=first.signers)
-        is_revoked = first.writer_id in removals
         pushes.append(replace(entry, rollback=rollback_of(first), rollout=first.rollout, is_revoked=is_revoked))
     return pushes[::-1]
 
