@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from tars_settings.errors import ConfigurationError, ObjectionError, PushError
 from tars_settings.fleet.credentials import without_credentials
@@ -14,10 +15,10 @@ from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, service_of
-from tars_settings.protocol.status import is_frozen
 from tars_settings.schema.parsing import write_text
 from tars_settings.text import to_text
 from tars_settings.ui.answers import (
+    MAX_NAMES,
     MAX_PUSHES,
     NoteGroup,
     PushAnswer,
@@ -28,14 +29,15 @@ from tars_settings.ui.answers import (
     describe_workers,
     group_notes,
     list_pushes,
-    list_services,
     list_settings,
     search_workers,
 )
+from tars_settings.ui.overview.cohorts import by_service, count_by_service, find_cohorts, select
+from tars_settings.ui.overview.problems import Problems, list_problems
+from tars_settings.ui.overview.state import MAX_RECENT_CHANGES, OVERVIEW, Overview, describe_overview
 
 MAX_WORKERS = 100
 """The maximum number of workers listed. The rest can be found by searching."""
-MAX_PROBLEMS = 100
 
 
 class Temporary(Struct, frozen=True):
@@ -77,8 +79,8 @@ class PageState(Struct, frozen=True):
     services: list[ServiceAnswer]
     targets: Targets
     workers: WorkersAnswer
-    worker_problems: list[NoteGroup]
-    lost_workers: list[str]
+    worker_problems: Problems
+    """The problems of the scope's own workers."""
     setting_notes: list[NoteGroup]
     settings: list[SettingAnswer]
     compared: list[SettingAnswer]
@@ -88,6 +90,7 @@ class PageState(Struct, frozen=True):
     temporary: list[Temporary]
     problems: list[str]
     disconnected_at: float
+    overview: Overview | None = None
 
 
 def describe_page(
@@ -108,19 +111,17 @@ def describe_page(
     *search* filters the workers and *words* the history, which lists up to *pushes* entries older than the Unix time
     *before*. *push* is the revision whose acknowledgements are shown, and *other* is a scope to compare with.
     """
+    if scope == OVERVIEW:
+        return _describe_home(fleet, search, by, can_reveal)
     scope = scope or next(iter(fleet.services()), ALL)
     # Taken first, so that an edit based on this state conflicts with any newer push.
     snapshot = fleet.snapshot(*filter(None, (scope, other)))
     in_use, in_use_there = ask_worker(fleet, scope), ask_worker(fleet, other) if other else {}
     result = fleet.follow_push(scope, push) if push else None
-    notes_by_worker = [(worker, snapshot.notes(worker)) for worker in snapshot.workers()]
-    all_workers = describe_workers(notes_by_worker)
-    names = {worker.name for worker in snapshot.workers(scope)}
-    workers = [worker for worker in all_workers if worker.name in names]
-    notes = [note for _, some in notes_by_worker for note in some]
-    own_notes = [note for note in notes if note.key and note.worker in names]
-    frozen = {worker.name for worker, _ in notes_by_worker if is_frozen(worker.status)}
-    lost = {worker.name for worker in all_workers if worker.state == "offline" and worker.problems} - frozen
+    cohorts = find_cohorts(snapshot)
+    own = select(cohorts, scope)
+    workers = describe_workers((it, [note for note, _ in cohort.advice]) for cohort in own for it in cohort.workers)
+    own_notes = [replace(n, worker=it.name) for c in own for n, _ in c.advice if n.key for it in c.workers]
     history, older = list_pushes(snapshot, scope, words, before, pushes)
     overrides = snapshot.overrides(scope)
     resets = [value for value in snapshot.assignments(scope) if value.is_unset]
@@ -131,11 +132,10 @@ def describe_page(
         broker=without_credentials(fleet.config.broker or ""),
         scope=scope,
         epoch=snapshot.last_epoch(scope),
-        services=list_services(snapshot, all_workers),
+        services=count_by_service(by_service(snapshot, cohorts)),
         targets=_list_targets(snapshot, scope),
-        workers=search_workers(workers, search, MAX_WORKERS),
-        worker_problems=group_notes(n for n in notes if n.is_problem and n.worker not in lost)[:MAX_PROBLEMS],
-        lost_workers=sorted(lost),
+        workers=search_workers(workers, search, MAX_NAMES),
+        worker_problems=list_problems(snapshot, own, cohorts),
         setting_notes=group_notes([*own_notes, *_query_kept_values(fleet, own_notes), *map(override_note, overrides)]),
         settings=list_settings(snapshot, scope, in_use),
         compared=list_settings(snapshot, other, in_use_there) if other else [],
@@ -145,6 +145,36 @@ def describe_page(
         temporary=[_describe_temporary(snapshot, value) for value in (*overrides, *resets) if value.for_s],
         problems=list(fleet.problems),
         disconnected_at=fleet.disconnected_at,
+    )
+
+
+def _describe_home(fleet: Fleet, search: str, by: str, can_reveal: bool) -> PageState:
+    """Return the state of the overview, which has no settings form and queries no workers."""
+    snapshot = fleet.snapshot(ALL)
+    cohorts = find_cohorts(snapshot)
+    services = by_service(snapshot, cohorts)
+    history, older = list_pushes(snapshot, ALL, "", 0, MAX_RECENT_CHANGES)
+    return PageState(
+        by=by,
+        can_reveal=can_reveal,
+        fleet=fleet.config.fleet_key.fleet_id if fleet.config.fleet_key else "",
+        broker=without_credentials(fleet.config.broker or ""),
+        scope=OVERVIEW,
+        epoch=0,
+        services=count_by_service(services),
+        targets=Targets([], [], []),
+        workers=WorkersAnswer(len(snapshot.workers()), []),
+        worker_problems=list_problems(snapshot, cohorts, cohorts),
+        setting_notes=[],
+        settings=[],
+        compared=[],
+        history=history,
+        older_pushes=older,
+        push=None,
+        temporary=[],
+        problems=list(fleet.problems),
+        disconnected_at=fleet.disconnected_at,
+        overview=describe_overview(snapshot, services, search),
     )
 
 

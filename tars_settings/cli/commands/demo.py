@@ -70,10 +70,12 @@ def start_assistant(fleet: InMemoryFleet) -> Workers:
 
 
 def push_sample_changes(fleet: InMemoryFleet) -> None:
-    """Give the web UI a change history and a secret to show."""
+    """Give the web UI a change history, a secret and two overrides to show."""
     fleet.push("wake-word", {"phrases": ["hey tars", "computer"]}, reason="Guests forget the first phrase")
     fleet.push("llm-worker", {"api_key": "not-a-real-key"}, reason="The endpoint now requires authentication")
     fleet.push(SERVICE, {"silence": "PT2S", "microphone.gain": 1.4}, reason="Quiet speakers were cut off")
+    fleet.push(f"{SERVICE}@garage", {"microphone.gain": 2.5}, reason="The microphone is far from the workbench")
+    fleet.push(f"{SERVICE}@kitchen", {"vad_threshold": 0.7}, reason="The dishwasher is loud")
 
 
 def play() -> Iterator[Result]:

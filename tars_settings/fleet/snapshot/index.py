@@ -58,6 +58,12 @@ class WorkerIndex:
         topics = [self._topics.schema(service, hash_) for hash_ in hashes]
         return [parse_schema(self._schemas[t]) for t in topics] if self._schemas.keys() >= set(topics) else []
 
+    def schemas_used_by(self, worker: Worker) -> list[bytes]:
+        """Return the schemas of a worker's own classes, as far as the broker has them."""
+        topics = (self._topics.schema(worker.service, hash_) for hash_ in worker.status.schemas)
+        readable = self.schemas(worker.service, [worker])
+        return [content for topic in topics if (content := self._schemas.get(topic)) and content in readable]
+
     def unused_schemas(self) -> list[str]:
         """Return the topics of schemas that no online worker uses. Services that are entirely offline are skipped."""
         used = self._used_schemas(self._workers)

@@ -19,7 +19,7 @@ function change(values) {
 
 /** Reset a scope's filters so that a linked setting is visible. */
 export function showSetting(scope, key) {
-  const { filter, selection } = Object.assign(at(scope), { view: "settings" }); // Phones show only one view.
+  const { filter, selection } = at(scope);
   Object.assign(filter, { query: "", show: "all", linked: key });
   selection.other = "";
 }

@@ -1,4 +1,4 @@
-/** Routing by URL fragment: `#gateway` shows a service, and `#gateway/poll_s` one of its settings. */
+/** Routing by URL fragment: none shows the overview, `#gateway` a service, and `#gateway/poll_s` one of its settings. */
 
 import { h } from "./dom.js";
 import { digits, MAX_NAMES, shortName } from "./text.js";
@@ -6,12 +6,16 @@ import { digits, MAX_NAMES, shortName } from "./text.js";
 /** The route of the "Change history" view. It is not a valid service name. */
 export const LOG = "_changes";
 
+/** The route of the overview, which is also the default. It is not a valid service name. */
+export const OVERVIEW = "_overview";
+
 /** Return the scope and key in the URL fragment. */
 export function place() {
   try {
-    return location.hash.slice(1).split("/").map(decodeURIComponent);
+    const [name, ...rest] = location.hash.slice(1).split("/").map(decodeURIComponent);
+    return [name || OVERVIEW, ...rest];
   } catch {
-    return [""]; // The URL is malformed.
+    return [OVERVIEW]; // The URL is malformed.
   }
 }
 

@@ -20,6 +20,8 @@ export const model = {
   problem: "",
   /** Whether `problem` is an expired login. */
   isLoggedOut: false,
+  /** Whether `state` may be out of date, because the server is unreachable or cannot read the fleet. */
+  isStale: false,
   /** The revealed secrets, by `versionOf`. */
   secrets: {},
   /** Called after each change. */
@@ -32,6 +34,7 @@ export const here = () => at(place()[0] === LOG ? LOG : model.state.scope);
 function setProblem(message, error = null) {
   model.problem = message;
   model.isLoggedOut = error instanceof LoggedOut;
+  model.isStale = error instanceof Disconnected;
 }
 
 const RECONNECT_MS = 2000;
@@ -44,7 +47,7 @@ export async function follow() {
   for (;;) {
     // A hidden tab stays disconnected, because browsers allow only six connections per server.
     if (document.hidden) await new Promise((show) => addEventListener("visibilitychange", show, { once: true }));
-    const name = place()[0] || (model.state?.scope ?? "");
+    const name = place()[0];
     const { selection, push } = at(name);
     const query = new URLSearchParams({ scope: scopeOfPlace(), ...selection });
     // Keep collecting late acknowledgements. While the push is running, `send` receives them.
@@ -77,6 +80,7 @@ export async function follow() {
 function take(state) {
   const { state: former } = model;
   setProblem(state.error ?? "");
+  model.isStale = Boolean(state.error);
   if (!state.error) {
     if (!former) loadDrafts(state.fleet);
     model.state = state;

@@ -3,31 +3,25 @@
 import { closePanels, discardedEdits, historyList, otherEdits, pushForm, pushResult, resultTitle, temporaryOverrides, undoForm } from "./activity.js";
 import { h, paragraphs, render } from "./dom.js";
 import { saveDrafts } from "./drafts.js";
-import { sectionLinks, showSetting } from "./filters.js";
-import { focusNamedSetting, LOG, place, scopeOfPlace } from "./links.js";
+import { showSetting } from "./filters.js";
+import { focusNamedSetting, LOG, OVERVIEW, place, scopeOfPlace } from "./links.js";
 import { changeLog, followLog } from "./log.js";
 import { follow, here, model } from "./model.js";
+import { hostOf, navigation } from "./navigation.js";
+import { overview } from "./overview.js";
 import { editedPlaces } from "./places.js";
 import { settingList } from "./settings.js";
-import { count, digits, shortName } from "./text.js";
-import { health, workerList } from "./workers.js";
-
-const VIEWS = ["settings", "workers", "history"];
+import { shortName } from "./text.js";
+import { fleetProblems, workerSummary } from "./workers.js";
 
 /** @param {typeof model} model */
 function page({ state, problem, isLoggedOut }) {
   const shown = place()[0] === LOG ? LOG : state?.scope;
-  const { push, plan, discarded, view } = state ? here() : {};
+  const { push, plan, discarded } = state ? here() : {};
   const logIn = h("a", { href: location.pathname, target: "_blank" }, "Log in");
   return [
-    h("nav", { key: "services", class: "services", "aria-label": "Services" },
-      h("p", { class: "brand" }, "tars-settings", state && h("span", {}, [hostOf(state), `as ${state.by}`].filter(Boolean).join(", "))),
-      state?.services.map((service) => [
-        serviceLink(service, shown, state), service.name === shown.split("@")[0] && sectionLinks(state),
-      ]),
-      state?.services.length > 1 && scopeLink("_all", shown, ["All services", h("span", { "aria-hidden": "true" })]),
-      state && scopeLink(LOG, shown, ["Change history"])),
-    h("main", { key: "main", id: "main", tabindex: -1, "data-view": view },
+    navigation(state, shown),
+    h("main", { key: "main", id: "main", tabindex: -1, class: shown === OVERVIEW && "wide" },
       // A live region for screen readers. It omits the counts of a running push, which change constantly in a large
       // fleet.
       h("p", { key: "status", role: "status", class: "spoken" },
@@ -35,53 +29,24 @@ function page({ state, problem, isLoggedOut }) {
       // Only errors that stop the UI itself from working are pinned in view.
       h("div", { key: "problem", class: "problems", role: "alert" },
         paragraphs([isLoggedOut ? [problem, " ", logIn] : problem], "problem")),
-      state && health(state),
+      state && fleetProblems(state),
+      state && shown === OVERVIEW && state.services.length > 0 && overview(state, [plan && undoForm(plan), push && pushResult(push)]),
       state && shown === LOG && [
         h("div", { key: "result", class: "side" }, plan && undoForm(plan), push && pushResult(push)),
         changeLog(state),
       ],
-      state && shown !== LOG && state.services.length > 0 && [
+      state && shown !== LOG && shown !== OVERVIEW && state.services.length > 0 && [
         title(state),
+        workerSummary(state),
         h("div", { key: "trials", class: "trials" }, temporaryOverrides(state)),
-        h("nav", { key: "views", class: "views", "aria-label": "Views" }, VIEWS.map(viewButton)),
         h("div", { key: "settings", class: "settings" }, settingList(state)),
         h("div", { key: "side", class: "side" },
           h("div", { class: "dock" }, plan && undoForm(plan), push && pushResult(push), pushForm(state),
             discarded && discardedEdits(discarded), otherEdits(state.scope)),
-          h("aside", {}, workerList(state), historyList(state))),
+          h("aside", {}, historyList(state))),
       ],
       state && shown !== LOG && state.services.length === 0 && h("p", { key: "empty", class: "empty" }, "No worker has joined this fleet yet.")),
   ];
-}
-
-/**
- * Return the broker's host name, or an empty string for an in-memory fleet.
- * @param {PageState} state
- */
-function hostOf({ broker }) {
-  const { protocol, host, pathname } = new URL(broker);
-  return protocol === "memory:" ? "" : host || pathname;
-}
-
-/**
- * @param {ServiceAnswer} service
- * @param {string} scope
- * @param {PageState} state
- */
-function serviceLink({ name, online, problems }, scope, { disconnected_at: isCutOff }) {
-  if (isCutOff) return scopeLink(name, scope, [name]); // Worker health is unknown while disconnected.
-  const warning = problems > 0 && `, ${count(problems, "worker")} with problems`;
-  const number = h("span", { class: warning && "error", "aria-hidden": "true" }, warning ? `! ${digits(problems)}` : digits(online));
-  return scopeLink(name, scope, [name, number], `${count(online, "worker")} online${warning || ""}`);
-}
-
-/** Render a navigation link, marked if the service has pending edits. */
-function scopeLink(name, scope, content, details) {
-  const isEdited = editedPlaces().some(([other]) => other.split("@")[0] === name);
-  const isCurrent = name === scope.split("@")[0];
-  return h("a", {
-    key: name, href: `#${name}`, class: isEdited && "edited", "aria-current": isCurrent && "page",
-  }, content, h("span", { class: "spoken" }, details, isEdited && ", with pending changes"));
 }
 
 /** @param {PageState} state */
@@ -100,17 +65,9 @@ function title({ scope, targets: { groups, instances, changed } }) {
       h("option", { value: service }, "All workers"), options("With overrides", true), options("Without overrides", false)));
 }
 
-function viewButton(name) {
-  const onclick = () => {
-    here().view = name;
-    model.update();
-  };
-  return h("button", { type: "button", "aria-pressed": String(name === here().view), onclick }, name);
-}
-
 model.update = () => {
   const { state } = model;
-  document.title = [state?.scope || "Settings", state && hostOf(state), "tars-settings"].filter(Boolean).join(" – ");
+  document.title = [state?.overview ? "Overview" : state?.scope || "Settings", state && hostOf(state), "tars-settings"].filter(Boolean).join(" – ");
   render(document.body, h("body", {}, page(model)).children);
   if (distance !== null && state?.scope === scopeOfPlace()) {
     if (!place()[1]) scrollTo(0, distance);

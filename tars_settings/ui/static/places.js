@@ -33,8 +33,6 @@ const create = () => ({
   selection: { search: "", words: "", before: 0, pushes: SHOWN_PUSHES, other: "" },
   /** The names of the expanded lists. */
   openLists: new Set(),
-  /** The selected view on a phone, which has room for only one. */
-  view: "settings",
 });
 
 /** Return the UI state of a route, creating it on first use. */

@@ -1,0 +1,109 @@
+"""Cohorts: workers that report the same status and receive the same values, so that one stands for all of them."""
+
+from collections import defaultdict
+from collections.abc import Iterable
+from dataclasses import dataclass
+from functools import cache, cached_property
+from typing import Literal
+
+from msgspec.structs import replace
+
+from tars_settings.fleet.snapshot.advice import Advice, advise
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.status import is_frozen
+from tars_settings.protocol.temporary import ends_at
+from tars_settings.ui.answers import ServiceAnswer
+
+Health = Literal["problem", "lost", "stopped", "healthy"]
+"""`problem` and `lost` are unhealthy. A `stopped` worker has shut down gracefully."""
+
+CONNECTION_LOST = "connection lost"
+
+
+@dataclass(eq=False)
+class Cohort:
+    """Workers of one service that differ only in their names."""
+
+    workers: list[Worker]
+    assignments: list[Assignment]
+    """The assignments of the workers' scopes in ascending precedence, including superseded ones."""
+    advice: list[Advice]
+    """The notes on the first worker, with their remedies."""
+
+    @property
+    def first(self) -> Worker:
+        """The worker that stands for the cohort."""
+        return self.workers[0]
+
+    @cached_property
+    def health(self) -> Health:
+        """The health of each worker."""
+        if not any(note.is_problem for note, _ in self.advice):
+            return "healthy" if self.first.is_online else "stopped"
+        return "problem" if self.first.is_online or is_frozen(self.first.status) else "lost"
+
+    @cached_property
+    def problems(self) -> dict[str, Advice]:
+        """The problems by message. What a worker reported before it lost its connection is out of date."""
+        found = {str(advice.note): advice for advice in self.advice if advice.note.is_problem}
+        return {CONNECTION_LOST: next(iter(found.values()))} if self.health == "lost" else found
+
+
+def find_cohorts(snapshot: FleetSnapshot) -> list[Cohort]:
+    """Partition all workers of the fleet into cohorts."""
+    store = snapshot.pushes.store
+    with_pushes = set(filter(store.journals, store.scopes))
+
+    @cache
+    def assignments(service: str, scopes: tuple[str, ...]) -> list[Assignment]:
+        return snapshot.with_current_names(snapshot.pushes.assignments(scopes), service)
+
+    @cache
+    def expiries(service: str, scopes: tuple[str, ...]) -> set[int]:
+        return {ends_at(value) for value in assignments(service, scopes) if value.for_s}
+
+    alike = defaultdict[tuple[tuple[str, tuple[str, ...]], object], list[Worker]](list)
+    for worker in snapshot.workers():
+        place = worker.service, tuple(filter(with_pushes.__contains__, worker.scopes))
+        # A worker's clock matters only where it has already expired a temporary value.
+        at = max((end for end in expiries(*place) if end <= worker.status.at), default=0)
+        status = replace(worker.status, at=at, run="", final=None)
+        alike[place, (status, worker.group_scopes, worker.is_silent)].append(worker)
+    by_worker = defaultdict[str, list[Advice]](list)
+    for advice in advise(snapshot, (workers[0] for workers in alike.values())):
+        by_worker[advice.note.worker].append(advice)
+    return [Cohort(workers, assignments(*place), by_worker[workers[0].name]) for (place, _), workers in alike.items()]
+
+
+def select(cohorts: Iterable[Cohort], scope: str) -> list[Cohort]:
+    """Return the cohorts reduced to the workers of a scope."""
+    parts = ((cohort, [worker for worker in cohort.workers if worker.belongs_to(scope)]) for cohort in cohorts)
+    return [Cohort(workers, cohort.assignments, cohort.advice) for cohort, workers in parts if workers]
+
+
+def count_workers(cohorts: Iterable[Cohort]) -> int:
+    """Return the number of workers in the cohorts."""
+    return sum(len(cohort.workers) for cohort in cohorts)
+
+
+def by_service(snapshot: FleetSnapshot, cohorts: Iterable[Cohort]) -> dict[str, list[Cohort]]:
+    """Return the cohorts of each service, including the services that have values but no workers."""
+    services: dict[str, list[Cohort]] = {name: [] for name in snapshot.services()}
+    for cohort in cohorts:
+        services[cohort.first.service].append(cohort)
+    return services
+
+
+def count_by_service(services: dict[str, list[Cohort]]) -> list[ServiceAnswer]:
+    """Return the worker counts for the result of `by_service`."""
+    return [
+        ServiceAnswer(
+            name,
+            online=count_workers(cohort for cohort in cohorts if cohort.first.is_online),
+            offline=count_workers(cohort for cohort in cohorts if not cohort.first.is_online),
+            problems=count_workers(cohort for cohort in cohorts if cohort.problems),
+        )
+        for name, cohorts in services.items()
+    ]

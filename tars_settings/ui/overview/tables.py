@@ -1,0 +1,152 @@
+"""A table for each service: a row per group or worker, with its health and the settings that differ."""
+
+import math
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Literal, get_args
+
+from msgspec import Struct
+
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.names import is_name
+from tars_settings.ui.overview.cohorts import Cohort, Health, count_workers
+from tars_settings.ui.overview.values import Held, Obstacle, Source, find_differing
+
+MAX_WORKER_ROWS = 8
+"""A service with more workers gets a row per group."""
+MAX_ROWS = 100
+MAX_COLUMNS = 6
+MAX_MARKS = 300
+"""Beyond this number of marks in a table, one mark stands for several workers."""
+MAX_VARIANTS = 3
+"""The maximum number of values in a cell, and of problems in a row. The rest are counted."""
+HEALTH_ORDER: tuple[Health, ...] = get_args(Health)
+
+
+class Share(Struct, frozen=True):
+    """Those workers of a row that hold the same value, or whose value is unknown for the same reason."""
+
+    kind: Source | Obstacle
+    text: str
+    workers: int
+
+
+class Cell(Struct, frozen=True):
+    """What the workers of a row hold for one setting, most common first."""
+
+    shares: list[Share]
+    others: int
+    """The number of workers that hold further values."""
+
+
+class Marks(Struct, frozen=True):
+    """The workers of a row that have the same health."""
+
+    health: Health
+    workers: int
+    names: list[str]
+    """The worker that each mark stands for. The names are empty if the table is condensed."""
+
+
+class Row(Struct, frozen=True):
+    """A worker, a group, or the workers that are in no group."""
+
+    kind: Literal["worker", "group", "ungrouped"]
+    name: str
+    scope: str
+    """The scope that covers exactly this row, or else the service."""
+    workers: int
+    marks: list[Marks]
+    problems: list[tuple[str, int]]
+    """The most common problems, each with its number of workers."""
+    other_problems: int
+    cells: list[Cell]
+
+
+class Table(Struct, frozen=True):
+    """The workers of a service. Rows with problems come first, then rows with values of their own."""
+
+    service: str
+    workers: int
+    in_several_groups: int
+    """The number of workers that appear in more than one row."""
+    workers_per_mark: int
+    keys: list[str]
+    """The settings that have a column."""
+    other_keys: list[str]
+    """Further settings that differ."""
+    rows: list[Row]
+    other_rows: int
+
+
+_Members = list[tuple[Cohort, Sequence[Worker]]]
+_Label = tuple[Literal["worker", "group", "ungrouped"], str, str]
+
+
+def build_table(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]) -> Table:
+    """Return the table of a service, given all of its cohorts."""
+    total, differing = count_workers(cohorts), find_differing(snapshot, service, cohorts)
+    is_small = total <= MAX_WORKER_ROWS
+    members = _by_worker(cohorts) if is_small else _by_group(service, cohorts)
+    per_mark = math.ceil(sum(len(workers) for row in members.values() for _, workers in row) / MAX_MARKS) or 1
+    # The settings that set unhealthy workers apart must not be among those that lack a column.
+    keys = sorted(differing, key=lambda key: -sum(map(_weigh, differing[key].items())))
+    columns = [differing[key] for key in keys[:MAX_COLUMNS]]
+    rows = [_build_row(label, row, columns, per_mark) for label, row in members.items()]
+    rows.sort(key=lambda row: (-_count_unhealthy(row), not (is_small or _is_special(row)), not row.name, row.name))
+    several = 0 if is_small else count_workers(cohort for cohort in cohorts if len(cohort.first.group_scopes) > 1)
+    shown = rows[:MAX_ROWS]
+    return Table(service, total, several, per_mark, keys[:MAX_COLUMNS], keys[MAX_COLUMNS:], shown, len(rows[MAX_ROWS:]))
+
+
+def _weigh(item: tuple[Cohort, Held]) -> int:
+    cohort, held = item
+    return len(cohort.workers) if cohort.problems and held.kind != "shared" else 0
+
+
+def _count_unhealthy(row: Row) -> int:
+    return sum(marks.workers for marks in row.marks if marks.health in ("problem", "lost"))
+
+
+def _is_special(row: Row) -> bool:
+    return any(share.kind not in ("shared", "offline", "pending") for cell in row.cells for share in cell.shares)
+
+
+def _by_worker(cohorts: Iterable[Cohort]) -> dict[_Label, _Members]:
+    return {("worker", it.process, it.scopes[-1]): [(cohort, [it])] for cohort in cohorts for it in cohort.workers}
+
+
+def _by_group(service: str, cohorts: Iterable[Cohort]) -> dict[_Label, _Members]:
+    rows = defaultdict[_Label, _Members](list)
+    for cohort in cohorts:
+        # Not `group_scopes`, which omits a group that has the worker's own name.
+        for name in dict.fromkeys(filter(is_name, cohort.first.status.groups)) or [""]:
+            label: _Label = ("group", name, f"{service}@{name}") if name else ("ungrouped", "", service)
+            rows[label].append((cohort, cohort.workers))
+    return rows
+
+
+def _build_row(label: _Label, members: _Members, columns: Sequence[Mapping[Cohort, Held]], per_mark: int) -> Row:
+    by_health, problems = defaultdict[Health, list[Worker]](list), Counter[str]()
+    for cohort, workers in members:
+        by_health[cohort.health] += workers
+        problems.update(dict.fromkeys(cohort.problems, len(workers)))
+    marks = [_build_marks(health, by_health[health], per_mark) for health in HEALTH_ORDER if health in by_health]
+    total, common = sum(it.workers for it in marks), problems.most_common(MAX_VARIANTS)
+    cells = [_build_cell(members, column) for column in columns]
+    return Row(*label, total, marks, common, len(problems) - len(common), cells)
+
+
+def _build_marks(health: Health, workers: Sequence[Worker], per_mark: int) -> Marks:
+    # Rounded up, so that one unhealthy worker among thousands still has a mark.
+    names = sorted(it.name for it in workers) if per_mark == 1 else [""] * math.ceil(len(workers) / per_mark)
+    return Marks(health, len(workers), names)
+
+
+def _build_cell(members: _Members, column: Mapping[Cohort, Held]) -> Cell:
+    counts = Counter[Held]()
+    for cohort, workers in members:
+        counts[column[cohort]] += len(workers)
+    shares = [Share(held.kind, held.text, workers) for held, workers in counts.most_common(MAX_VARIANTS)]
+    return Cell(shares, counts.total() - sum(share.workers for share in shares))

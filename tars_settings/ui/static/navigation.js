@@ -1,0 +1,68 @@
+/** The navigation: a sidebar, or on a phone a bar with a menu of the services. */
+
+import { h } from "./dom.js";
+import { sectionLinks } from "./filters.js";
+import { LOG, OVERVIEW } from "./links.js";
+import { model } from "./model.js";
+import { editedPlaces } from "./places.js";
+import { count, digits } from "./text.js";
+import { isHealthKnown } from "./workers.js";
+
+let isMenuOpen = false;
+
+function setMenu(isOpen) {
+  isMenuOpen = isOpen;
+  model.update();
+}
+
+/**
+ * Render the navigation. `shown` is the current route or scope.
+ * @param {PageState | null} state
+ * @param {string} shown
+ */
+export function navigation(state, shown) {
+  const close = ({ target }) => isMenuOpen && target.closest("a") && setMenu(false);
+  return h("nav", { key: "services", class: "services", "aria-label": "Main", onclick: (event) => void close(event) },
+    h("p", { class: "brand" }, "tars-settings", state && h("span", {}, [hostOf(state), `as ${state.by}`].filter(Boolean).join(", "))),
+    state && [
+      scopeLink(OVERVIEW, shown, ["Overview"]),
+      scopeLink(LOG, shown, ["History"]),
+      h("p", { class: "heading" }, "Services"),
+      h("button", { type: "button", class: "menu", "aria-expanded": String(isMenuOpen), onclick: () => setMenu(!isMenuOpen) }, "Services"),
+      h("div", { class: isMenuOpen ? "service-links open" : "service-links" },
+        state.services.map((service) => [
+          serviceLink(service, shown, state), service.name === shown.split("@")[0] && sectionLinks(state),
+        ]),
+        state.services.length > 1 && scopeLink("_all", shown, ["All services", h("span", { "aria-hidden": "true" })])),
+    ]);
+}
+
+/**
+ * Return the broker's host name, or an empty string for an in-memory fleet.
+ * @param {PageState} state
+ */
+export function hostOf({ broker }) {
+  const { protocol, host, pathname } = new URL(broker);
+  return protocol === "memory:" ? "" : host || pathname;
+}
+
+/**
+ * @param {ServiceAnswer} service
+ * @param {string} scope
+ * @param {PageState} state
+ */
+function serviceLink({ name, online, problems }, scope, state) {
+  if (!isHealthKnown(state)) return scopeLink(name, scope, [name]);
+  const warning = problems > 0 && `, ${count(problems, "worker")} with problems`;
+  const number = h("span", { class: warning && "error", "aria-hidden": "true" }, warning ? `! ${digits(problems)}` : digits(online));
+  return scopeLink(name, scope, [name, number], `${count(online, "worker")} online${warning || ""}`);
+}
+
+/** Render a navigation link, marked if the service has pending edits. */
+function scopeLink(name, scope, content, details) {
+  const isEdited = editedPlaces().some(([other]) => other.split("@")[0] === name);
+  const isCurrent = name === scope.split("@")[0];
+  return h("a", {
+    key: name, href: `#${name}`, class: isEdited && "edited", "aria-current": isCurrent && "page",
+  }, content, h("span", { class: "spoken" }, details, isEdited && ", with pending changes"));
+}
