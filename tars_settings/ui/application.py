@@ -23,6 +23,7 @@ from tars_settings.errors import BrokerError, ConflictError, TarsSettingsError
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.ui.answers import PushAnswer, describe_error
 from tars_settings.ui.openapi import describe_routes
+from tars_settings.ui.rollouts import RolloutThreads
 from tars_settings.ui.routes import OPERATIONS, Operation, Routes
 from tars_settings.ui.security import (
     GetUser,
@@ -52,8 +53,9 @@ def create_app(
     """
     # Some Windows applications register `.js` as plain text, which browsers refuse to run.
     mimetypes.add_type("text/javascript", ".js")
+    rollouts = RolloutThreads()
     routes: list[BaseRoute] = [
-        Route(operation.path + end, _endpoint(fleet, reveal_secrets, operation), methods=[operation.method])
+        Route(operation.path + end, _endpoint(fleet, reveal_secrets, rollouts, operation), methods=[operation.method])
         for operation in OPERATIONS
         for end in ("", "/")  # Litestar appends a trailing slash.
     ]
@@ -62,14 +64,18 @@ def create_app(
         Mount("/api", _not_found),
         Mount("/", StaticFiles(directory=Path(__file__).parent / "static", html=True)),
     ]
-    return Starlette(
+    app = Starlette(
         routes=[Mount("/", routes=routes, middleware=[Middleware(require_login, get_user=get_user)])],
         middleware=[Middleware(add_headers, frame_ancestors=frame_ancestors)],
         exception_handlers={HTTPException: _error_response, TarsSettingsError: _error_response},
     )
+    app.state.rollouts = rollouts
+    return app
 
 
-def _endpoint(fleet: Fleet, reveal_secrets: bool, operation: Operation) -> Callable[[Request], Awaitable[Response]]:
+def _endpoint(
+    fleet: Fleet, reveal_secrets: bool, rollouts: RolloutThreads, operation: Operation
+) -> Callable[[Request], Awaitable[Response]]:
     """Return the Starlette endpoint for an operation: it parses the request and calls the `Routes` method."""
 
     async def endpoint(request: Request) -> Response:
@@ -77,7 +83,7 @@ def _endpoint(fleet: Fleet, reveal_secrets: bool, operation: Operation) -> Calla
         arguments = await _parse_arguments(request, operation.request_type)
         await run_in_threadpool(fleet.open)  # Connect lazily, so the application starts without a broker.
         can_reveal = reveal_secrets and await can_write(request)
-        routes = Routes(fleet if can_reveal else fleet.for_readers(), reveal_secrets)
+        routes = Routes(fleet if can_reveal else fleet.for_readers(), reveal_secrets, rollouts)
         run: Callable[..., Any] = partial(operation.function, routes, **arguments)
         if operation.method == "POST":
             run = audited(run, request, arguments, reveals=operation.reveals)

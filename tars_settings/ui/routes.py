@@ -17,8 +17,10 @@ from starlette.responses import StreamingResponse
 from tars_settings.errors import PushError
 from tars_settings.fleet.fleet import Fleet, ask_worker, require_snapshot
 from tars_settings.fleet.history.log import PastPush
+from tars_settings.fleet.history.rollouts import Rollout
+from tars_settings.fleet.rollout.plan import DEFAULT_BAKE_S
 from tars_settings.fleet.snapshot.diff import parse_edits
-from tars_settings.fleet.snapshot.masking import masked_history, masked_settings
+from tars_settings.fleet.snapshot.masking import mask_rollout, masked_history, masked_settings
 from tars_settings.limits import MAX_INTEGER
 from tars_settings.protocol.names import ALL
 from tars_settings.protocol.query import InUse
@@ -38,6 +40,7 @@ from tars_settings.ui.answers import (
     search_workers,
 )
 from tars_settings.ui.page_state import MAX_WORKERS, check_text, describe_page
+from tars_settings.ui.rollouts import RolloutThreads
 from tars_settings.ui.streams import stream_events, stream_state
 
 ScopeName = Annotated[str, Meta(description="A service, `service@name` for one worker or a group, or `_all`")]
@@ -52,9 +55,10 @@ SeenEpoch = Annotated[
 class Routes:
     """The request handlers for one fleet."""
 
-    def __init__(self, fleet: Fleet, reveal_secrets: bool) -> None:
+    def __init__(self, fleet: Fleet, reveal_secrets: bool, rollouts: RolloutThreads | None = None) -> None:
         self._fleet = fleet
         self._reveal_secrets = reveal_secrets
+        self._rollouts = rollouts or RolloutThreads()
 
     # Read-only endpoints
 
@@ -168,6 +172,41 @@ class Routes:
         """Roll back a push and return the workers' acknowledgements."""
         return describe_result(self._fleet.roll_back(scope, epoch, seen_epoch=seen_epoch, **options))
 
+    def rollout(
+        self,
+        scope: Annotated[str, Meta(description="The service to change")],
+        canary: Annotated[Sequence[str], Meta(description="The groups that receive the values first, in order")],
+        values: Annotated[Mapping[str, Any], Meta(description="New values by key")] = {},
+        texts: Annotated[
+            Mapping[str, str | None], Meta(description="New values as strings to parse, such as `10m`")
+        ] = {},
+        bake_s: Annotated[Count, Meta(description="How long to monitor each group, in seconds")] = DEFAULT_BAKE_S,
+        reason: Annotated[str, Meta(description="Shown in the history")] = "",
+        seen_epoch: SeenEpoch = None,
+        force: Annotated[bool, Meta(description="Roll out even if validation fails")] = False,
+        **options: Any,
+    ) -> Rollout:
+        """Start a canary rollout, which the server then runs. Repeating the request returns the running rollout."""
+        snapshot = self._fleet.snapshot(scope)
+        shown = {it.info.key: it.value for it in masked_settings(snapshot, scope, *texts)} if texts else {}
+        edited, removed = parse_edits(snapshot, scope, texts, shown)
+        if removed:
+            raise PushError(f"a rollout cannot remove {', '.join(removed)}", "push that change without a canary")
+        options |= {"canary": canary, "bake_s": bake_s, "reason": as_free_text(reason), "force": force}
+        rollout = self._rollouts.start(self._fleet, scope, {**values, **edited}, seen_epoch=seen_epoch, **options)
+        return mask_rollout(self._fleet.snapshot(scope), rollout)
+
+    def abort(
+        self,
+        scope: Annotated[str, Meta(description="The service of the rollout")],
+        rollout_id: Annotated[str, Meta(description="Defaults to the service's only active rollout")] = "",
+        reason: Annotated[str, Meta(description="Shown in the history")] = "",
+        **options: Any,
+    ) -> Rollout:
+        """Stop a rollout, wherever it was started, and roll back its stages."""
+        rollout = self._fleet.abort_rollout(scope, rollout_id, reason=reason, **options)
+        return mask_rollout(self._fleet.snapshot(scope), rollout)
+
 
 class Operation:
     """An endpoint: a method of `Routes` with its HTTP method, path, and request and response types."""
@@ -200,6 +239,8 @@ OPERATIONS = (
     Operation(Routes.plan),
     Operation(Routes.push, "POST"),
     Operation(Routes.undo, "POST"),
+    Operation(Routes.rollout, "POST"),
+    Operation(Routes.abort, "POST"),
     Operation(Routes.check, "POST"),
     Operation(Routes.reveal, "POST", reveals=True),
 )

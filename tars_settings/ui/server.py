@@ -1,5 +1,6 @@
 """The local, single-user server behind `tars-settings ui`."""
 
+import asyncio
 import os
 import re
 import secrets
@@ -20,6 +21,7 @@ from tars_settings.errors import TarsSettingsError
 from tars_settings.fleet.credentials import login_name
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.ui.application import create_app
+from tars_settings.ui.rollouts import RolloutThreads
 from tars_settings.ui.security import HEADERS
 
 LOOPBACK_HOST = re.compile(r"(127\.0\.0\.1|localhost|\[::1\])(:\d+)?")
@@ -28,7 +30,7 @@ LOOPBACK_HOST = re.compile(r"(127\.0\.0\.1|localhost|\[::1\])(:\d+)?")
 def serve(fleet: Fleet, port: int = 0, open_browser: bool = True) -> None:
     """Print the URL of the web UI, then serve it on the loopback interface. Blocks until Ctrl-C.
 
-    Raises TarsSettingsError if the port is unavailable.
+    Rollouts that were started in the web UI are then rolled back. Raises TarsSettingsError if the port is unavailable.
     """
     page = Page(fleet)
     with socket.socket() as listener:
@@ -39,7 +41,8 @@ def serve(fleet: Fleet, port: int = 0, open_browser: bool = True) -> None:
             listener.listen()  # Lets the browser connect before the server has started.
         except OSError as error:
             raise TarsSettingsError(f"port {port} cannot be used: {error.strerror}. Choose another one") from None
-        server = Server(Config(page.app, log_level="warning", lifespan="off", ws="none", timeout_graceful_shutdown=3))
+        config = Config(page.app, log_level="warning", lifespan="off", ws="none", timeout_graceful_shutdown=3)
+        server = _Server(config, page.rollouts)
         # Install uvicorn's handler early: a KeyboardInterrupt could get lost while asyncio starts.
         previous = signal.signal(signal.SIGINT, server.handle_exit)
         address = f"http://127.0.0.1:{listener.getsockname()[1]}"
@@ -51,6 +54,17 @@ def serve(fleet: Fleet, port: int = 0, open_browser: bool = True) -> None:
         signal.signal(signal.SIGINT, previous)
 
 
+class _Server(Server):
+    """Rolls back its rollouts during the shutdown. After SIGTERM, uvicorn exits without running any exit handlers."""
+
+    def __init__(self, config: Config, rollouts: RolloutThreads) -> None:
+        super().__init__(config)
+        self._rollouts = rollouts
+
+    async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
+        await asyncio.gather(super().shutdown(sockets), asyncio.to_thread(self._rollouts.close))
+
+
 class Page:
     """The web UI, restricted to browsers on this host that present a token."""
 
@@ -58,7 +72,9 @@ class Page:
         self.token = secrets.token_urlsafe()
         self.single_use_code = secrets.token_urlsafe()
         """Passed to the browser instead of the token, because other users can read a process's command line."""
-        self.app = Starlette(routes=[Route("/open/{code}", self.open), Mount("/", create_app(fleet, self.get_user))])
+        app = create_app(fleet, self.get_user)
+        self.rollouts: RolloutThreads = app.state.rollouts
+        self.app = Starlette(routes=[Route("/open/{code}", self.open), Mount("/", app)])
 
     def open(self, request: Request) -> Response:
         """Exchange the single-use code for a redirect that carries the token."""

@@ -1,0 +1,119 @@
+"""Canary rollouts that the server runs in background threads, so that they outlive the request that started them.
+
+The threads hold no state that anything else needs. Progress is read from the history, and `Fleet.abort_rollout` stops a
+rollout from any host.
+"""
+
+import atexit
+import logging
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future
+from functools import partial
+from typing import Any
+
+from starlette.exceptions import HTTPException
+
+from tars_settings.errors import PushError, TarsSettingsError
+from tars_settings.fleet.fleet import Fleet
+from tars_settings.fleet.history.rollouts import Rollout
+from tars_settings.fleet.rollout.plan import parse_groups
+from tars_settings.fleet.rollout.runner import RolloutResult
+from tars_settings.schema.encoding import encode_value
+
+MAX_ROLLOUTS = 16
+"""The maximum number of rollouts that one server runs at a time. Each needs a thread."""
+SHUTDOWN_S = 10.0
+"""How long a shutdown waits for the rollbacks. Any canary that remains expires."""
+SHUT_DOWN = "the web UI's server was shut down"
+_log = logging.getLogger("tars_settings")
+
+
+class RolloutThreads:
+    """The rollouts of one server. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._threads: list[threading.Thread] = []
+        self._starting = threading.Lock()
+        """Held until a rollout is in the history, where a repeated request finds it."""
+        self._is_closed = False
+
+    def start(
+        self,
+        fleet: Fleet,
+        service: str,
+        values: Mapping[str, Any],
+        *,
+        canary: Sequence[str],
+        bake_s: int,
+        by: str,
+        **options: Any,
+    ) -> Rollout:
+        """Start a rollout, and block until its first stage is stored. Takes the arguments of `Fleet.roll_out`.
+
+        Idempotent: if the same user is already running the same rollout, that one is returned. Raises what
+        `Fleet.roll_out` raises, or HTTPException if the server is running too many rollouts.
+        """
+        options |= {"canary": canary, "bake_s": bake_s}
+        with self._starting:
+            fleet.refresh()  # Another process of the same application may have received the first request.
+            if running := _find_running(fleet, service, values, parse_groups(service, canary), bake_s, by):
+                return running
+            fleet.check_rollout(service, values, **options)
+            self._threads = [thread for thread in self._threads if thread.is_alive()]
+            if self._is_closed:
+                raise HTTPException(503, "the server is shutting down")
+            if len(self._threads) >= MAX_ROLLOUTS:
+                raise HTTPException(429, f"this server already runs {MAX_ROLLOUTS} rollouts. Stop one, or wait")
+            started = Future[Rollout]()
+            roll_out = partial(fleet.roll_out, service, values, by=by, **options)
+            # A daemon, because Python would otherwise wait for the whole bake time before it runs the exit handlers.
+            thread = threading.Thread(target=self._run, args=(roll_out, started), name="tars-rollout", daemon=True)
+            thread.start()
+            self._threads.append(thread)
+            # Exit handlers run in reverse order, and this one must run before the one that closes the fleet.
+            atexit.unregister(self.close)
+            atexit.register(self.close)
+            return started.result()
+
+    def close(self) -> None:
+        """Abort and roll back the running rollouts. Blocks for at most `SHUTDOWN_S`. Idempotent."""
+        self._is_closed = True
+        threads, self._threads = self._threads, []
+        end_s = time.monotonic() + SHUTDOWN_S
+        for thread in threads:
+            thread.join(max(0, end_s - time.monotonic()))
+        if any(thread.is_alive() for thread in threads):
+            _log.warning("Could not roll back every rollout. Canary groups keep the new values until they expire.")
+
+    def _run(self, roll_out: Callable[..., RolloutResult], started: Future[Rollout]) -> None:
+        def on_progress(progress: RolloutResult) -> None:
+            if not started.done():
+                started.set_result(progress.rollout)
+            if self._is_closed and progress.rollout.is_active:
+                raise PushError(SHUT_DOWN)
+
+        try:
+            result = roll_out(on_progress=on_progress)
+        except Exception as error:  # noqa: BLE001
+            if not started.done():
+                started.set_exception(error)
+                return
+            rollout, is_bug = started.result(), not isinstance(error, TarsSettingsError)
+            _log.warning("Rollout %s of %s failed: %s", rollout.id, rollout.service, error, exc_info=is_bug)
+        else:
+            if not started.done():
+                started.set_result(result.rollout)
+
+
+def _find_running(
+    fleet: Fleet, service: str, values: Mapping[str, Any], groups: Sequence[str], bake_s: int, by: str
+) -> Rollout | None:
+    """Return the running rollout that the same request has started, if there is one."""
+    scopes = [*(f"{service}@{group}" for group in groups), service]
+    wanted = "running", by, bake_s, scopes, {key: encode_value(key, value) for key, value in values.items()}
+    for it in fleet.snapshot(service).rollouts(service):
+        if (it.state, it.by, it.bake_s, [stage.scope for stage in it.stages], it.values) == wanted:
+            return it
+    return None
