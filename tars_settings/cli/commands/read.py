@@ -23,7 +23,6 @@ from tars_settings.cli.views.common import (
     describe_push,
     format_description,
     format_type,
-    format_value,
     notes_table,
 )
 from tars_settings.cli.views.settings import (
@@ -40,6 +39,7 @@ from tars_settings.cli.views.settings import (
 )
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.fleet import ask_worker, focused, require_snapshot
+from tars_settings.fleet.preview.display import format_value
 from tars_settings.fleet.queries import format_source
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.notes import local_notes

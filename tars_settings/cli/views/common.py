@@ -12,14 +12,13 @@ from tars_settings.cli.terminal.output import Table, format_duration, format_tim
 from tars_settings.cli.terminal.style import Span, Style
 from tars_settings.cli.terminal.table import Column
 from tars_settings.fleet.history.log import PastPush, for_all_at
+from tars_settings.fleet.preview.display import format_value
 from tars_settings.fleet.snapshot.notes import Note, with_source
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.names import service_of
 from tars_settings.protocol.reasons import format_reason
 from tars_settings.protocol.temporary import ends_at
 from tars_settings.schema.model import SettingInfo
-from tars_settings.schema.parsing import write_text
 from tars_settings.text import author, to_text
 
 LOGIN_NOTE = "The broker URL is shown without your credentials. Add the workers' username and password: mqtt://USER:PASSWORD@HOST"
@@ -57,15 +56,6 @@ def group_notes(notes: Iterable[tuple[str, *tuple[Span, ...]]]) -> list[tuple[st
 def describe_push(push: Assignment | PastPush) -> dict[str, Any]:
     """Return a push's metadata for `--json`."""
     return {name: getattr(push, name) for name in ("scope", "epoch", "writer", "by", "at", "reason", "for_s")}
-
-
-def format_value(snapshot: FleetSnapshot, scope: str, key: str, value: object) -> str:
-    """Format a value for people to read. A duration is shown as `90s` or `8m20s` instead of in ISO 8601."""
-    if not (isinstance(value, str) and value.startswith("P")):  # Only a possible duration needs the schema.
-        return to_text(value)
-    text = write_text(snapshot.schema(service_of(scope)), key, value) or value
-    match = re.fullmatch(r"1m(\d+)s", text)
-    return f"{60 + int(match[1])}s" if match else text
 
 
 def format_note(snapshot: FleetSnapshot, note: Note) -> Note:

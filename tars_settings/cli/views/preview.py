@@ -10,10 +10,10 @@ from msgspec.structs import replace
 
 from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.terminal.style import Line, Span
-from tars_settings.cli.views.common import format_value
-from tars_settings.cli.views.diff import Formatter, diff_lines, value_text
+from tars_settings.cli.views.diff import diff_lines
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.preview.display import Formatter, format_value, value_text
 from tars_settings.fleet.preview.impact import Caveat, Impact, Kind
 from tars_settings.fleet.preview.plan import preview_push
 from tars_settings.fleet.snapshot.masking import masked_settings

@@ -1,0 +1,161 @@
+"""Formats differences as display strings, for both the terminal and the web UI. Nothing is truncated."""
+
+import json
+import re
+import unicodedata
+from collections.abc import Callable, Iterator
+from typing import Any, Literal
+
+from msgspec import UNSET, Struct
+
+from tars_settings.fleet.preview.differences import TEMPORARY, Difference, key_of_part
+from tars_settings.fleet.preview.words import Passage
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.mask import MASK
+from tars_settings.protocol.names import service_of
+from tars_settings.schema.parsing import write_text
+from tars_settings.text import to_text
+
+_BLANK_LOOKING = re.compile(
+    "[\u034f\u115f\u1160\u17b4\u17b5\u180b-\u180f\u2800\u3164\ufe00-\ufe0f\uffa0\U000e0100-\U000e01ef]"
+)
+"""Characters that Python considers printable, although a terminal shows nothing for them."""
+
+Formatter = Callable[[str, Any], str]
+
+
+Role = Literal["plain", "note", "old", "inherited", "new", "removed", "added"]
+
+
+class Piece(Struct, frozen=True):
+    """A part of a diff line."""
+
+    role: Role
+    """
+    - `plain`, `note`: punctuation or unchanged words, and a remark such as the source of a value.
+    - `old`, `new`: a whole value. `inherited` is an old value that the scope did not set permanently.
+    - `removed`, `added`: words within a long string.
+    """
+    text: str
+
+
+class DiffLine(Struct, frozen=True):
+    """One difference as display strings. Secrets are masked, and invisible characters are escaped."""
+
+    key: str
+    """The key of the setting."""
+    sign: Literal["+", "-", "~"]
+    label: str
+    """The changed part, such as `tools[unlock_door].enabled`."""
+    pieces: tuple[Piece, ...]
+    """What follows the label, such as `0.5 (default) → 0.6`."""
+    passages: tuple[tuple[Piece, ...], ...] = ()
+    """The word diff of a long string, with one item for each changed passage."""
+
+
+def format_difference(difference: Difference, formatter: Formatter | None = None) -> DiffLine:
+    """Return a difference as display strings.
+
+    *formatter* takes a key and a string. If it returns another text, such as `90s` for a duration, that is shown.
+    """
+    has_lines = bool(difference.passages) and "\n" in difference.old + difference.new
+    passages = tuple(
+        _join(Piece("note", f"line {passage.line}: " if has_lines else ""), *_passage(passage, difference.old))
+        for passage in difference.passages
+    )
+    pieces = _join(*_describe(difference, formatter))
+    return DiffLine(difference.key, _sign(difference), _escape(difference.label), pieces, passages)
+
+
+def format_value(snapshot: FleetSnapshot, scope: str, key: str, value: object) -> str:
+    """Format a value for people to read. A duration is shown as `90s` or `8m20s` instead of in ISO 8601."""
+    if not (isinstance(value, str) and value.startswith("P")):  # Only a possible duration needs the schema.
+        return to_text(value)
+    text = write_text(snapshot.schema(service_of(scope)), key, value) or value
+    match = re.fullmatch(r"1m(\d+)s", text)
+    return f"{60 + int(match[1])}s" if match else text
+
+
+def value_text(key: str, value: Any, formatter: Formatter | None = None) -> str:
+    """Format a value as JSON with invisible characters escaped, unless *formatter* has another text for it."""
+    if formatter and isinstance(value, str) and (text := formatter(key, value)) != value:
+        return _escape(text)
+    return _literal(value)
+
+
+def _join(*pieces: Piece) -> tuple[Piece, ...]:
+    return tuple(piece for piece in pieces if piece.text)
+
+
+def _sign(difference: Difference) -> Literal["+", "-", "~"]:
+    """Return the sign of a line. A scope that starts or stops setting a value adds or removes it."""
+    was_set, is_set = (source in ("", TEMPORARY) for source in (difference.old_source, difference.new_source))
+    if difference.kind == "changed" and not difference.path and was_set != is_set:
+        return "+" if is_set else "-"
+    return "+" if difference.kind == "added" else "-" if difference.kind == "removed" else "~"
+
+
+def _describe(difference: Difference, formatter: Formatter | None) -> Iterator[Piece]:
+    if difference.kind == "moved":
+        is_named = not difference.label.endswith(f"[{difference.path[-1]}]")
+        item = "" if is_named else f"{_literal(difference.old)} "
+        yield Piece("plain", f"{item}moved from index {difference.path[-1]} to {difference.moved_to}")
+        return
+    if difference.passages:
+        sources = difference.old_source, difference.new_source
+        yield Piece("plain", "text changed")
+        yield Piece("note", f" ({' → '.join(it or 'pushed' for it in sources)})" if any(sources) else "")
+    else:
+        old, new = _format_values(difference, formatter)
+        before = _side(old, difference.old_source, "inherited" if difference.old_source else "old")
+        after = _side(new, difference.new_source, "new")
+        yield from (*before, Piece("plain", " → " if before and after else ""), *after)
+    yield Piece("note", " (secret changed)" if difference.is_secret and difference.kind == "changed" else "")
+
+
+def _side(text: str, source: str, role: Role) -> tuple[Piece, ...]:
+    """Return the old or new value, followed by its source if it has one."""
+    return _join(Piece(role, text), Piece("note", f"{' ' if text else ''}({source})" if source else ""))
+
+
+def _format_values(difference: Difference, formatter: Formatter | None) -> tuple[str, str]:
+    """Return the old and the new value in the most readable form that tells them apart. An absent value is empty."""
+    old, new = (value_text(key_of_part(difference), value, formatter) for value in (difference.old, difference.new))
+    if old == new:
+        old, new = _literal(difference.old), _literal(difference.new)
+    return _distinguish(old, new)
+
+
+def _literal(value: Any) -> str:
+    if value is UNSET:
+        return ""
+    return MASK if value == MASK else _escape(json.dumps(value, ensure_ascii=False))
+
+
+def _passage(passage: Passage, old: str) -> Iterator[Piece]:
+    """Yield the words of a passage, with an ellipsis where the line continues."""
+    texts = [_literal(f" {words.text}")[2:-1] for words in passage.words]
+    for index, words in enumerate(passage.words[:-1]):
+        if words.kind == "removed":
+            texts[index : index + 2] = _distinguish(*texts[index : index + 2])
+    yield Piece("note", "…" if passage.start and old[passage.start - 1] != "\n" else "")
+    for words, text in zip(passage.words, texts, strict=True):
+        yield Piece("plain" if words.kind == "same" else words.kind, text)
+    end = passage.start + sum(len(words.text) for words in passage.words if words.kind != "added")
+    yield Piece("note", "" if passage.is_at_end or old[end] == "\n" else "…")
+
+
+def _distinguish(old: str, new: str) -> tuple[str, str]:
+    """Escape all non-ASCII characters of two texts that differ only in their Unicode normalization."""
+    if old != new and unicodedata.normalize("NFKC", old) == unicodedata.normalize("NFKC", new):
+        return _escape(old, only_ascii=True), _escape(new, only_ascii=True)
+    return old, new
+
+
+def _escape(text: str, *, only_ascii: bool = False) -> str:
+    """Replace invisible characters, including all spaces except the ordinary one, with JSON escape sequences."""
+
+    def is_visible(char: str) -> bool:
+        return char.isprintable() and (char.isascii() or not (only_ascii or _BLANK_LOOKING.match(char)))
+
+    return "".join(char if is_visible(char) else json.dumps(char)[1:-1] for char in text)

@@ -1,0 +1,16 @@
+"""Differences as display strings for `static/diff.js`. The browser formats no value, so it cannot round an integer."""
+
+from collections.abc import Iterable
+from functools import partial
+
+from tars_settings.fleet.preview.differences import Difference
+from tars_settings.fleet.preview.display import DiffLine, format_difference, format_value
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+
+__all__ = ["DiffLine", "describe_differences"]
+
+
+def describe_differences(snapshot: FleetSnapshot, scope: str, differences: Iterable[Difference]) -> list[DiffLine]:
+    """Return the differences of a push to *scope*, worded as in the CLI."""
+    formatter = partial(format_value, snapshot, scope)
+    return [format_difference(difference, formatter) for difference in differences]
