@@ -6,7 +6,7 @@ membership and the service's settings are today's, because workers do not report
 Entries are structs that serialize to JSON, so that the CLI and the web UI show the same facts.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import cached_property, partial
 from operator import itemgetter
@@ -80,10 +80,13 @@ class _Action:
 
 
 class Timeline:
-    """The timeline of a service, a group or a worker. That of `_all` covers the whole fleet."""
+    """The timeline of a service, a group or a worker. That of `_all` covers the whole fleet.
 
-    def __init__(self, snapshot: FleetSnapshot, scope: str, *, reveal: bool = False) -> None:
-        self._snapshot, self._scope, self._reveal = snapshot, scope, reveal
+    Without *count_ended*, the stages of ended rollouts have no worker counts, which is faster in a large fleet.
+    """
+
+    def __init__(self, snapshot: FleetSnapshot, scope: str, *, reveal: bool = False, count_ended: bool = True) -> None:
+        self._snapshot, self._scope, self._reveal, self._count_ended = snapshot, scope, reveal, count_ended
         self._histories: dict[str, PastValues] = {}
 
     @cached_property
@@ -112,6 +115,12 @@ class Timeline:
         ]
         entries = list(map(self._describe, actions[:limit]))
         return Page(entries, len(actions) - len(entries))
+
+    def rollouts(self) -> Iterator[tuple[Rollout, int, Callable[[], Entry]]]:
+        """Yield each unmasked rollout, newest first, with the time of its last push and a function for its entry."""
+        for action in self._actions:
+            if action.rollout:
+                yield action.rollout, max(push.at for push in action.pushes), partial(self._describe, action)
 
     def describe(self, push: PastPush) -> Entry:
         """Return an entry for one unmasked push from the snapshot's history, even if it is part of a rollout."""
@@ -151,7 +160,8 @@ class Timeline:
     @cached_property
     def _actions(self) -> list[_Action]:
         """The user actions, newest first."""
-        rollouts = {place: it for it in self._snapshot.rollouts(service_of(self._scope)) for place in it.pushes}
+        found = self._snapshot._rollouts(service_of(self._scope), count_ended=self._count_ended)
+        rollouts = {place: it for it in found for place in it.pushes}
         actions, by_rollout = [], dict[tuple[str, str], _Action]()
         for position, push in self._placed:
             rollout = rollouts.get((push.scope, push.epoch))

@@ -1,25 +1,21 @@
 """The response types of the HTTP API, and the functions that build them from a snapshot. Secrets are masked."""
 
-import json
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from operator import attrgetter
 from typing import Any
 
-from msgspec import UNSET, Struct, to_builtins
+from msgspec import UNSET, Struct
 from msgspec.structs import asdict, replace
 
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.history.log import Changes, PastPush
-from tars_settings.fleet.preview.differences import Difference, find_differences
 from tars_settings.fleet.push.result import PushResult
-from tars_settings.fleet.snapshot.masking import mask_pushes, masked_history, masked_settings
+from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.notes import Note, describe_problems
 from tars_settings.fleet.snapshot.settings import USAGE_FIELDS, Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
-from tars_settings.fleet.timeline import Timeline
-from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment, look_up
 from tars_settings.protocol.names import service_of
 from tars_settings.protocol.query import InUse
@@ -201,45 +197,6 @@ def list_settings(snapshot: FleetSnapshot, scope: str, in_use: Mapping[str, InUs
     values = {s.info.key: value for s in settings if (value := look_up(parent_values, s.info.key)) is not UNSET}
     inherited = {s.info.key: s.info.default for s in settings} | snapshot.mask(scope, values)
     return [_describe_setting(setting, inherited[setting.info.key], schema) for setting in settings]
-
-
-def list_pushes(
-    snapshot: FleetSnapshot, scope: str, words: str, before: int, limit: int
-) -> tuple[list[dict[str, Any]], int]:
-    """Return the latest pushes that affect the workers of a scope, newest first, and the number of older ones.
-
-    For `_all`, or with search terms in *words*, the whole fleet is covered. *before* is a Unix timestamp.
-    """
-    if words:  # Search only masked values.
-        pushes = [p for other in snapshot.scopes() for p in masked_history(snapshot, other) if p.contains(words)]
-    else:
-        pushes = Timeline(snapshot, scope).pushes()
-    pushes = [push for push in pushes if push.at < before] if before else pushes
-    newest = sorted(pushes, key=lambda push: -push.at)[:limit]
-    number_older = len(pushes) - len(newest)
-    pushes = [masked for push in newest for masked in mask_pushes(snapshot, push.scope, [push])]
-    in_effect = {(a.scope, a.epoch) for other in {push.scope for push in pushes} for a in snapshot.assignments(other)}
-    shown = [describe_push(snapshot, p.scope, p) | {"is_in_force": (p.scope, p.epoch) in in_effect} for p in pushes]
-    return [fields | _describe_parts(snapshot, push) for fields, push in zip(shown, newest, strict=True)], number_older
-
-
-def _describe_parts(snapshot: FleetSnapshot, push: PastPush) -> dict[str, Any]:
-    """Return `differences` by key for the lists and dicts that an unmasked push has changed, if there are any.
-
-    Values are JSON strings, because JavaScript would round large integers.
-    """
-
-    def describe(key: str) -> Iterator[Difference]:
-        def mask(value: Any) -> Any:
-            return mask_value(snapshot.mask(push.scope, {key: value})[key], key in push.secret)
-
-        for part in find_differences(key, push.former[key], push.values[key], mask):
-            old, new = (it if it is UNSET else json.dumps(it, ensure_ascii=False) for it in (part.old, part.new))
-            yield replace(part, old=old, new=new, passages=())
-
-    keys = (key for key in push.values if isinstance(push.former.get(key), list | dict))
-    found = {key: parts for key in keys if (parts := list(describe(key))) and parts[0].path}
-    return {"differences": to_builtins(found)} if found else {}
 
 
 def describe_push(snapshot: FleetSnapshot, scope: str, push: PastPush | Changes) -> dict[str, Any]:

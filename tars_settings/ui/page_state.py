@@ -1,16 +1,15 @@
 """The state that the web UI renders for one scope. Long lists of workers are truncated and counted."""
 
 from collections.abc import Iterable
-from typing import Any
 
 from msgspec import Struct
 
 from tars_settings.errors import ConfigurationError, ObjectionError, PushError
 from tars_settings.fleet.credentials import without_credentials
 from tars_settings.fleet.fleet import Fleet, ask_worker
-from tars_settings.fleet.history.log import for_all_at
 from tars_settings.fleet.snapshot.notes import Note, override_note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.timeline import Timeline
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, service_of
@@ -27,11 +26,11 @@ from tars_settings.ui.answers import (
     describe_result,
     describe_workers,
     group_notes,
-    list_pushes,
     list_services,
     list_settings,
     search_workers,
 )
+from tars_settings.ui.history import HistoryEntry, list_history, list_rollouts
 
 MAX_WORKERS = 100
 """The maximum number of workers listed. The rest can be found by searching."""
@@ -50,8 +49,8 @@ class Temporary(Struct, frozen=True):
     by: str
     at: int
     for_s: int
-    for_all_at: int
-    """The Unix time at which a canary is promoted, or 0 for any other value."""
+    is_canary: bool
+    """Whether the value belongs to a running or stalled rollout."""
 
 
 class Targets(Struct, frozen=True):
@@ -82,8 +81,10 @@ class PageState(Struct, frozen=True):
     setting_notes: list[NoteGroup]
     settings: list[SettingAnswer]
     compared: list[SettingAnswer]
-    history: list[dict[str, Any]]
+    history: list[HistoryEntry]
     older_pushes: int
+    rollouts: list[HistoryEntry]
+    """The active and recently ended rollouts of the service."""
     push: PushAnswer | None
     temporary: list[Temporary]
     problems: list[str]
@@ -121,7 +122,9 @@ def describe_page(
     own_notes = [note for note in notes if note.key and note.worker in names]
     frozen = {worker.name for worker, _ in notes_by_worker if is_frozen(worker.status)}
     lost = {worker.name for worker in all_workers if worker.state == "offline" and worker.problems} - frozen
-    history, older = list_pushes(snapshot, scope, words, before, pushes)
+    timelines = {it: Timeline(snapshot, it, count_ended=False) for it in (scope, service_of(scope))}
+    history, older = list_history(snapshot, timelines[scope], words, before, pushes)
+    rollouts = list_rollouts(snapshot, timelines[service_of(scope)])
     overrides = snapshot.overrides(scope)
     resets = [value for value in snapshot.assignments(scope) if value.is_unset]
     return PageState(
@@ -141,8 +144,9 @@ def describe_page(
         compared=list_settings(snapshot, other, in_use_there) if other else [],
         history=history,
         older_pushes=older,
+        rollouts=rollouts,
         push=describe_result(result) if result else None,
-        temporary=[_describe_temporary(snapshot, value) for value in (*overrides, *resets) if value.for_s],
+        temporary=[_describe_temporary(snapshot, value, rollouts) for value in (*overrides, *resets) if value.for_s],
         problems=list(fleet.problems),
         disconnected_at=fleet.disconnected_at,
     )
@@ -161,13 +165,14 @@ def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str
     return {"error": "", "meaning": write_text(snapshot.schema(scope), key, values[key])}
 
 
-def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment) -> Temporary:
-    """Describe a temporary override and, for a canary, the time at which it is promoted."""
+def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment, rollouts: Iterable[HistoryEntry]) -> Temporary:
     scope, key = assignment.scope, assignment.key
     shown = mask_value(snapshot.mask(scope, {key: assignment.value})[key], assignment.is_secret)
     text = write_text(snapshot.schema(service_of(scope)), key, shown)
     origin = assignment.epoch, assignment.writer, assignment.by, assignment.at
-    return Temporary(scope, key, text, *origin, assignment.for_s, for_all_at(assignment))
+    active = (it.rollout for it in rollouts if it.rollout and it.rollout.state in ("running", "stalled"))
+    is_canary = any((stage.scope, stage.epoch) == (scope, assignment.epoch) for it in active for stage in it.stages)
+    return Temporary(scope, key, text, *origin, assignment.for_s, is_canary)
 
 
 def _query_kept_values(fleet: Fleet, notes: Iterable[Note]) -> list[Note]:

@@ -104,6 +104,8 @@ class RolloutReader:
     """The pushes to the service and its groups by scope, newest first."""
     count_workers: CountWorkers
     now_unix_s: float
+    count_ended: bool = True
+    """Whether to count the workers of ended rollouts too. In a large fleet, counting is most of the work."""
 
     def read(self) -> list[Rollout]:
         """Return the rollouts, newest first."""
@@ -224,7 +226,8 @@ class RolloutReader:
                 own = "pending" if state == "running" else "skipped"
             start = record.starts.get(index)
             times = (start.epoch, start.at, self._bake_end(plan, start)) if start else (0, 0, 0)
-            yield Stage(scope, own, *times, *self.count_workers(scope, start))
+            is_counted = self.count_ended or state in ("running", "stalled")
+            yield Stage(scope, own, *times, *(self.count_workers(scope, start) if is_counted else (None, 0)))
 
 
 def _declared(pushes: Iterable[PastPush]) -> Iterator[_Record]:

@@ -194,12 +194,15 @@ class FleetSnapshot:
 
         Their values include secrets in plain text.
         """
+        return self._rollouts(service, count_ended=True)
+
+    def _rollouts(self, service: str, *, count_ended: bool) -> list[Rollout]:
         scopes = sorted(self.pushes.store.scopes)
         services = {service_of(scope) for scope in scopes if "@" in scope} if service == ALL else {service_of(service)}
         found: list[Rollout] = []
         for name in sorted(services):
             histories = {scope: self.history(scope) for scope in scopes if service_of(scope) == name}
-            found += RolloutReader(name, histories, self._count_workers, self.pushes.now()).read()
+            found += RolloutReader(name, histories, self._count_workers, self.pushes.now(), count_ended).read()
         return sorted(found, key=lambda rollout: rollout.started_at, reverse=True)
 
     def _count_workers(self, scope: str, push: PastPush | None) -> tuple[int | None, int]:

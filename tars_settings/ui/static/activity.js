@@ -1,8 +1,8 @@
 /** The side panel: pending edits, the result of a push, and the change history. */
 
+import { diff } from "./diff.js";
 import { button, focusAfter, h, isPhone, paragraphs, quietButton, quote, time } from "./dom.js";
 import { linkTo, noteOnWorkers } from "./links.js";
-import { shorten } from "./lists.js";
 import {
   currentText, discard, here, isConflict, isPushed, isPushStored, model, planUndo, pushEdits, search, undo,
 } from "./model.js";
@@ -10,7 +10,6 @@ import { editedPlaces } from "./places.js";
 import { author, count, lasting, overlap, toCommand, toLabel } from "./text.js";
 
 const DURATIONS = { "No expiry": 0, "Expires in 10 minutes": 600, "Expires in 1 hour": 3600, "Expires in 1 day": 86_400 };
-const SHORT_HISTORY = 6;
 /** The number of words from which a diff elides the unchanged start and end of a string. */
 const LONG_TEXT = 12;
 const UNANSWERED = "The server may not have received this change. If it does not appear in the history shortly, try again.";
@@ -56,7 +55,7 @@ export function pushForm(state) {
       linkTo(state.scope, setting.info.key), problemOf(setting, edits[setting.info.key]))),
     state.temporary.filter(({ key }) => edited.some(({ info }) => overlap(key, info.key))).map((override) =>
       h("p", { key: `trial ${override.scope}/${override.key}`, class: "warning" },
-        quote(author(override)), ` has a ${override.for_all_at ? "canary" : "temporary override"} of `,
+        quote(author(override)), ` has a ${override.is_canary ? "canary" : "temporary override"} of `,
         linkTo(override.scope, override.key), ` in ${override.scope}. Your push may cancel it.`)),
     h("div", { class: "actions" },
       h("button", { class: "primary", disabled: problems.length > 0 }, "Push"),
@@ -194,7 +193,7 @@ export function pushResult(push) {
     h("h2", {}, resultTitle(push)),
     isRunning && waiting.length > 0
       && h("progress", { max: applied.length + waiting.length, value: applied.length, "aria-label": "Acknowledgements" }),
-    !error && entry && changes(entry),
+    !error && entry && diff(entry.diff),
     paragraphs([isUnanswered && (isStored ? FOUND : UNANSWERED), error, ...texts(true)], "error"),
     !isRunning && paragraphs([...texts(false), ...warnings]),
     !isRunning && h("div", { class: "actions" },
@@ -214,53 +213,4 @@ export function undoForm({ scope, epoch, values, plan }) {
     h("div", { class: "actions" },
       h("button", { id: "undo", type: "button", class: "primary", onclick: confirm }, "Roll back"),
       quietButton("Cancel", () => focusAfter("main", closePanels))));
-}
-
-/**
- * Render the temporary overrides of groups and workers, including canaries.
- * @param {PageState} state
- */
-export function temporaryOverrides({ scope: shown, temporary }) {
-  return temporary.map((value) => {
-    const { scope, key, text, epoch, at, for_s: forS, for_all_at: forAllAt } = value;
-    const end = forAllAt ? ["If the canary stays healthy, it is promoted ", time(forAllAt)] : ["Expires ", time(at + forS)];
-    return h("p", { key: `trial ${scope}/${key}` },
-      scope === shown
-        ? [quote(author(value)), " temporarily reset ", linkTo(scope, key), ". The previous value is restored ", time(at + forS)]
-        : [quote(author(value)), forAllAt ? " started a canary of " : " temporarily set ", linkTo(scope, key), " = ",
-          quote(toLabel(infoOf(key), text)), ` in ${scope}. `, end],
-      ". ",
-      button("Stop", () => focusAfter("result", () => undo(scope, epoch)), `Stop ${key} of ${scope}`));
-  });
-}
-
-/**
- * Render the change history. A push can be rolled back while at least one of its values is in effect.
- * @param {PageState} state
- */
-export function historyList({ scope, history, older_pushes: older }) {
-  const { shown, more } = shorten("revisions", history.map((push) => pastPush(push, scope)), SHORT_HISTORY);
-  return h("section", { key: "history", class: "history" },
-    h("h2", {}, "History"),
-    h("input", {
-      type: "search", placeholder: "Search all changes", "aria-label": "Search all changes", value: here().selection.words,
-      oninput: ({ target }) => search("words", target.value),
-    }),
-    h("ol", { class: "card" }, shown),
-    more,
-    older > 0 && h("p", { class: "empty" }, `Search to find ${count(older, "older revision")}.`),
-    !history.length && h("p", { class: "empty" }, here().selection.words ? "No matching revisions." : "No revisions yet."));
-}
-
-/** Render one history entry. */
-export function pastPush(push, currentScope) {
-  const { scope, epoch, by, writer, at, reason, for_s: forS, is_in_force: isInForce } = push;
-  return h("li", { key: `${scope} ${epoch} ${writer} ${at}`, class: !isInForce && "past" },
-    h("div", { class: "line" },
-      h("span", { class: "soft" },
-        `Revision ${epoch} `, scope !== currentScope && ["of ", h("a", { href: `#${scope}` }, scope), " "],
-        "by ", quote(author({ by, writer })), ", ", time(at)),
-      isInForce && button("Roll back", () => planUndo(push), `Roll back revision ${epoch}`)),
-    changes(push),
-    paragraphs([reason, forS > 1 && `TTL: ${lasting(forS)}`], "soft"));
 }

@@ -16,7 +16,7 @@ export function place() {
 }
 
 /** Return the scope whose state the current route needs. */
-export const scopeOfPlace = () => (place()[0] === LOG ? "_all" : place()[0]);
+export const scopeOfPlace = () => (place()[0] === LOG ? place()[3] || "_all" : place()[0]);
 
 /** Render a link to a setting, or to a scope if there is no key. */
 export const linkTo = (scope, key, text = key) =>

@@ -1,55 +1,98 @@
-/** The "Change history" view: the fleet's pushes, grouped by day. The search is in the URL, so it can be shared. */
+/** The History page: changes grouped by day. Its filters are in the URL, `#_changes/words/date/scope`, for sharing. */
 
-import { pastPush } from "./activity.js";
+import { pushResult, undoForm } from "./activity.js";
 import { button, h } from "./dom.js";
+import { historyEntry } from "./entry.js";
 import { LOG, place } from "./links.js";
-import { search } from "./model.js";
-import { at, SHOWN_PUSHES } from "./places.js";
-import { count } from "./text.js";
+import { here, search } from "./model.js";
+import { at } from "./places.js";
+import { count, shortName } from "./text.js";
 
+const PAGE_SIZE = 50;
 const day = new Intl.DateTimeFormat("en", { dateStyle: "full" });
 
-/** Apply the search in the URL fragment. */
-export function followLog() {
-  const [, words = "", date = ""] = place();
-  Object.assign(at(LOG).selection, { words, before: endOf(date) });
+function filters() {
+  const [, words = "", date = "", scope = ""] = place();
+  return { words, date, scope };
 }
 
-/** Return the Unix time at which a date such as 2026-01-31 ends in the local time zone, or 0 without a date. */
+const address = ({ words = "", date = "", scope = "" }) =>
+  `#${[LOG, words, date, scope].map(encodeURIComponent).join("/").replace(/\/+$/, "")}`;
+
+/** Render a link to the history of a scope. */
+export const historyLink = (scope) =>
+  h("a", { key: "history", class: "history-link", href: address({ scope: scope === "_all" ? "" : scope }) },
+    "History", h("span", { class: "spoken" }, ` of ${scope}`));
+
+/** Apply the filters in the URL fragment. */
+export function followLog() {
+  const { words, date } = filters();
+  const { selection } = at(LOG);
+  Object.assign(selection, { words, before: endOf(date), pushes: Math.max(selection.pushes, PAGE_SIZE) });
+}
+
+/** Return the Unix time at which a date such as 2026-01-31 ends in the local time zone, or 0 without a valid date. */
 function endOf(date) {
   const [year, month, dayOfMonth] = date.split("-").map(Number);
-  return date ? new Date(year, month - 1, dayOfMonth + 1).getTime() / 1000 : 0;
+  const end = new Date(year, month - 1, dayOfMonth + 1).getTime() / 1000;
+  return Number.isNaN(end) ? 0 : Math.max(1, end);
 }
 
 function change(name, text) {
-  const [, words = "", date = ""] = place();
-  const address = name === "words" ? [text, date] : [words, text];
-  history.replaceState(history.state, "", `#${[LOG, ...address].map(encodeURIComponent).join("/")}`);
-  search(name, name === "words" ? text : endOf(text));
+  history.replaceState(history.state, "", address({ ...filters(), [name]: text }));
+  if (name === "words") search("words", text);
+  else search("before", endOf(text));
+}
+
+/** Render the confirmation and the result of a rollback. They float above the page, so it keeps its scroll position. */
+export function rollbackDock() {
+  const { plan, push } = here();
+  return h("div", { key: "rollback", class: "rollback-dock" }, plan && undoForm(plan), push && pushResult(push));
+}
+
+/** @param {PageState} state */
+function scopeMenus({ services, scope: loaded, targets: { groups, instances } }) {
+  const { scope } = filters();
+  const [service] = scope.split("@");
+  const oninput = ({ target }) => (location.hash = address({ ...filters(), scope: target.value }));
+  const options = (names) => names.map((name) => h("option", { key: name, value: name }, shortName(name, scope)));
+  const names = new Set([...services.map(({ name }) => name), service].filter((name) => name && name !== "_all"));
+  return [
+    h("select", { key: "service", "aria-label": "Service", oninput, value: names.has(service) ? service : "" },
+      h("option", { value: "" }, "All services"), options([...names])),
+    names.has(service) && loaded.split("@")[0] === service && h("select", { key: "workers", "aria-label": "Group or worker", oninput, value: scope },
+      h("option", { value: service }, "All workers"),
+      groups.length > 0 && h("optgroup", { key: "groups", label: "Groups" }, options(groups)),
+      h("optgroup", { key: "workers", label: "Workers" }, options(instances))),
+  ];
 }
 
 /**
- * Render the change history of all services.
+ * Render the changes that affect the workers of the selected scope.
  * @param {PageState} state
  */
-export function changeLog({ history: pushes, services, older_pushes: older }) {
-  const [, words = "", date = ""] = place();
-  const names = new Set([...services.map(({ name }) => name), ...pushes.map(({ by, writer }) => by || writer)]);
-  const days = Map.groupBy(pushes, ({ at }) => day.format(1000 * at));
+export function changeLog(state) {
+  const { history: entries, older_pushes: older } = state;
+  const { words, date, scope } = filters();
+  const days = Map.groupBy(entries, ({ at }) => day.format(1000 * at));
+  const end = entries.length ? "No older changes." : words || date ? "No matching changes." : "No changes yet.";
   return h("section", { key: "log", class: "log" },
-    h("h1", {}, "Change history"),
+    h("h1", {}, "History"),
     h("div", { class: "tools" },
+      scopeMenus(state),
       h("input", {
-        type: "search", placeholder: "Service, operator, setting, value or reason", "aria-label": "Search changes", list: "names",
+        key: "words", type: "search", placeholder: "Setting, value, operator or reason", "aria-label": "Search changes",
         value: words, oninput: ({ target }) => change("words", target.value),
       }),
-      h("datalist", { id: "names" }, [...names].map((name) => h("option", { key: name, value: name }))),
-      h("label", {}, "Until ", h("input", {
-        type: "date", value: date, oninput: ({ target }) => change("before", target.value),
+      h("label", { key: "date" }, "Until ", h("input", {
+        type: "date", value: date, oninput: ({ target }) => change("date", target.value),
       }))),
-    [...days].map(([title, some]) => h("section", { key: title },
-      h("h2", {}, title), h("ol", { class: "card" }, some.map((push) => pastPush(push, "_all"))))),
-    older > 0
-      ? button(`Show more (${count(older, "older revision")})`, () => search("pushes", pushes.length + SHOWN_PUSHES))
-      : h("p", { class: "empty" }, pushes.length ? "No older revisions." : "No matching revisions."));
+    // Until the server responds, the state still holds the entries of the previous route.
+    state.scope === (scope || "_all") && [
+      [...days].map(([title, some]) => h("section", { key: title },
+        h("h2", {}, title), h("ol", { class: "card" }, some.map((entry) => historyEntry(entry, { hasDay: true }))))),
+      older > 0
+        ? button(`Show more (${count(older, "older change")})`, () => search("pushes", entries.length + PAGE_SIZE))
+        : h("p", { class: "empty" }, end),
+    ]);
 }

@@ -4,6 +4,7 @@ import { loadDrafts } from "./drafts.js";
 import { LOG, place, scopeOfPlace } from "./links.js";
 import { at, everywhere } from "./places.js";
 import { Disconnected, LoggedOut, receive, request, Unanswered } from "./server.js";
+import { overlap } from "./text.js";
 
 /**
  * A push of this tab: the request, and as much of the server's response as has arrived.
@@ -97,8 +98,8 @@ function take(state) {
  */
 function findUnansweredPush(state, push) {
   const keys = Object.keys(push.sent);
-  const found = state.history.find(({ scope, epoch, by, values, unset }) => scope === push.scope && epoch > push.seenEpoch
-    && by === state.by && keys.every((key) => key in values || unset.includes(key)));
+  const found = state.history.find(({ scope, epoch, by, keys: pushed, rollout }) => scope === push.scope && epoch > push.seenEpoch
+    && by === state.by && !rollout && keys.every((key) => pushed.some((other) => overlap(key, other))));
   if (!found) return;
   Object.assign(push, { epoch: found.epoch, is_stored: true, edits: push.sent });
   refresh(); // The next state includes the workers' acknowledgements.

@@ -1,18 +1,19 @@
 /** The entry point: renders the page from the model and installs the global event handlers. */
 
-import { closePanels, discardedEdits, historyList, otherEdits, pushForm, pushResult, resultTitle, temporaryOverrides, undoForm } from "./activity.js";
+import { closePanels, discardedEdits, otherEdits, pushForm, pushResult, resultTitle, undoForm } from "./activity.js";
 import { h, paragraphs, render } from "./dom.js";
 import { saveDrafts } from "./drafts.js";
 import { sectionLinks, showSetting } from "./filters.js";
 import { focusNamedSetting, LOG, place, scopeOfPlace } from "./links.js";
-import { changeLog, followLog } from "./log.js";
+import { changeLog, followLog, historyLink, rollbackDock } from "./log.js";
 import { follow, here, model } from "./model.js";
 import { editedPlaces } from "./places.js";
+import { rolloutCards, temporaryOverrides } from "./rollouts.js";
 import { settingList } from "./settings.js";
 import { count, digits, shortName } from "./text.js";
 import { health, workerList } from "./workers.js";
 
-const VIEWS = ["settings", "workers", "history"];
+const VIEWS = ["settings", "workers"];
 
 /** @param {typeof model} model */
 function page({ state, problem, isLoggedOut }) {
@@ -26,7 +27,7 @@ function page({ state, problem, isLoggedOut }) {
         serviceLink(service, shown, state), service.name === shown.split("@")[0] && sectionLinks(state),
       ]),
       state?.services.length > 1 && scopeLink("_all", shown, ["All services", h("span", { "aria-hidden": "true" })]),
-      state && scopeLink(LOG, shown, ["Change history"])),
+      state && scopeLink(LOG, shown, ["History"])),
     h("main", { key: "main", id: "main", tabindex: -1, "data-view": view },
       // A live region for screen readers. It omits the counts of a running push, which change constantly in a large
       // fleet.
@@ -37,18 +38,18 @@ function page({ state, problem, isLoggedOut }) {
         paragraphs([isLoggedOut ? [problem, " ", logIn] : problem], "problem")),
       state && health(state),
       state && shown === LOG && [
-        h("div", { key: "result", class: "side" }, plan && undoForm(plan), push && pushResult(push)),
         changeLog(state),
+        rollbackDock(),
       ],
       state && shown !== LOG && state.services.length > 0 && [
         title(state),
-        h("div", { key: "trials", class: "trials" }, temporaryOverrides(state)),
+        h("div", { key: "trials", class: "trials" }, rolloutCards(state), temporaryOverrides(state)),
         h("nav", { key: "views", class: "views", "aria-label": "Views" }, VIEWS.map(viewButton)),
         h("div", { key: "settings", class: "settings" }, settingList(state)),
         h("div", { key: "side", class: "side" },
           h("div", { class: "dock" }, plan && undoForm(plan), push && pushResult(push), pushForm(state),
             discarded && discardedEdits(discarded), otherEdits(state.scope)),
-          h("aside", {}, workerList(state), historyList(state))),
+          h("aside", {}, workerList(state))),
       ],
       state && shown !== LOG && state.services.length === 0 && h("p", { key: "empty", class: "empty" }, "No worker has joined this fleet yet.")),
   ];
@@ -96,6 +97,7 @@ function title({ scope, targets: { groups, instances, changed } }) {
   };
   return h("div", { key: "title", class: "title" },
     h("h1", {}, scope === "_all" ? "All services" : service),
+    historyLink(scope),
     scope !== "_all" && h("select", { "aria-label": "Workers to change", oninput: choose, value: scope },
       h("option", { value: service }, "All workers"), options("With overrides", true), options("Without overrides", false)));
 }

@@ -1,7 +1,7 @@
 /** The UI state of each route ("place"), which is either a scope or the "Change history" view. */
 
-/** The page size of the history. */
-export const SHOWN_PUSHES = 50;
+/** The number of history entries that a page other than History receives. */
+const SHOWN_PUSHES = 20;
 
 const places = { __proto__: null };
 

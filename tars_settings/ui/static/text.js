@@ -23,9 +23,20 @@ export function fromNow(unixS) {
   return name === "second" && seconds < 1 ? "just now" : relative.format(Math.round(seconds / size), name);
 }
 
+const clock = new Intl.DateTimeFormat("en", { hour: "2-digit", minute: "2-digit", hourCycle: "h23" });
+const monthAndDay = new Intl.DateTimeFormat("en", { month: "short", day: "numeric" });
+
+/** Format a Unix time in the local time zone: `18:37` if it is today or the day is known, otherwise `Mar 4, 18:37`. */
+export function clockTime(unixS, isDayKnown = false) {
+  const date = new Date(1000 * unixS);
+  if (Number.isNaN(date.getTime())) return "an unknown time"; // A TTL can reach beyond the range of dates.
+  const isToday = isDayKnown || date.toDateString() === new Date().toDateString();
+  return isToday ? clock.format(date) : `${monthAndDay.format(date)}, ${clock.format(date)}`;
+}
+
 /** Format a duration: `10 minutes`. */
 export function lasting(seconds) {
-  const [name, size] = UNITS.findLast(([, size]) => seconds % size === 0);
+  const [name, size] = UNITS.findLast(([, size]) => seconds % size === 0 && seconds >= size) ?? UNITS[0];
   return count(seconds / size, name);
 }
 

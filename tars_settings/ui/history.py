@@ -1,0 +1,134 @@
+"""The history entries and rollout cards of the web UI, built from a `Timeline`. Secrets are masked."""
+
+from collections.abc import Iterator
+from functools import partial
+
+from msgspec import Struct
+
+from tars_settings.fleet.history.rollouts import Rollout, RolloutState, Stage
+from tars_settings.fleet.preview.display import Piece, format_value, value_text
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.timeline import Entry, Timeline
+from tars_settings.protocol.names import KeySet
+from tars_settings.text import author
+from tars_settings.ui.differences import DiffLine, describe_differences
+
+FAILED_SHOWN_S = 24 * 3600
+"""How long the card of an aborted or expired rollout remains, so that an operator who returns sees why it ended."""
+COMPLETED_SHOWN_S = 600
+MAX_ENDED_CARDS = 3
+
+
+class RolloutSummary(Struct, frozen=True):
+    """The plan and the state of a rollout."""
+
+    id: str
+    state: RolloutState
+    outcome: str
+    """Why the rollout ended or stalled."""
+    stages: tuple[Stage, ...]
+    """The canary groups, then the service. Workers are counted only while the rollout is running or stalled."""
+    bake_s: int
+    expires_at: int
+    """The Unix time at which the canary values expire."""
+
+
+class HistoryEntry(Struct, frozen=True):
+    """One user action: a push, a rollback or a whole rollout."""
+
+    scope: str
+    """The target. For a rollout, this is the service."""
+    epoch: int
+    """The revision, or 0 for a rollout that has not reached the service."""
+    at: int
+    by: str
+    """The user, which may be empty."""
+    author: str
+    """The user and the writer key, for display."""
+    reason: str
+    label: str
+    """The kind of action, such as `Rollback of revision 3`. Empty for an ordinary push and for a rollout."""
+    for_s: int
+    """The TTL in seconds, or 0."""
+    keys: tuple[str, ...]
+    """The keys that the action sets or unsets."""
+    diff: list[DiffLine]
+    """At least one line for each key."""
+    is_in_force: bool
+    """Whether any of the revision's values is still in effect, in which case it can be rolled back."""
+    rollout: RolloutSummary | None
+
+
+def list_history(
+    snapshot: FleetSnapshot, timeline: Timeline, words: str = "", before: int = 0, limit: int | None = None
+) -> tuple[list[HistoryEntry], int]:
+    """Return the latest entries that match *words* and precede the Unix time *before*, and the number of older ones."""
+    page = timeline.page(search=words, before_s=before, limit=limit)
+    scopes = {entry.scope for entry in page.entries}
+    in_force = {(value.scope, value.epoch) for scope in scopes for value in snapshot.assignments(scope)}
+    return [_describe(snapshot, it, (it.scope, it.epoch) in in_force) for it in page.entries], page.older
+
+
+def list_rollouts(snapshot: FleetSnapshot, timeline: Timeline) -> list[HistoryEntry]:
+    """Return the rollouts that get a card: the active ones, then those that have ended recently.
+
+    The `at` of an ended rollout is the time of its end. A later rollout of the same settings replaces its card.
+    """
+    now_s, active, ended = snapshot.pushes.now(), list[HistoryEntry](), list[HistoryEntry]()
+    later: list[Rollout] = []
+    for rollout, last_at, describe in timeline.rollouts():
+        at = rollout.expires_at if rollout.state == "expired" else last_at
+        is_recent = now_s - at < (COMPLETED_SHOWN_S if rollout.state == "completed" else FAILED_SHOWN_S)
+        if rollout.is_active:
+            active.append(_describe(snapshot, describe(), False, rollout.started_at))
+        elif is_recent and len(ended) < MAX_ENDED_CARDS and not any(_is_retry(it, rollout) for it in later):
+            ended.append(_describe(snapshot, describe(), False, at))
+        later.append(rollout)
+    return active + ended
+
+
+def _is_retry(later: Rollout, rollout: Rollout) -> bool:
+    return later.service == rollout.service and all(map(KeySet(later.values).overlaps, rollout.values))
+
+
+def _describe(snapshot: FleetSnapshot, entry: Entry, is_in_force: bool, at: int = 0) -> HistoryEntry:
+    signers = (f"re-signed by {name}" for name in entry.signers)
+    return HistoryEntry(
+        scope=entry.scope,
+        epoch=entry.epoch,
+        at=at or entry.at,
+        by=entry.by,
+        author=", ".join([author(entry), *signers, *(["removed"] if entry.is_revoked else [])]),
+        reason=entry.reason,
+        label=_label(entry),
+        for_s=entry.for_s,
+        keys=(*entry.values, *entry.unset, *entry.other_keys),
+        diff=[*describe_differences(snapshot, entry.scope, entry.differences), *_other_lines(snapshot, entry)],
+        is_in_force=is_in_force and not entry.is_cancellation and not entry.is_revoked,
+        rollout=entry.rollout and _summarize(entry.rollout),
+    )
+
+
+def _summarize(it: Rollout) -> RolloutSummary:
+    return RolloutSummary(it.id, it.state, it.outcome, it.stages, it.bake_s, it.expires_at)
+
+
+def _label(entry: Entry) -> str:
+    if rollback := entry.rollback:
+        return f"Rollback of revision {rollback.undo}" if rollback.to is None else f"Rollback to revision {rollback.to}"
+    return "Canary stage" if entry.kind == "canary" else ""
+
+
+def _other_lines(snapshot: FleetSnapshot, entry: Entry) -> Iterator[DiffLine]:
+    """Yield a line for each key that the entry's differences do not mention."""
+    changed = {difference.key for difference in entry.differences}
+    for key in (key for key in (*entry.values, *entry.unset) if key not in changed):
+        if entry.is_cancellation:
+            yield DiffLine(key, "-", key, (Piece("note", "temporary value cancelled"),))
+        elif key in entry.values:
+            text = value_text(key, entry.values[key], partial(format_value, snapshot, entry.scope))
+            yield DiffLine(key, "~", key, (Piece("new", text), Piece("note", " (same as the permanent value)")))
+        else:
+            yield DiffLine(key, "-", key, (Piece("note", "unset"),))
+    for key in entry.other_keys:
+        yield DiffLine(key, "~", key, (Piece("note", "for other services"),))
