@@ -1,13 +1,13 @@
 /** The side panel: pending edits, the result of a push, and the change history. */
 
 import { diff } from "./diff.js";
-import { button, focusAfter, h, isPhone, paragraphs, quietButton, quote, time } from "./dom.js";
+import { button, focusAfter, h, isPhone, paragraphs, quietButton, quote } from "./dom.js";
 import { linkTo, noteOnWorkers } from "./links.js";
 import {
-  currentText, discard, here, isConflict, isPushed, isPushStored, model, planUndo, pushEdits, search, undo,
+  currentText, discard, here, isConflict, isPushed, isPushStored, model, planUndo, pushEdits, undo,
 } from "./model.js";
 import { editedPlaces } from "./places.js";
-import { author, count, lasting, overlap, toCommand, toLabel } from "./text.js";
+import { author, count, overlap, toCommand, toLabel } from "./text.js";
 
 const DURATIONS = { "No expiry": 0, "Expires in 10 minutes": 600, "Expires in 1 hour": 3600, "Expires in 1 day": 86_400 };
 /** The number of words from which a diff elides the unchanged start and end of a string. */
