@@ -10,6 +10,7 @@ from tars_settings.fleet.preview.display import Piece, format_value, value_text
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.timeline import Entry, Timeline
 from tars_settings.protocol.names import KeySet
+from tars_settings.protocol.reasons import promotion_note
 from tars_settings.text import author
 from tars_settings.ui.differences import DiffLine, describe_differences
 
@@ -25,7 +26,7 @@ class RolloutSummary(Struct, frozen=True):
     id: str
     state: RolloutState
     outcome: str
-    """Why the rollout ended or stalled."""
+    """Why the rollout ended or stalled. Empty if it is running, or has completed without problems."""
     stages: tuple[Stage, ...]
     """The canary groups, then the service. Workers are counted only while the rollout is running or stalled."""
     bake_s: int
@@ -110,7 +111,8 @@ def _describe(snapshot: FleetSnapshot, entry: Entry, is_in_force: bool, at: int 
 
 
 def _summarize(it: Rollout) -> RolloutSummary:
-    return RolloutSummary(it.id, it.state, it.outcome, it.stages, it.bake_s, it.expires_at)
+    outcome = "" if it.outcome == promotion_note(it.service) else it.outcome
+    return RolloutSummary(it.id, it.state, outcome, it.stages, it.bake_s, it.expires_at)
 
 
 def _label(entry: Entry) -> str:

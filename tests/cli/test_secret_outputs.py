@@ -9,10 +9,12 @@ import pytest
 from pydantic import BaseModel, Field, PostgresDsn, SecretStr
 
 from tars_settings import Fleet, Settings, explain
+from tars_settings.fleet.timeline import Timeline
 from tars_settings.settings.redact import Redactor
 from tars_settings.settings.schema_builder import encode_schema
 from tars_settings.testing import InMemoryFleet
-from tars_settings.ui.answers import list_pushes, list_settings
+from tars_settings.ui.answers import list_settings
+from tars_settings.ui.history import list_history
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, invent_schema, invent_worker
 
@@ -60,7 +62,7 @@ def test_the_web_ui_and_explain_mask_secrets(change: Change, tars_fleet: InMemor
     change(AppSettings, "push", *PUSHED)
     with Fleet() as fleet:
         view = fleet.snapshot()
-    assert "hush" not in str([list_settings(view, "app", {}), list_pushes(view, "app", "", 2**40, 10)])
+    assert "hush" not in str([list_settings(view, "app", {}), list_history(view, Timeline(view, "app"))])
     for key in ("headers", "api_keys", "postgres_uri", "account"):
         assert "hush" not in change(AppSettings, "explain", key)[1]
 

@@ -42,6 +42,11 @@ def undo(page: Page, name: str) -> None:
     page.get_by_label("Rollback", exact=True).get_by_role("button", name="Roll back").click()
 
 
+def open_history(page: Page) -> None:
+    """Go from a scope's page to its history. `page.go_back()` returns."""
+    page.get_by_role("link", name="History of").click()
+
+
 def row(page: Page, key: str) -> Locator:
     return page.get_by_role("listitem").filter(has=control(page, key))
 

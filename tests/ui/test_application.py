@@ -26,7 +26,7 @@ from tars_settings import Fleet, Settings, join
 from tars_settings.protocol.names import ALL
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app, page_state, streams
-from tars_settings.ui.answers import describe_workers, list_pushes, list_settings
+from tars_settings.ui.answers import describe_workers, list_settings
 from tars_settings.ui.streams import stream_events
 from tests.docs.reader import read_file
 from tests.support.brokers import free_port
@@ -252,8 +252,8 @@ def test_the_history_of_all_services_is_in_the_order_of_time(
     for age_s, service in ((30, "app"), (20, "app"), (10, "door")):
         monkeypatch.setattr(time, "time", lambda age_s=age_s: now() - age_s)
         tars_fleet.push(service, {"volume": age_s}, force=True)
-    pushes, _ = list_pushes(tars_fleet.snapshot(), ALL, "", 0, 9)
-    assert [(push["scope"], push["epoch"]) for push in pushes] == [("door", 1), ("app", 2), ("app", 1)]
+    pushes = page_state.describe_page(tars_fleet, ALL).history
+    assert [(push.scope, push.epoch) for push in pushes] == [("door", 1), ("app", 2), ("app", 1)]
 
 
 def test_browsers_can_run_the_page_if_the_system_takes_scripts_for_text(tars_fleet: InMemoryFleet) -> None:

@@ -21,7 +21,7 @@ from tars_settings.fleet.rollout.plan import Plan
 from tars_settings.ui.answers import describe_result
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.waiting import wait_until
-from tests.ui.conftest import Command, OpenPage, control, push, row, undo
+from tests.ui.conftest import Command, OpenPage, control, open_history, push, row, undo
 
 HALLWAY = WorkerKey("stt-worker@hallway", "silence")
 STUDIO = WorkerKey("stt-worker@studio", "silence")
@@ -64,7 +64,9 @@ def test_a_refusal_is_shown_beside_its_setting_and_can_be_undone(page: Page, fle
         epoch = operator.push("stt-worker", {"wake_words": ["hey tars", "yo"]}, force=True).epoch
     expect(row(page, "wake_words")).to_contain_text("hallway, kitchen, studio: rejects wake_words")
     expect(row(page, "wake_words")).to_contain_text('hallway, kitchen, studio: keeps wake_words = ["hey tars"]')
-    undo(page, f"Roll back revision {epoch}")
+    open_history(page)
+    undo(page, f"Roll back revision {epoch} ")
+    page.go_back()
     expect(row(page, "wake_words")).not_to_contain_text("rejects")
     expect(control(page, "wake_words")).to_have_value("hey tars")
 
@@ -261,16 +263,16 @@ def test_the_push_of_somebody_else_is_not_taken_for_a_lost_one(page: Page, ben: 
 
 def test_an_undo_says_what_became_of_it_wherever_the_user_is(page: Page, ben: Fleet) -> None:
     def undo_change(text: str) -> Locator:
-        page.locator(".history li").filter(has_text=text).get_by_role("button", name="Roll back").click()
+        page.locator(".entry").filter(has_text=text).get_by_role("button", name="Roll back").click()
         return page.get_by_label("Rollback", exact=True).get_by_role("button", name="Roll back")
 
-    page.get_by_role("link", name="All services").click()
+    page.get_by_role("link", name="History", exact=True).click()
     for volume in 30, 31:
         ben.push("tts-worker", {"volume": volume})
-    undo_change("→ 31 %").click()
+    undo_change("→ 31").click()
     expect(page.get_by_role("status")).to_have_text("In tts-worker: 1 of 1 worker applied it")
     ben.push("tts-worker", {"volume": 32})
-    confirmation = undo_change("→ 32 %")
+    confirmation = undo_change("→ 32")
     ben.push("tts-worker", {"volume": 33})
     confirmation.click()
     expect(page.get_by_role("status")).to_have_text("In tts-worker: Nothing was changed")
@@ -363,11 +365,13 @@ def test_an_entry_of_the_history_is_undone(page: Page, ben: Fleet) -> None:
     epoch = ben.push("stt-worker", {"microphone.device": "usb"}).epoch
     ben.push("stt-worker", {"language": "de"})
     expect(control(page, "microphone.device")).to_have_value("usb")
-    page.get_by_role("button", name=f"Roll back revision {epoch}").click()
+    open_history(page)
+    page.get_by_role("button", name=f"Roll back revision {epoch} of stt-worker", exact=True).click()
     plan = page.get_by_label("Rollback", exact=True)
-    expect(plan).to_contain_text("microphone.deviceusb → reset")
+    expect(plan).to_contain_text("microphone.device")
     expect(plan).not_to_contain_text("language")
     page.keyboard.press("Enter")
+    page.go_back()
     expect(control(page, "microphone.device")).to_have_value("default")
     expect(control(page, "language")).to_have_value("de")
 
@@ -386,13 +390,13 @@ def test_the_form_says_that_a_push_can_end_the_trial_of_somebody_else(page: Page
         trial.check()
         trial.push(0)
         control(page, "silence").fill("7")
-        expect(page.locator(".trials")).to_contain_text("a canary of vad_threshold = 0.65 in stt-worker@rev-b")
+        expect(page.locator(".rollout")).to_contain_text(re.compile("vad_threshold.*0.65.*rev-b"))
         expect(warning).to_have_count(0)
         control(page, "vad_threshold").fill("0.75")
         expect(warning).to_have_text(
             "ben (ops-1) has a canary of vad_threshold in stt-worker@rev-b. Your push may cancel it."
         )
-        expect(page.locator(".trials")).to_contain_text("If the canary stays healthy, it is promoted in 10 minutes.")
+        expect(page.locator(".rollout")).to_contain_text("All workers 3 workers, if the canaries stay healthy")
         push(page)
         expect(page.get_by_role("form")).to_have_count(0)
         wait_until(lambda: ben.values("stt-worker").get("vad_threshold") == 0.75)
@@ -403,16 +407,19 @@ def test_the_form_says_that_a_push_can_end_the_trial_of_somebody_else(page: Page
 def test_the_log_has_the_changes_of_all_services_with_former_values(page: Page, ben: Fleet) -> None:
     ben.push("tts-worker", {"volume": 60}, reason="visitors")
     ben.push("tts-worker", {"volume": 40}, reason="neighbours")
-    page.get_by_label("Search all changes").fill("NEIGHBOURS volume")
-    entries = page.locator(".history").get_by_role("listitem").filter(has_text="Revision")
+    page.get_by_role("link", name="History", exact=True).click()
+    page.get_by_label("Search changes").fill("NEIGHBOURS volume")
+    entries = page.locator(".log .entry")
     expect(entries).to_have_count(1)
-    expect(entries).to_contain_text("of tts-worker by ben")
+    expect(entries).to_contain_text(re.compile("tts-worker.*ben"))
     expect(entries).to_contain_text("60 → 40")
     undo(page, "Roll back revision")
     wait_until(lambda: ben.values("tts-worker")["volume"] == 60)
-    page.get_by_label("Search all changes").fill("")
+    page.get_by_label("Search changes").fill("")
+    page.get_by_label("Service", exact=True).select_option("stt-worker")
+    expect(page.get_by_label("Group or worker")).to_be_visible()
     expect(entries.filter(has_text="volume")).to_have_count(0)
-    page.get_by_role("link", name="All services").click()
+    page.get_by_label("Service", exact=True).select_option("All services")
     expect(entries.filter(has_text="volume").first).to_be_visible()
 
 
@@ -442,27 +449,28 @@ def test_what_changed_has_a_place_that_a_colleague_can_open(page: Page, ben: Fle
     ben.push("tts-worker", {"volume": 61}, reason="guests of ours")
     for volume in range(52):
         ben.push("tts-worker", {"volume": volume}, timeout_s=0)
-    page.get_by_role("link", name="Change history").click()
+    page.get_by_role("link", name="History", exact=True).click()
     changes = page.locator(".log")
     expect(changes.get_by_role("heading", level=2)).to_have_text(date.today().strftime("%A, %B %-d, %Y"))
     expect(changes.locator("ol > li")).to_have_count(50)
     expect(changes.get_by_text("guests of ours")).to_have_count(0)
-    changes.get_by_role("button", name="older revision").click()
+    changes.get_by_role("button", name="older change").click()
     expect(changes.locator("ol > li").nth(52)).to_be_visible()
 
     page.get_by_label("Search changes").fill("tts-worker guests of ours")
     expect(changes.locator("ol > li")).to_have_count(1)
-    expect(changes).to_contain_text("61 %")
-    expect(changes).to_contain_text("No older revisions.")
+    expect(changes).to_contain_text("→ 61")
+    expect(changes).to_contain_text("No older changes.")
     page.reload()
     expect(page.get_by_label("Search changes")).to_have_value("tts-worker guests of ours")
     expect(changes.locator("ol > li")).to_have_count(1)
     page.get_by_label("Until").fill("2026-01-31")
-    expect(changes).to_contain_text("No matching revisions.")
+    expect(changes).to_contain_text("No matching changes.")
 
     page.get_by_role("link", name="tts-worker").first.click()
-    expect(page.get_by_label("Search all changes")).to_have_value("")
-    expect(page.locator(".history").get_by_text("Revision").first).to_be_visible()
+    open_history(page)
+    expect(page.get_by_label("Search changes")).to_have_value("")
+    expect(changes.get_by_text("revision").first).to_be_visible()
 
 
 def test_a_worker_is_compared_with_its_service(page: Page, ben: Fleet) -> None:
@@ -491,10 +499,11 @@ def test_edits_are_shown_as_a_command(page: Page) -> None:
 
 
 def test_a_long_history_opens_without_losing_the_focus(page: Page, ben: Fleet) -> None:
-    for rate in range(8001, 8008):
-        ben.push("stt-worker", {"sample_rate": rate})
-    page.get_by_role("button", name=re.compile("Show all .* revisions")).press("Enter")
-    assert page.evaluate("document.activeElement.textContent") == "Show fewer", "it must not wait for news"
+    for rate in range(8001, 8053):
+        ben.push("stt-worker", {"sample_rate": rate}, timeout_s=0)
+    open_history(page)
+    page.get_by_role("button", name="Show more").press("Enter")
+    expect(page.locator(".log .entry").nth(50).locator("a").first).to_be_focused()
 
 
 def test_a_push_from_the_command_line_appears_as_plain_text(page: Page, ben: Fleet) -> None:

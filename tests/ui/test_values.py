@@ -172,8 +172,9 @@ def test_a_switch_that_can_have_no_value_offers_all_three(page: Page, workers: d
 def test_the_history_shows_each_changed_part_of_a_dict(page: Page, ben: Fleet) -> None:
     ben.push("stt-worker", {"ids": {"id": 2**53 + 1, "old": 1}})
     ben.push("stt-worker", {"ids": {"id": 2**53 + 3, "new": 1}}, reason="renumbered")
-    entry = page.get_by_role("listitem").filter(has_text="renumbered").last
-    for text in (f"ids.id{2**53 + 1} → {2**53 + 3}", "ids.old− 1", "ids.new+ 1"):  # noqa: RUF001
+    page.get_by_role("link", name="History of").click()
+    entry = page.locator(".entry").filter(has_text="renumbered")
+    for text in (f"ids.id {2**53 + 1} → {2**53 + 3}", "−ids.old 1", "+ids.new 1"):  # noqa: RUF001
         expect(entry).to_contain_text(text)
 
 

@@ -11,6 +11,9 @@ import { count, shortName } from "./text.js";
 const PAGE_SIZE = 50;
 const day = new Intl.DateTimeFormat("en", { dateStyle: "full" });
 
+/** The index of the entry that gets the focus once it has been loaded, or 0. */
+let awaited = 0;
+
 function filters() {
   const [, words = "", date = "", scope = ""] = place();
   return { words, date, scope };
@@ -28,6 +31,7 @@ export const historyLink = (scope) =>
 export function followLog() {
   const { words, date } = filters();
   const { selection } = at(LOG);
+  awaited = 0;
   Object.assign(selection, { words, before: endOf(date), pushes: Math.max(selection.pushes, PAGE_SIZE) });
 }
 
@@ -39,9 +43,21 @@ function endOf(date) {
 }
 
 function change(name, text) {
+  awaited = 0;
   history.replaceState(history.state, "", address({ ...filters(), [name]: text }));
   if (name === "words") search("words", text);
   else search("before", endOf(text));
+}
+
+function showMore(shown) {
+  awaited = shown;
+  search("pushes", shown + PAGE_SIZE);
+}
+
+/** Move the focus from "Show more", which may disappear, to the first of the entries that it has loaded. */
+function focusLoaded() {
+  document.querySelectorAll(".log .entry")[awaited]?.querySelector("a").focus({ preventScroll: true });
+  awaited = 0;
 }
 
 /** Render the confirmation and the result of a rollback. They float above the page, so it keeps its scroll position. */
@@ -74,6 +90,7 @@ function scopeMenus({ services, scope: loaded, targets: { groups, instances } })
 export function changeLog(state) {
   const { history: entries, older_pushes: older } = state;
   const { words, date, scope } = filters();
+  if (awaited && entries.length > awaited) queueMicrotask(focusLoaded);
   const days = Map.groupBy(entries, ({ at }) => day.format(1000 * at));
   const end = entries.length ? "No older changes." : words || date ? "No matching changes." : "No changes yet.";
   return h("section", { key: "log", class: "log" },
@@ -92,7 +109,7 @@ export function changeLog(state) {
       [...days].map(([title, some]) => h("section", { key: title },
         h("h2", {}, title), h("ol", { class: "card" }, some.map((entry) => historyEntry(entry, { hasDay: true }))))),
       older > 0
-        ? button(`Show more (${count(older, "older change")})`, () => search("pushes", entries.length + PAGE_SIZE))
+        ? button(`Show more (${count(older, "older change")})`, () => showMore(entries.length))
         : h("p", { class: "empty" }, end),
     ]);
 }

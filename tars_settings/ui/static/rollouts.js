@@ -58,8 +58,8 @@ function rolloutCard(entry, isCutOff) {
     diff(entry.diff),
     h("ol", { class: "stages" }, stages.map((stage) => stageItem(stage, entry, isCutOff))),
     h("div", { class: "rollout-outcome", "aria-live": "polite" },
-      outcome && h("p", {},
-        h("strong", {}, state[0].toUpperCase() + state.slice(1), state !== "stalled" && ` at ${clockTime(at)}`, ": "), quote(outcome), ".",
+      state !== "running" && h("p", {},
+        h("strong", {}, state[0].toUpperCase() + state.slice(1), state !== "stalled" && ` at ${clockTime(at)}`), outcome && [": ", quote(outcome)], ".",
         state === "stalled" && ` Nothing is promoted unless it resumes. The canary values expire at ${clockTime(rollout.expires_at)}.`),
       typeof stopping === "string" && isActive(rollout) && h("p", { class: "error" }, `Could not stop the rollout: ${stopping}`)));
 }

@@ -1,0 +1,177 @@
+"""The History page and the rollout cards."""
+
+import re
+import time
+from collections.abc import Iterator
+
+import pytest
+from playwright.sync_api import Browser, Page, expect
+from pydantic import BaseModel, SecretStr
+
+from tars_settings import Live, Settings
+from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.rollout.canaries import Canaries
+from tars_settings.fleet.rollout.plan import Plan
+from tars_settings.testing import InMemoryFleet
+from tars_settings.ui import create_app
+from tars_settings.ui.page_state import describe_page
+from tests.support.waiting import wait_until
+from tests.support.web import open_browser, serve_app
+
+MARKUP = "<img src=x><b>bold</b>"
+
+
+class Tool(BaseModel):
+    name: str
+    enabled: bool
+    timeout_s: int
+
+
+class App(Settings, service="app"):
+    log_level: str = "INFO"
+    limit: int = 1
+    token: SecretStr = SecretStr("")
+    tools: list[Tool] = []
+
+
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    with open_browser() as browser:
+        yield browser
+
+
+@pytest.fixture
+def apps(tars_fleet: InMemoryFleet) -> list[Live[App]]:
+    hosts = {"kitchen": ["porto"], "hall": ["berlin"], "attic": []}
+    return [tars_fleet.join(App, instance=name, groups=groups) for name, groups in hosts.items()]
+
+
+@pytest.fixture
+def page(browser: Browser, tars_fleet: InMemoryFleet, apps: object) -> Iterator[Page]:
+    app, errors = create_app(tars_fleet, lambda _: "ann"), []
+    with serve_app(app) as address, browser.new_page(base_url=address) as page:
+        page.on("pageerror", lambda error: errors.append(error))
+        yield page
+    app.state.rollouts.close()
+    assert not errors
+
+
+def start_rollout(page: Page, **changes: object) -> None:
+    body = {"scope": "app", "values": {"limit": 9}, "canary": ["porto", "berlin"]} | changes
+    assert page.request.post("/api/rollout", data=body).ok
+
+
+def assert_accessible(page: Page) -> None:
+    axe = pytest.importorskip("axe_playwright_python.sync_playwright").Axe()
+    for scheme, width in (("light", 1280), ("dark", 390)):
+        page.emulate_media(color_scheme=scheme)
+        page.set_viewport_size({"width": width, "height": 800})
+        assert axe.run(page).response["violations"] == []
+        assert page.evaluate("document.scrollingElement.scrollWidth") == width
+
+
+def test_a_history_lists_every_push_that_affects_its_workers(page: Page, tars_fleet: InMemoryFleet) -> None:
+    tars_fleet.push("_all", {"limit": 2})
+    tars_fleet.push("app@porto", {"log_level": "TRACE"}, reason="hunting-a-bug", for_s=5400)
+    page.goto("/#app")
+    page.get_by_role("link", name="History of app").click()
+    entries = page.locator(".log .entry")
+    for text in ("app@porto", "TRACE", "hunting-a-bug", "for 90 minutes"):
+        expect(entries.first).to_contain_text(text)
+    expect(entries.last).to_contain_text("All services")
+    page.get_by_label("Group or worker").select_option("hall")
+    expect(entries).to_have_count(1)
+    page.get_by_label("Group or worker").select_option("kitchen")
+    page.get_by_label("Search changes").fill("trace")
+    page.reload()
+    expect(page.get_by_label("Group or worker")).to_have_value("app@kitchen")
+    expect(entries).to_have_text([re.compile("hunting-a-bug")])
+
+
+def test_an_entry_shows_every_change_inside_a_list(page: Page, tars_fleet: InMemoryFleet) -> None:
+    def tools(first: int, door: bool, last: int) -> list[dict[str, object]]:
+        rows = [("weather", True, first), ("unlock_door", door, 5), ("lights", True, 5), ("mail", False, last)]
+        return [dict(zip(Tool.model_fields, row, strict=True)) for row in rows]
+
+    tars_fleet.push("app", {"tools": tools(5, False, 5)})
+    tars_fleet.push("app", {"tools": tools(8, True, 9)}, reason="timeouts")
+    page.goto("/#_changes/timeouts/2999-01-31")
+    expect(page.locator(".log .diff > li > div")).to_have_text(
+        ["tools[weather].timeout_s 5 → 8", "tools[unlock_door].enabled false → true", "tools[mail].timeout_s 5 → 9"]
+    )
+
+
+def test_a_rollback_keeps_its_entry_in_view(page: Page, tars_fleet: InMemoryFleet, apps: list[Live[App]]) -> None:
+    tars_fleet.push("app", {"log_level": MARKUP}, reason=MARKUP)
+    for limit in range(2, 22):
+        tars_fleet.push("app", {"limit": limit})
+    page.goto("/#_changes")
+    entry = page.locator(".log .entry").last
+    entry.get_by_role("button", name="Roll back").click()
+    page.get_by_label("Rollback", exact=True).get_by_role("button", name="Roll back").click()
+    expect(page.get_by_label("Last push")).to_contain_text("3 of 3 workers applied it")
+    expect(page.locator(".log .entry").first).to_contain_text("Rollback of revision 1")
+    expect(entry.get_by_role("button")).to_have_count(0)
+    expect(entry).to_be_in_viewport()
+    expect(entry).to_contain_text(f": {MARKUP}")
+    expect(page.locator("main :is(img, b)")).to_have_count(0)
+    expect(page.locator(".log")).not_to_contain_text("take back")
+    assert {app.current.log_level for app in apps} == {"INFO"}
+    assert_accessible(page)
+
+
+def test_a_rollout_is_watched_and_stopped(page: Page, apps: list[Live[App]]) -> None:
+    start_rollout(page, values={"limit": 9, "token": "sesame"}, reason=MARKUP)
+    page.goto("/#app")
+    card = page.locator(".rollout")
+    expect(card).to_contain_text("stage 1 of 3")
+    expect(card).to_contain_text(MARKUP)
+    expect(card.locator(".stages > li").first).to_contain_text("porto 1 of 1 worker")
+    assert "sesame" not in page.content()
+    assert_accessible(page)
+    # Without states from the server, only the timer can change the text.
+    page.route("**/api/state*", lambda route: None)
+    page.evaluate("dispatchEvent(new Event('refresh'))")
+    for _ in range(2):
+        expect(card.get_by_role("timer")).not_to_have_text(card.get_by_role("timer").inner_text())
+    page.unroute_all(behavior="ignoreErrors")
+    card.get_by_role("button", name="Stop and roll back").click()
+    expect(card).to_contain_text("stopped by ann")
+    wait_until(lambda: [app.current.limit for app in apps] == [1, 1, 1])
+    card.get_by_role("button", name="Dismiss").click()
+    page.reload()
+    page.get_by_role("link", name="History of app").wait_for()
+    expect(card).to_have_count(0)
+    page.goto("/#_changes")
+    expect(page.locator(".log .entry")).to_have_text([re.compile("Rollout aborted.*stopped by ann")])
+
+
+def test_an_operator_who_returns_sees_why_a_rollout_was_aborted(page: Page, apps: list[Live[App]]) -> None:
+    start_rollout(page)
+    wait_until(lambda: apps[0].current.limit == 9)
+    apps[0].set_problem("disk", "almost full")
+    page.goto("/#app")
+    expect(page.locator(".rollout")).to_contain_text(re.compile("Aborted at .*kitchen.*disk: almost full"))
+    assert_accessible(page)
+    start_rollout(page, values={"limit": 8}, canary=["berlin"], bake_s=0)
+    expect(page.locator(".rollout")).to_have_text([re.compile("Rollout completed")])
+    page.goto("/#_changes")
+    expect(page.locator(".log .entry")).to_have_count(2)
+    expect(page.locator(".log .entry").first.get_by_role("button", name="Roll back")).to_be_visible()
+
+
+def test_a_stalled_rollout_promises_no_promotion(
+    page: Page, tars_fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    canaries = Canaries(tars_fleet, Plan("app", Changes({"limit": 9}), ("porto",), 0))
+    canaries.push(0)
+    now = time.time
+    monkeypatch.setattr(time, "time", lambda: now() + 120)
+    page.goto("/#app")
+    card = page.locator(".rollout")
+    expect(card).to_contain_text("Nothing is promoted unless it resumes")
+    expect(card).not_to_contain_text("stay healthy")
+    expect(card.get_by_role("timer")).to_have_count(0)
+    assert [value.is_canary for value in describe_page(tars_fleet, "app").temporary] == [True]
+    card.get_by_role("button", name="Stop and roll back").click()
+    expect(card).to_contain_text("stopped by ann")
