@@ -1,7 +1,6 @@
 """The state that the web UI renders for one scope. Long lists of workers are truncated and counted."""
 
 from collections.abc import Iterable
-from typing import Any
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -9,9 +8,9 @@ from msgspec.structs import replace
 from tars_settings.errors import ConfigurationError, ObjectionError, PushError
 from tars_settings.fleet.credentials import without_credentials
 from tars_settings.fleet.fleet import Fleet, ask_worker
-from tars_settings.fleet.history.log import for_all_at
 from tars_settings.fleet.snapshot.notes import Note, override_note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.timeline import Timeline
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, service_of
@@ -28,10 +27,10 @@ from tars_settings.ui.answers import (
     describe_result,
     describe_workers,
     group_notes,
-    list_pushes,
     list_settings,
     search_workers,
 )
+from tars_settings.ui.history import HistoryEntry, list_history, list_rollouts
 from tars_settings.ui.overview.cohorts import by_service, count_by_service, find_cohorts, select
 from tars_settings.ui.overview.problems import Problems, list_problems
 from tars_settings.ui.overview.state import MAX_RECENT_CHANGES, OVERVIEW, Overview, describe_overview
@@ -52,8 +51,8 @@ class Temporary(Struct, frozen=True):
     by: str
     at: int
     for_s: int
-    for_all_at: int
-    """The Unix time at which a canary is promoted, or 0 for any other value."""
+    is_canary: bool
+    """Whether the value belongs to a running or stalled rollout."""
 
 
 class Targets(Struct, frozen=True):
@@ -84,8 +83,10 @@ class PageState(Struct, frozen=True):
     setting_notes: list[NoteGroup]
     settings: list[SettingAnswer]
     compared: list[SettingAnswer]
-    history: list[dict[str, Any]]
+    history: list[HistoryEntry]
     older_pushes: int
+    rollouts: list[HistoryEntry]
+    """The active and recently ended rollouts of the service."""
     push: PushAnswer | None
     temporary: list[Temporary]
     problems: list[str]
@@ -122,7 +123,9 @@ def describe_page(
     own = select(cohorts, scope)
     workers = describe_workers((it, [note for note, _ in cohort.advice]) for cohort in own for it in cohort.workers)
     own_notes = [replace(n, worker=it.name) for c in own for n, _ in c.advice if n.key for it in c.workers]
-    history, older = list_pushes(snapshot, scope, words, before, pushes)
+    timelines = {it: Timeline(snapshot, it, count_ended=False) for it in (scope, service_of(scope))}
+    history, older = list_history(snapshot, timelines[scope], words, before, pushes)
+    rollouts = list_rollouts(snapshot, timelines[service_of(scope)])
     overrides = snapshot.overrides(scope)
     resets = [value for value in snapshot.assignments(scope) if value.is_unset]
     return PageState(
@@ -141,8 +144,9 @@ def describe_page(
         compared=list_settings(snapshot, other, in_use_there) if other else [],
         history=history,
         older_pushes=older,
+        rollouts=rollouts,
         push=describe_result(result) if result else None,
-        temporary=[_describe_temporary(snapshot, value) for value in (*overrides, *resets) if value.for_s],
+        temporary=[_describe_temporary(snapshot, value, rollouts) for value in (*overrides, *resets) if value.for_s],
         problems=list(fleet.problems),
         disconnected_at=fleet.disconnected_at,
     )
@@ -153,7 +157,8 @@ def _describe_home(fleet: Fleet, search: str, by: str, can_reveal: bool) -> Page
     snapshot = fleet.snapshot(ALL)
     cohorts = find_cohorts(snapshot)
     services = by_service(snapshot, cohorts)
-    history, older = list_pushes(snapshot, ALL, "", 0, MAX_RECENT_CHANGES)
+    timeline = Timeline(snapshot, ALL, count_ended=False)
+    history, older = list_history(snapshot, timeline, limit=MAX_RECENT_CHANGES)
     return PageState(
         by=by,
         can_reveal=can_reveal,
@@ -172,6 +177,7 @@ def _describe_home(fleet: Fleet, search: str, by: str, can_reveal: bool) -> Page
         older_pushes=older,
         push=None,
         temporary=[],
+        rollouts=list_rollouts(snapshot, timeline),
         problems=list(fleet.problems),
         disconnected_at=fleet.disconnected_at,
         overview=describe_overview(snapshot, services, search),
@@ -191,13 +197,14 @@ def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str
     return {"error": "", "meaning": write_text(snapshot.schema(scope), key, values[key])}
 
 
-def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment) -> Temporary:
-    """Describe a temporary override and, for a canary, the time at which it is promoted."""
+def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment, rollouts: Iterable[HistoryEntry]) -> Temporary:
     scope, key = assignment.scope, assignment.key
     shown = mask_value(snapshot.mask(scope, {key: assignment.value})[key], assignment.is_secret)
     text = write_text(snapshot.schema(service_of(scope)), key, shown)
     origin = assignment.epoch, assignment.writer, assignment.by, assignment.at
-    return Temporary(scope, key, text, *origin, assignment.for_s, for_all_at(assignment))
+    active = (it.rollout for it in rollouts if it.rollout and it.rollout.state in ("running", "stalled"))
+    is_canary = any((stage.scope, stage.epoch) == (scope, assignment.epoch) for it in active for stage in it.stages)
+    return Temporary(scope, key, text, *origin, assignment.for_s, is_canary)
 
 
 def _query_kept_values(fleet: Fleet, notes: Iterable[Note]) -> list[Note]:

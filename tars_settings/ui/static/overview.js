@@ -1,24 +1,25 @@
 /** The home page: problems, rollouts, the workers of each service, recent changes, and a search across the fleet. */
 
-import { pastPush } from "./activity.js";
 import { h, quote } from "./dom.js";
+import { historyEntry } from "./entry.js";
 import { linkTo, LOG } from "./links.js";
 import { here, search } from "./model.js";
+import { rolloutCards } from "./rollouts.js";
 import { serviceTables } from "./tables.js";
 import { count, digits } from "./text.js";
 import { correlation, healthCounts, isHealthKnown, problemList } from "./workers.js";
 
 /**
- * Render the overview. `panels` are the confirmation and the result of a rollback.
+ * Render the overview.
  * @param {PageState} state
  */
-export function overview(state, panels) {
+export function overview(state) {
   const isKnown = isHealthKnown(state);
   return h("div", { key: "overview", class: "overview" },
     h("header", { key: "header" }, h("h1", {}, "Overview"), isKnown && healthCounts(state), searchField(state)),
-    panels,
     state.overview.search ? searchResults(state) : [
       isKnown && state.worker_problems.listed.length > 0 && h("section", { key: "health", "aria-label": "Health" }, problemList(state)),
+      rolloutCards(state),
       h("div", { key: "columns", class: "columns" },
         isKnown ? serviceTables(state.overview.tables) : h("p", { class: "card empty" }, "The status of the workers is unknown."),
         recentChanges(state)),
@@ -63,7 +64,7 @@ function recentChanges(state) {
   return h("section", { key: "recent", class: "card recent", "aria-label": "Recent changes" },
     h("header", {}, h("h2", {}, "Recent changes"), h("a", { href: `#${LOG}` }, "Show all")),
     h("ol", {}, state.history.map((entry) => {
-      const item = pastPush(entry, "_all");
+      const item = historyEntry(entry);
       return { ...item, children: [...item.children, ...notes(entry)] };
     })),
     !state.history.length && h("p", { class: "empty" }, "No changes yet."));

@@ -1,15 +1,16 @@
 /** The entry point: renders the page from the model and installs the global event handlers. */
 
-import { closePanels, discardedEdits, historyList, otherEdits, pushForm, pushResult, resultTitle, temporaryOverrides, undoForm } from "./activity.js";
+import { closePanels, discardedEdits, otherEdits, pushForm, pushResult, resultTitle, undoForm } from "./activity.js";
 import { h, paragraphs, render } from "./dom.js";
 import { saveDrafts } from "./drafts.js";
 import { showSetting } from "./filters.js";
 import { focusNamedSetting, LOG, OVERVIEW, place, scopeOfPlace } from "./links.js";
-import { changeLog, followLog } from "./log.js";
+import { changeLog, followLog, historyLink, rollbackDock } from "./log.js";
 import { follow, here, model } from "./model.js";
 import { hostOf, navigation } from "./navigation.js";
 import { overview } from "./overview.js";
 import { editedPlaces } from "./places.js";
+import { rolloutCards, temporaryOverrides } from "./rollouts.js";
 import { settingList } from "./settings.js";
 import { shortName } from "./text.js";
 import { fleetProblems, workerSummary } from "./workers.js";
@@ -30,20 +31,19 @@ function page({ state, problem, isLoggedOut }) {
       h("div", { key: "problem", class: "problems", role: "alert" },
         paragraphs([isLoggedOut ? [problem, " ", logIn] : problem], "problem")),
       state && fleetProblems(state),
-      state && shown === OVERVIEW && state.services.length > 0 && overview(state, [plan && undoForm(plan), push && pushResult(push)]),
+      state && shown === OVERVIEW && state.services.length > 0 && [overview(state), rollbackDock()],
       state && shown === LOG && [
-        h("div", { key: "result", class: "side" }, plan && undoForm(plan), push && pushResult(push)),
         changeLog(state),
+        rollbackDock(),
       ],
       state && shown !== LOG && shown !== OVERVIEW && state.services.length > 0 && [
         title(state),
         workerSummary(state),
-        h("div", { key: "trials", class: "trials" }, temporaryOverrides(state)),
+        h("div", { key: "trials", class: "trials" }, rolloutCards(state), temporaryOverrides(state)),
         h("div", { key: "settings", class: "settings" }, settingList(state)),
         h("div", { key: "side", class: "side" },
           h("div", { class: "dock" }, plan && undoForm(plan), push && pushResult(push), pushForm(state),
-            discarded && discardedEdits(discarded), otherEdits(state.scope)),
-          h("aside", {}, historyList(state))),
+            discarded && discardedEdits(discarded), otherEdits(state.scope))),
       ],
       state && shown !== LOG && state.services.length === 0 && h("p", { key: "empty", class: "empty" }, "No worker has joined this fleet yet.")),
   ];
@@ -61,6 +61,7 @@ function title({ scope, targets: { groups, instances, changed } }) {
   };
   return h("div", { key: "title", class: "title" },
     h("h1", {}, scope === "_all" ? "All services" : service),
+    historyLink(scope),
     scope !== "_all" && h("select", { "aria-label": "Workers to change", oninput: choose, value: scope },
       h("option", { value: service }, "All workers"), options("With overrides", true), options("Without overrides", false)));
 }
