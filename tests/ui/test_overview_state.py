@@ -1,0 +1,197 @@
+"""The overview's counts, values and search, compared with what real workers hold."""
+
+import os
+from collections.abc import Iterator
+from unittest.mock import patch
+
+import msgspec
+import pytest
+from pydantic import BaseModel, Field, SecretStr
+
+from tars_settings import Fleet, Settings
+from tars_settings.testing import InMemoryFleet
+from tars_settings.ui.overview import problems, tables
+from tars_settings.ui.page_state import describe_page
+from tests.support.waiting import wait_until
+from tests.ui.fleets import SITES, Crowd, GatewaySettings, incident, ungrouped_thousands
+
+
+class Audio(BaseModel):
+    gain: int = 1
+
+
+class LampSettings(Settings, service="lamp", env_prefix="LAMP_", env_nested_delimiter="__"):
+    level: int = 5
+    port: int = Field(default=80, json_schema_extra={"restart": True})
+    audio: Audio = Audio()
+    limits: dict[str, int] = {"a": 1}
+    key: SecretStr | None = None
+    url: str = "mqtt://broker"
+
+
+class StrictLampSettings(LampSettings, service="lamp"):
+    level: int = Field(default=5, le=7)
+
+
+class BrightLampSettings(LampSettings, service="lamp"):
+    level: int = 6
+
+
+def home(fleet, search=""):
+    return describe_page(fleet, "_overview", search)
+
+
+def column(fleet, key):
+    """Return the kind, text and number of workers of each value in a column, by row."""
+    (table,) = home(fleet).overview.tables
+    index = table.keys.index(key)
+    return {row.name: [msgspec.structs.astuple(it) for it in row.cells[index].shares] for row in table.rows}
+
+
+def found(fleet, words):
+    return [(it.scope, it.key, it.value) for some in home(fleet, words).overview.results for it in some.matches]
+
+
+@pytest.fixture
+def lamps() -> Iterator[InMemoryFleet]:
+    with InMemoryFleet() as fleet:
+        yield fleet
+
+
+def test_a_value_is_shown_only_for_workers_that_hold_it(lamps: InMemoryFleet) -> None:
+    plain, strict = lamps.join(LampSettings, instance="plain"), lamps.join(StrictLampSettings, instance="strict")
+    own, gone = lamps.join(LampSettings, instance="own"), lamps.join(LampSettings, instance="gone")
+    with patch.dict(os.environ, LAMP_LEVEL="2"):
+        local = lamps.join(LampSettings, instance="local")
+        gone.close()
+        lamps.push("lamp@own", {"level": 3})
+        lamps.push("lamp", {"level": 9}, force=True)
+        assert [it.current.level for it in (plain, strict, own, local, gone)] == [9, 5, 3, 2, 5]
+    assert column(lamps, "level") == {
+        "plain": [("shared", "9", 1)],
+        "own": [("override", "3", 1)],
+        "strict": [("rejected", "", 1)],
+        "local": [("local", "", 1)],
+        "gone": [("offline", "", 1)],
+    }
+    (problem,) = home(lamps).worker_problems.listed
+    assert (problem.workers, problem.key) == (["lamp@strict"], "level")
+    assert "tars-settings rollback lamp" in problem.remedy
+    assert describe_page(lamps, "lamp@plain").worker_problems.listed == []
+
+
+def test_a_value_that_awaits_a_restart_is_not_shown(lamps: InMemoryFleet) -> None:
+    lamps.join(LampSettings, instance="old")
+    lamps.push("lamp", {"port": 81})
+    lamps.join(LampSettings, instance="new")
+    assert column(lamps, "port") == {"old": [("restart", "", 1)], "new": [("shared", "81", 1)]}
+
+
+def test_defaults_and_local_values_differ_without_any_push(lamps: InMemoryFleet) -> None:
+    lamps.join(LampSettings, instance="a")
+    assert home(lamps).overview.tables[0].keys == []
+    with patch.dict(os.environ, LAMP_AUDIO__GAIN="4"):
+        bright = lamps.join(BrightLampSettings, instance="b")
+    assert (bright.current.level, bright.current.audio.gain) == (6, 4)
+    assert column(lamps, "level") == {"a": [("shared", "5", 1)], "b": [("shared", "6", 1)]}
+    assert column(lamps, "audio.gain") == {"a": [("shared", "1", 1)], "b": [("local", "", 1)]}
+
+
+def test_dict_entries_and_temporary_values_are_those_of_the_worker(lamps: InMemoryFleet) -> None:
+    lamps.join(LampSettings, instance="a")
+    live = lamps.join(LampSettings, instance="b", groups=["hall"])
+    lamps.push("lamp@hall", {"limits.b": 2})
+    lamps.push("lamp@b", {"audio": {"gain": 3}}, for_s=60)
+    assert msgspec.json.decode(column(lamps, "limits")["b"][0][1]) == live.current.limits == {"a": 1, "b": 2}
+    assert column(lamps, "audio.gain")["b"] == [("temporary", "3", 1)]
+    lamps.advance(61)
+    assert live.current.audio.gain == 1
+    assert home(lamps).overview.tables[0].keys == ["limits"]
+
+
+def test_secrets_are_masked_and_cannot_be_searched_for(lamps: InMemoryFleet) -> None:
+    lamps.join(LampSettings, instance="a")
+    live = lamps.join(LampSettings, instance="b")
+    lamps.push("lamp", {"key": "open-sesame"})
+    lamps.push("lamp@b", {"key": "new-sesame", "url": "mqtt://ann:sesame@broker"})
+    live.set_problem("bulb", "broken")
+    wait_until(lambda: home(lamps).worker_problems.listed)
+    assert home(lamps).worker_problems.listed[0].change.scope == "lamp@b"
+    assert sorted(home(lamps).overview.tables[0].keys) == ["key", "url"]
+    assert b"sesame" not in msgspec.json.encode([home(lamps), home(lamps, "lamp")])
+    assert found(lamps, "sesame") == []
+
+
+def test_workers_in_no_group_or_in_several_are_counted_once_in_the_totals(lamps: InMemoryFleet, monkeypatch) -> None:
+    monkeypatch.setattr(tables, "MAX_WORKER_ROWS", 2)
+    groups = {"a": ["hall"], "b": ["hall", "canary"], "c": [], "canary": ["canary"]}
+    lives = {name: lamps.join(LampSettings, instance=name, groups=some) for name, some in groups.items()}
+    lamps.push("lamp@hall", {"level": 1})
+    lamps.push("lamp@canary", {"level": 2})
+    assert [live.current.level for live in lives.values()] == [1, 2, 5, 2]
+    assert column(lamps, "level") == {
+        "hall": [("override", "1", 1), ("override", "2", 1)],
+        "canary": [("override", "2", 2)],
+        "": [("shared", "5", 1)],
+    }
+    state = home(lamps)
+    assert (state.workers.total, state.overview.tables[0].workers, state.overview.tables[0].in_several_groups) == (
+        4,
+        4,
+        1,
+    )
+
+
+def test_workers_that_have_not_acknowledged_a_push_do_not_hold_its_value(lamps: InMemoryFleet) -> None:
+    crowd = Crowd(lamps, 20, SITES[:2])
+    crowd.report()
+    crowd.push("gateway@berlin", {"poll_s": 5})
+    assert column(lamps, "poll_s")["berlin"] == [("pending", "", 9), ("override", "5", 1)]
+    crowd.report()
+    assert column(lamps, "poll_s")["berlin"] == [("override", "5", 10)]
+
+
+def test_the_incident_names_the_site_and_the_change_without_querying_workers(monkeypatch) -> None:
+    with incident() as crowd:
+        monkeypatch.setattr(Fleet, "ask", None)
+        state = home(crowd.fleet)
+        (problem,) = state.worker_problems.listed
+        assert (problem.text, problem.group) == ("disk: almost full", problems.GroupShare("gateway@porto", 25, 25))
+        change = problem.change
+        assert (change.scope, change.changes, change.affected) == ("gateway@porto", ["log_level = TRACE"], 25)
+        (table,) = state.overview.tables
+        assert (table.rows[0].name, table.keys[0], state.settings) == ("porto", "log_level", [])
+        monkeypatch.setattr(problems, "RECENT_S", -60)
+        assert home(crowd.fleet).worker_problems.listed[0].change is None
+
+
+def test_a_change_that_other_workers_tolerate_or_that_is_overridden_is_not_marked(lamps: InMemoryFleet) -> None:
+    lives = [lamps.join(GatewaySettings, instance=f"pi-{n}", groups=["porto"] if n < 2 else []) for n in range(5)]
+    lamps.push("gateway", {"compress": False})
+    for live in lives[:2]:
+        live.set_problem("disk", "almost full")
+    wait_until(lambda: home(lamps).worker_problems.affected == 2)
+    assert home(lamps).worker_problems.listed[0].change is None
+    lamps.push("gateway@pi-0", {"poll_s": 1})
+    lamps.push("gateway@pi-1", {"poll_s": 1})
+    lamps.push("gateway@porto", {"poll_s": 2})
+    assert home(lamps).worker_problems.listed[0].change.scope != "gateway@porto"
+
+
+def test_thousands_of_workers_are_all_counted_and_found() -> None:
+    with ungrouped_thousands() as crowd:
+        fleet = crowd.fleet
+        state = home(fleet)
+        ((row,),) = (table.rows for table in state.overview.tables)
+        assert [(it.health, it.workers, len(it.names)) for it in row.marks] == [
+            ("problem", 1, 1),
+            ("lost", 1, 1),
+            ("healthy", 2998, 300),
+        ]
+        assert msgspec.structs.astuple(state.services[0]) == ("gateway", 2999, 1, 2)
+        assert len(msgspec.json.encode(state)) < 10_000
+        assert found(fleet, "pi-29")[:2] == [("gateway@pi-29", "", ""), ("gateway@pi-2999", "", "")]
+        assert found(fleet, "fan") == [("gateway@pi-2999", "", "")]
+        assert found(fleet, "readings") == [("gateway", "poll_s", "30")]
+        assert found(fleet, "batch 400") == [("gateway@pi-0", "batch_size", "400")]
+        assert home(fleet, "pi- ready").overview.results[0].total == 2998
