@@ -82,8 +82,9 @@ def _endpoint(
         request.state.route = request.scope["root_path"] + operation.path
         arguments = await _parse_arguments(request, operation.request_type)
         await run_in_threadpool(fleet.open)  # Connect lazily, so the application starts without a broker.
-        can_reveal = reveal_secrets and await can_write(request)
-        routes = Routes(fleet if can_reveal else fleet.for_readers(), reveal_secrets, rollouts)
+        is_writer = await can_write(request)
+        can_reveal = reveal_secrets and is_writer
+        routes = Routes(fleet if can_reveal else fleet.for_readers(), reveal_secrets, rollouts, can_write=is_writer)
         run: Callable[..., Any] = partial(operation.function, routes, **arguments)
         if operation.method == "POST":
             run = audited(run, request, arguments, reveals=operation.reveals)

@@ -1,5 +1,6 @@
 """The state that the web UI renders for one scope. Long lists of workers are truncated and counted."""
 
+from collections import Counter
 from collections.abc import Iterable
 from typing import Any
 
@@ -32,6 +33,7 @@ from tars_settings.ui.answers import (
     list_settings,
     search_workers,
 )
+from tars_settings.ui.review import fingerprint
 
 MAX_WORKERS = 100
 """The maximum number of workers listed. The rest can be found by searching."""
@@ -62,6 +64,10 @@ class Targets(Struct, frozen=True):
     """The first few workers, those with values of their own, and the selected one."""
     changed: list[str]
     """The groups and workers that have values of their own."""
+    sizes: dict[str, int]
+    """The number of known workers in the service and in each of its groups."""
+    unlisted: int
+    """The number of workers that are missing from `instances`."""
 
 
 class PageState(Struct, frozen=True):
@@ -72,8 +78,11 @@ class PageState(Struct, frozen=True):
     by: str
     """The logged-in user."""
     can_reveal: bool
+    can_write: bool
     scope: str
     epoch: int
+    fingerprint: str
+    """Changes whenever the preview of a push to this scope could change."""
     services: list[ServiceAnswer]
     targets: Targets
     workers: WorkersAnswer
@@ -102,6 +111,7 @@ def describe_page(
     *,
     by: str = "",
     can_reveal: bool = False,
+    can_write: bool = True,
 ) -> PageState:
     """Return the web UI's state for a scope, by default the first service.
 
@@ -127,10 +137,12 @@ def describe_page(
     return PageState(
         by=by,
         can_reveal=can_reveal,
+        can_write=can_write,
         fleet=fleet.config.fleet_key.fleet_id if fleet.config.fleet_key else "",
         broker=without_credentials(fleet.config.broker or ""),
         scope=scope,
         epoch=snapshot.last_epoch(scope),
+        fingerprint=fingerprint(snapshot, scope),
         services=list_services(snapshot, all_workers),
         targets=_list_targets(snapshot, scope),
         workers=search_workers(workers, search, MAX_WORKERS),
@@ -184,11 +196,14 @@ def _query_kept_values(fleet: Fleet, notes: Iterable[Note]) -> list[Note]:
 def _list_targets(snapshot: FleetSnapshot, scope: str) -> Targets:
     service = service_of(scope)
     workers = snapshot.workers(service)
-    groups = {group for worker in workers for group in worker.group_scopes}
+    sizes = Counter(group for worker in workers for group in worker.group_scopes)
+    groups = set(sizes)
     with_values = {other for other in snapshot.scopes(service) if "@" in other}
     instances = {scope, *with_values, *(worker.scopes[-1] for worker in workers[:MAX_WORKERS])}
     return Targets(
         groups=sorted(groups),
         instances=sorted(instances - groups - {service}),
         changed=sorted(filter(snapshot.has_values, with_values)),
+        sizes={service: len(workers), **sizes},
+        unlisted=len({worker.scopes[-1] for worker in workers} - instances),
     )

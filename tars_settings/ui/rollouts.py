@@ -96,7 +96,7 @@ class RolloutThreads:
 
         try:
             result = roll_out(on_progress=on_progress)
-        except Exception as error:  # noqa: BLE001
+        except Exception as error:
             if not started.done():
                 started.set_exception(error)
                 return

@@ -14,13 +14,12 @@ from msgspec.structs import replace
 from starlette.exceptions import HTTPException
 from starlette.responses import StreamingResponse
 
-from tars_settings.errors import PushError
+from tars_settings.errors import ConfigurationError, PushError
 from tars_settings.fleet.fleet import Fleet, ask_worker, require_snapshot
 from tars_settings.fleet.history.log import PastPush
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.rollout.plan import DEFAULT_BAKE_S
-from tars_settings.fleet.snapshot.diff import parse_edits
-from tars_settings.fleet.snapshot.masking import mask_rollout, masked_history, masked_settings
+from tars_settings.fleet.snapshot.masking import mask_rollout, masked_history
 from tars_settings.limits import MAX_INTEGER
 from tars_settings.protocol.names import ALL
 from tars_settings.protocol.query import InUse
@@ -32,20 +31,32 @@ from tars_settings.ui.answers import (
     ServiceAnswer,
     SettingsAnswer,
     WorkersAnswer,
-    describe_push,
     describe_result,
     list_services,
     list_settings,
     list_workers,
     search_workers,
 )
+from tars_settings.ui.command import write_command
 from tars_settings.ui.page_state import MAX_WORKERS, check_text, describe_page
+from tars_settings.ui.review import (
+    PreviewAnswer,
+    RollbackPlan,
+    describe_preview,
+    describe_rollback,
+    parse_changes,
+    randomize_secrets,
+    require_no_unset,
+)
 from tars_settings.ui.rollouts import RolloutThreads
 from tars_settings.ui.streams import stream_events, stream_state
 
 ScopeName = Annotated[str, Meta(description="A service, `service@name` for one worker or a group, or `_all`")]
 Count = Annotated[int, Meta(ge=0, le=MAX_INTEGER)]
 Key = Annotated[str, Meta(description="The key of a setting, such as `audio.gain`")]
+VALUES = Meta(description="New values by key")
+TEXTS = Meta(description="New values as strings to parse, such as `10m`")
+Unset = Annotated[Sequence[str], Meta(description="Keys to reset to their inherited value or default")]
 SeenEpoch = Annotated[
     Count | None,
     Meta(description="The latest revision that the client has seen. Fail if a later push changed any of these keys"),
@@ -55,9 +66,12 @@ SeenEpoch = Annotated[
 class Routes:
     """The request handlers for one fleet."""
 
-    def __init__(self, fleet: Fleet, reveal_secrets: bool, rollouts: RolloutThreads | None = None) -> None:
+    def __init__(
+        self, fleet: Fleet, reveal_secrets: bool, rollouts: RolloutThreads | None = None, *, can_write: bool = True
+    ) -> None:
         self._fleet = fleet
         self._reveal_secrets = reveal_secrets
+        self._can_write = can_write
         self._rollouts = rollouts or RolloutThreads()
 
     # Read-only endpoints
@@ -114,16 +128,47 @@ class Routes:
         **options: Any,
     ) -> StreamingResponse:
         """Stream the web UI's state, initially and after each change. The format is not stable across versions."""
-        options |= {"can_reveal": self._reveal_secrets}
+        options |= {"can_reveal": self._reveal_secrets, "can_write": self._can_write}
         describe = partial(describe_page, self._fleet, scope, search, words, push, other, before, pushes, **options)
         return stream_state(self._fleet, describe)
 
-    def plan(self, scope: ScopeName, epoch: Count) -> dict[str, Any]:
+    def plan(self, scope: ScopeName, epoch: Count) -> RollbackPlan:
         """Preview a rollback: return its changes, with values as strings, and the `seen_epoch` to send with it."""
+        return describe_rollback(self._fleet.snapshot(scope), scope, epoch)
+
+    def preview(
+        self,
+        scope: ScopeName,
+        values: Annotated[Mapping[str, Any], VALUES] = {},
+        texts: Annotated[Mapping[str, str | None], TEXTS] = {},
+        unset: Unset = (),
+        reason: Annotated[str, Meta(description="The reason, for the command")] = "",
+        for_s: Annotated[Count, Meta(description="The TTL in seconds. 0 makes the change permanent")] = 0,
+        expect_epoch: Annotated[Count | None, Meta(description="The expected revision, for the command")] = None,
+        seen_epoch: Annotated[Count | None, Meta(description="Ignored")] = None,  # noqa: ARG002
+        force: Annotated[bool, Meta(description="Whether the command skips validation")] = False,
+        canary: Annotated[Sequence[str], Meta(description="The groups of a rollout, in order")] = (),
+        bake_s: Annotated[Count, Meta(description="The bake time of a rollout, in seconds")] = DEFAULT_BAKE_S,
+    ) -> PreviewAnswer:
+        """Preview the body of a `push` or `rollout`: its diff, the workers that it affects, and the CLI command.
+
+        Nothing is pushed or validated. If the application does not reveal secrets, every secret in the request counts
+        as changed. The format of the response is not stable across versions.
+        """
         snapshot = self._fleet.snapshot(scope)
-        changes = snapshot.plan_rollback(scope, epoch)
-        masked = replace(changes, values=snapshot.mask(scope, changes.values))
-        return describe_push(snapshot, scope, masked) | {"seen_epoch": snapshot.last_epoch(scope)}
+        try:
+            if not self._reveal_secrets:
+                values, texts = randomize_secrets(snapshot, scope, values, texts)
+            changes = replace(parse_changes(self._fleet, snapshot, scope, values, texts, unset), for_s=for_s)
+            if canary:
+                require_no_unset(changes)
+            answer = describe_preview(snapshot, scope, changes)
+        except (ConfigurationError, PushError) as error:  # An unfinished edit does not belong in the audit log.
+            return PreviewAnswer(error=error.message)
+        command = write_command(
+            snapshot, scope, replace(changes, reason=reason), canary, bake_s, expect_epoch, force=force
+        )
+        return replace(answer, command=command)
 
     def check(
         self, scope: ScopeName, key: Key, text: Annotated[str | None, Meta(description="The input string, or null")]
@@ -146,11 +191,9 @@ class Routes:
     def push(
         self,
         scope: ScopeName,
-        values: Annotated[Mapping[str, Any], Meta(description="New values by key")] = {},
-        texts: Annotated[
-            Mapping[str, str | None], Meta(description="New values as strings to parse, such as `10m`")
-        ] = {},
-        unset: Annotated[Sequence[str], Meta(description="Keys to reset to their inherited value or default")] = (),
+        values: Annotated[Mapping[str, Any], VALUES] = {},
+        texts: Annotated[Mapping[str, str | None], TEXTS] = {},
+        unset: Unset = (),
         reason: Annotated[str, Meta(description="Shown in the history")] = "",
         for_s: Annotated[Count, Meta(description="The TTL in seconds. 0 makes the change permanent")] = 0,
         expect_epoch: Annotated[Count | None, Meta(description="Fail unless this is the latest revision")] = None,
@@ -159,14 +202,10 @@ class Routes:
         **options: Any,
     ) -> PushAnswer:
         """Push a change and return the workers' acknowledgements."""
-        snapshot = self._fleet.snapshot(scope)
-        settings = (
-            masked_settings(snapshot, scope, *texts, in_use=ask_worker(self._fleet, scope, texts)) if texts else []
-        )
-        edited, removed = parse_edits(snapshot, scope, texts, {setting.info.key: setting.value for setting in settings})
-        options |= {"unset": [*unset, *removed], "reason": as_free_text(reason), "for_s": for_s, "force": force}
+        changes = parse_changes(self._fleet, self._fleet.snapshot(scope), scope, values, texts, unset)
+        options |= {"unset": changes.unset, "reason": as_free_text(reason), "for_s": for_s, "force": force}
         options |= {"expect_epoch": expect_epoch, "seen_epoch": seen_epoch}
-        return describe_result(self._fleet.push(scope, {**values, **edited}, **options))
+        return describe_result(self._fleet.push(scope, changes.values, **options))
 
     def undo(self, scope: ScopeName, epoch: Count, seen_epoch: SeenEpoch = None, **options: Any) -> PushAnswer:
         """Roll back a push and return the workers' acknowledgements."""
@@ -176,10 +215,8 @@ class Routes:
         self,
         scope: Annotated[str, Meta(description="The service to change")],
         canary: Annotated[Sequence[str], Meta(description="The groups that receive the values first, in order")],
-        values: Annotated[Mapping[str, Any], Meta(description="New values by key")] = {},
-        texts: Annotated[
-            Mapping[str, str | None], Meta(description="New values as strings to parse, such as `10m`")
-        ] = {},
+        values: Annotated[Mapping[str, Any], VALUES] = {},
+        texts: Annotated[Mapping[str, str | None], TEXTS] = {},
         bake_s: Annotated[Count, Meta(description="How long to monitor each group, in seconds")] = DEFAULT_BAKE_S,
         reason: Annotated[str, Meta(description="Shown in the history")] = "",
         seen_epoch: SeenEpoch = None,
@@ -187,13 +224,10 @@ class Routes:
         **options: Any,
     ) -> Rollout:
         """Start a canary rollout, which the server then runs. Repeating the request returns the running rollout."""
-        snapshot = self._fleet.snapshot(scope)
-        shown = {it.info.key: it.value for it in masked_settings(snapshot, scope, *texts)} if texts else {}
-        edited, removed = parse_edits(snapshot, scope, texts, shown)
-        if removed:
-            raise PushError(f"a rollout cannot remove {', '.join(removed)}", "push that change without a canary")
+        changes = parse_changes(self._fleet, self._fleet.snapshot(scope), scope, values, texts)
+        require_no_unset(changes)
         options |= {"canary": canary, "bake_s": bake_s, "reason": as_free_text(reason), "force": force}
-        rollout = self._rollouts.start(self._fleet, scope, {**values, **edited}, seen_epoch=seen_epoch, **options)
+        rollout = self._rollouts.start(self._fleet, scope, changes.values, seen_epoch=seen_epoch, **options)
         return mask_rollout(self._fleet.snapshot(scope), rollout)
 
     def abort(
@@ -241,6 +275,7 @@ OPERATIONS = (
     Operation(Routes.undo, "POST"),
     Operation(Routes.rollout, "POST"),
     Operation(Routes.abort, "POST"),
+    Operation(Routes.preview, "POST"),
     Operation(Routes.check, "POST"),
     Operation(Routes.reveal, "POST", reveals=True),
 )

@@ -1,11 +1,10 @@
 """The preview of a push, as text and for `--json`: what changes, and which workers get the change."""
 
-from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
-from msgspec import UNSET, to_builtins
+from msgspec import to_builtins
 from msgspec.structs import replace
 
 from tars_settings.cli.terminal.output import Result
@@ -13,8 +12,8 @@ from tars_settings.cli.terminal.style import Line, Span
 from tars_settings.cli.views.diff import diff_lines
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.preview.display import Formatter, format_value, value_text
-from tars_settings.fleet.preview.impact import Caveat, Impact, Kind
+from tars_settings.fleet.preview.caveats import CaveatText, describe_caveats, summarize_impact
+from tars_settings.fleet.preview.display import format_value
 from tars_settings.fleet.preview.plan import preview_push
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
@@ -22,31 +21,16 @@ from tars_settings.protocol.names import overlap
 from tars_settings.text import list_names, plural
 
 MAX_NAMES = 3
-MAX_VALUE_LENGTH = 40
-"""A longer overriding value is not printed, because it is not part of the change. `--json` has it."""
-
-CAVEATS: dict[Kind, str] = {
-    "frozen": "frozen by TARS_SETTINGS_FOLLOW",
-    "unknown": "no setting {keys}",
-    "stronger": "{keys} overridden by {source}",
-    "hidden": "{keys} overridden by {source}",
-    "local": "{keys} taken from {source} instead",
-    "merged": "{keys} may be overridden by entries from {source}",
-    "offline": "offline, so local overrides are unknown",
-    "unreported": "local overrides are not reported",
-    "restart": "restart needed for {keys}",
-}
-_SOURCES = {"": "local configuration", "argument": "an argument"}
 
 
 def preview(fleet: Fleet, scope: str, changes: Changes, together_with: Mapping[str, Changes] = {}) -> Result:
     """Return the diff of a push and the workers that it affects. *together_with* is as in `preview_push`."""
     snapshot = fleet.snapshot(scope, *together_with)
     plan, formatter = preview_push(snapshot, scope, changes, together_with), partial(format_value, snapshot, scope)
-    lines = [Line(Span(scope, "strong"), "  ", Span(_summarize(plan.impact), "dim"))]
+    lines = [Line(Span(scope, "strong"), "  ", Span(summarize_impact(plan.impact), "dim"))]
     lines += diff_lines(plan.differences, formatter)
     lines += [Line(Span(f"  = {key}: unchanged", "dim")) for key in plan.unchanged]
-    lines += _caveat_lines(plan.impact, formatter)
+    lines += map(_caveat_line, describe_caveats(plan.impact, formatter))
     return Result({"scope": scope, "changes": _whole_values(fleet, scope, changes), **to_builtins(plan)}, lines)
 
 
@@ -74,32 +58,8 @@ def _whole_values(fleet: Fleet, scope: str, changes: Changes) -> list[dict[str, 
     ]
 
 
-def _summarize(impact: Impact) -> str:
-    if not impact.workers:
-        return "no known workers"
-    states = f" ({impact.online:,} online, {impact.offline:,} offline)" if impact.offline else ""
-    return f"{impact.online + impact.offline:,} of {plural(impact.workers, 'worker')} would get every change{states}"
-
-
-def _caveat_lines(impact: Impact, formatter: Formatter) -> Iterator[Line]:
-    """Yield one line for each reason and set of workers."""
-    groups = defaultdict[object, list[Caveat]](list)
-    for caveat in impact.caveats:
-        groups[caveat.kind, caveat.source, caveat.workers].append(caveat)
-    for first, *rest in groups.values():
-        keys = ", ".join(_key_and_value(caveat, formatter) for caveat in (first, *rest))
-        if first.kind == "stronger":
-            is_own = all(name.partition("~")[0] == first.source for name in first.workers)
-            source = "a worker override" if is_own else first.source or "group or worker overrides"
-        else:
-            source = _SOURCES.get(first.source, f"the {first.source}")
-        text = CAVEATS[first.kind].format(keys=keys, source=source)
-        count = len(first.workers)
-        who = first.workers[0] if count == 1 else plural(count, "worker")
-        names = f" ({list_names(first.workers, MAX_NAMES)})" if count > 1 else ""
-        yield Line("  ", Span(f"! {who}: {text}", "warning"), Span(names, "dim"))
-
-
-def _key_and_value(caveat: Caveat, formatter: Formatter) -> str:
-    text = "" if caveat.value is UNSET else value_text(caveat.key, caveat.value, formatter)
-    return f"{caveat.key} (stays {text})" if 0 < len(text) <= MAX_VALUE_LENGTH else caveat.key
+def _caveat_line(caveat: CaveatText) -> Line:
+    count = len(caveat.workers)
+    who = caveat.workers[0] if count == 1 else plural(count, "worker")
+    names = f" ({list_names(caveat.workers, MAX_NAMES)})" if count > 1 else ""
+    return Line("  ", Span(f"! {who}: {caveat.text}", "warning"), Span(names, "dim"))

@@ -7,94 +7,11 @@ import {
   currentText, discard, here, isConflict, isPushed, isPushStored, model, planUndo, pushEdits, search, undo,
 } from "./model.js";
 import { editedPlaces } from "./places.js";
-import { author, count, lasting, overlap, toCommand, toLabel } from "./text.js";
+import { author, count, lasting, toLabel } from "./text.js";
 
-const DURATIONS = { "No expiry": 0, "Expires in 10 minutes": 600, "Expires in 1 hour": 3600, "Expires in 1 day": 86_400 };
 const SHORT_HISTORY = 6;
 /** The number of words from which a diff elides the unchanged start and end of a string. */
 const LONG_TEXT = 12;
-const UNANSWERED = "The server may not have received this change. If it does not appear in the history shortly, try again.";
-const FOUND = "The server's response was lost, but the history shows that the change was pushed.";
-
-/**
- * Render the pending edits and the form that pushes them.
- * @param {PageState} state
- */
-export function pushForm(state) {
-  const { edits, intent, push: last } = here();
-  const edited = state.settings.filter(({ info }) => edits[info.key] && !isPushed(info.key));
-  if (!edited.length || (last?.isRunning && !isPushStored(last))) return null;
-  const problems = edited.filter((setting) => problemOf(setting, edits[setting.info.key]));
-  const push = (force) => focusAfter("result", () => pushEdits(intent.reason, Number(intent.duration), force));
-  const onsubmit = (event) => {
-    event.preventDefault();
-    push(false);
-  };
-  // Worker reports are unsigned, so any fleet member can forge an error. The user must be able to override it.
-  const canForce = problems.length
-    ? problems.every((setting) => !isConflict(setting) && edits[setting.info.key].can_force)
-    : last?.can_force;
-  const keep = (name) => ({
-    value: intent[name],
-    oninput: ({ target }) => {
-      intent[name] = target.value;
-      model.update();
-    },
-  });
-  const reason = { id: "reason", placeholder: "Reason", "aria-label": "Reason", "aria-keyshortcuts": "Control+S" };
-  return h("form", { key: "form", class: "panel", "aria-label": "Your changes", onsubmit },
-    h("details", { key: "changes", open: !isPhone.matches },
-      h("summary", {}, h("h2", {}, count(edited.length, "change"))),
-      h("ul", {}, edited.map((setting) => {
-        const { meaning, isReset } = edits[setting.info.key];
-        return difference(setting.info, currentText(setting), isReset ? RESET : meaning);
-      }))),
-    h("input", { ...reason, ...keep("reason"), maxlength: 1000, autocomplete: "off" }),
-    h("select", { ...keep("duration"), "aria-label": "Expiry" },
-      Object.entries(DURATIONS).map(([label, seconds]) => h("option", { value: seconds }, label))),
-    problems.map((setting) => h("p", { key: setting.info.key, class: "error" },
-      linkTo(state.scope, setting.info.key), problemOf(setting, edits[setting.info.key]))),
-    state.temporary.filter(({ key }) => edited.some(({ info }) => overlap(key, info.key))).map((override) =>
-      h("p", { key: `trial ${override.scope}/${override.key}`, class: "warning" },
-        quote(author(override)), ` has a ${override.for_all_at ? "canary" : "temporary override"} of `,
-        linkTo(override.scope, override.key), ` in ${override.scope}. Your push may cancel it.`)),
-    h("div", { class: "actions" },
-      h("button", { class: "primary", disabled: problems.length > 0 }, "Push"),
-      canForce && quietButton("Force push", () => push(true)),
-      quietButton("Discard", () => focusAfter("main", () => {
-        const discarded = { ...edits };
-        edited.forEach(discard);
-        here().discarded = discarded;
-        model.update();
-      }))),
-    h("details", { key: "command", class: "soft" },
-      h("summary", {}, "CLI command"), h("code", {}, toCommand(state.scope, edited, edits, intent))));
-}
-
-/** Close the result of the last push and the rollback confirmation. */
-export function closePanels() {
-  const own = here();
-  own.plan = null;
-  if (!own.push?.isRunning) own.push = null;
-  model.update();
-}
-
-/** Render the offer to restore discarded edits. */
-export function discardedEdits(edits) {
-  const restore = () => {
-    Object.assign(here().edits, edits);
-    here().discarded = null;
-    model.update();
-  };
-  return h("p", { key: "discarded", class: "panel" },
-    `${count(Object.keys(edits).length, "change")} discarded.`, button("Restore", () => focusAfter("reason", restore)));
-}
-
-/** Return why an edit cannot be pushed. */
-function problemOf(setting, { error }) {
-  return isConflict(setting) ? " was changed by another operator" : error && `: ${error}`;
-}
-
 const RESET = Symbol("the inherited value");
 
 /** Return the numbers of equal items at the start and at the end of two arrays. */
@@ -156,64 +73,6 @@ function changes({ values = {}, former = {}, unset = [], differences = {}, for_s
       ? h("li", { key }, h("strong", {}, key), ": override cancelled")
       : Object.hasOwn(differences, key) ? differences[key].map(changedPart) : difference(infoOf(key), former[key], text))),
     unset.map((key) => difference(infoOf(key), former[key], RESET)));
-}
-
-/**
- * Return a short summary of a push's result.
- * @param {import("./model.js").Push} push
- */
-export function resultTitle({ scope, epoch, error, isUnanswered, is_stored: isStored, summary }) {
-  const title = () => {
-    if (isUnanswered && !isStored) return "No response";
-    if (error) return epoch ? `Revision ${epoch} has a problem` : "Nothing was changed"; // It may still be in effect.
-    return isStored ? summary ?? `Revision ${epoch} pushed` : "Pushing…";
-  };
-  return scope === model.state.scope ? title() : `In ${scope}: ${title()}`;
-}
-
-/** Render links to the other scopes that have pending edits. */
-export function otherEdits(scope) {
-  const others = editedPlaces().filter(([name]) => name !== scope);
-  if (!others.length) return null;
-  return h("section", { key: "others", class: "panel", "aria-label": "Other changes" },
-    h("h2", {}, "Pending changes"),
-    h("ul", {}, others.map(([other, edits]) => h("li", { key: other },
-      h("a", { href: `#${other}` }, other), `: ${count(Object.keys(edits).length, "change")}`))));
-}
-
-/**
- * Render the result of this tab's last push: the changes, and the workers that did not apply them.
- * @param {import("./model.js").Push} push
- */
-export function pushResult(push) {
-  const { scope, epoch, error, isUnanswered, is_stored: isStored, isRunning, applied = [], waiting = [], answers: notes = [], warnings = [] } = push;
-  const entry = model.state.history.find((other) => other.scope === scope && other.epoch === epoch);
-  const texts = (isProblem) => notes.filter((note) => note.is_problem === isProblem)
-    .map((note) => noteOnWorkers(note, scope));
-  return h("section", { key: "result", id: "result", class: "panel", tabindex: -1, "aria-label": "Last push" },
-    h("h2", {}, resultTitle(push)),
-    isRunning && waiting.length > 0
-      && h("progress", { max: applied.length + waiting.length, value: applied.length, "aria-label": "Acknowledgements" }),
-    !error && entry && changes(entry),
-    paragraphs([isUnanswered && (isStored ? FOUND : UNANSWERED), error, ...texts(true)], "error"),
-    !isRunning && paragraphs([...texts(false), ...warnings]),
-    !isRunning && h("div", { class: "actions" },
-      entry?.is_in_force && button("Roll back", () => planUndo(entry)),
-      quietButton("Close", () => focusAfter("main", closePanels))));
-}
-
-/** Render the preview and confirmation of a rollback. */
-export function undoForm({ scope, epoch, values, plan }) {
-  const confirm = () => focusAfter("result", () => {
-    closePanels();
-    undo(scope, epoch, plan.seen_epoch);
-  });
-  return h("section", { key: "undo", class: "panel", "aria-label": "Rollback" },
-    h("h2", {}, `Roll back revision ${epoch} of ${scope}?`),
-    changes({ ...plan, former: values }),
-    h("div", { class: "actions" },
-      h("button", { id: "undo", type: "button", class: "primary", onclick: confirm }, "Roll back"),
-      quietButton("Cancel", () => focusAfter("main", closePanels))));
 }
 
 /**

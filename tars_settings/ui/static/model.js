@@ -9,7 +9,7 @@ import { Disconnected, LoggedOut, receive, request, Unanswered } from "./server.
  * A push of this tab: the request, and as much of the server's response as has arrived.
  * @typedef {Partial<PushAnswer> & {
  *   seenEpoch: number, edits: object, sent: object, isRunning: boolean, isUnanswered?: boolean, error?: string,
- *   can_force?: boolean,
+ *   can_force?: boolean, canary?: string[],
  * }} Push
  */
 
@@ -35,9 +35,12 @@ function setProblem(message, error = null) {
 }
 
 const RECONNECT_MS = 2000;
-const PAUSE_MS = 150;
+/** How long to wait for further input before sending a request. */
+export const PAUSE_MS = 150;
 /** The timeout of the state stream. The server sends a heartbeat twice a second. */
 const MAX_SILENCE_MS = 10_000;
+
+export const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 /** Stream the state of the current route's scope, reconnecting as needed. Never returns. */
 export async function follow() {
@@ -48,7 +51,7 @@ export async function follow() {
     const { selection, push } = at(name);
     const query = new URLSearchParams({ scope: scopeOfPlace(), ...selection });
     // Keep collecting late acknowledgements. While the push is running, `send` receives them.
-    if (push?.is_stored && !push.isRunning && push.scope === name) query.set("push", push.epoch);
+    if (push?.is_stored && push.epoch && !push.isRunning && push.scope === name) query.set("push", push.epoch);
     const controller = new AbortController();
     for (const name of ["hashchange", "refresh", "visibilitychange"]) {
       addEventListener(name, () => controller.abort(), { signal: controller.signal });
@@ -83,7 +86,7 @@ function take(state) {
     const { push } = here();
     const isBrokerBack = former?.problems.length && !state.problems.length;
     if (isBrokerBack && push?.error && !push.epoch) here().push = null;
-    if (push?.isUnanswered && !push.is_stored) findUnansweredPush(state, push);
+    if (push?.isUnanswered && !push.is_stored && !push.canary) findUnansweredPush(state, push);
     if (state.push && state.push.epoch === push?.epoch) Object.assign(push, state.push);
     everywhere().forEach(forgetPushedEdits); // The user may have navigated away before the push arrived.
     forgetEqualEdits();
@@ -153,11 +156,31 @@ export function edit(setting, text) {
 /** Validate an edit on the server once the user pauses typing. Skipped if a newer edit has replaced it. */
 async function check(key, edit) {
   const { edits } = here();
-  const { scope } = model.state;
+  const { scope, can_write: canWrite } = model.state;
+  if (!canWrite) return;
   await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
-  if (edits[key] !== edit) return;
-  Object.assign(edit, await ask("api/check", { scope, key, text: edit.text }));
+  Object.assign(edit, await persist("api/check", { scope, key, text: edit.text }, () => edits[key] === edit));
   model.update();
+}
+
+/**
+ * Send a request that changes nothing, and repeat it until the server responds or `isWanted` returns false.
+ * Returns the JSON response, `{error}` if the server denies the request, or undefined if it is no longer wanted.
+ */
+export async function persist(path, body, isWanted) {
+  while (isWanted()) {
+    try {
+      return await (await request(path, { body, signal: AbortSignal.timeout(MAX_SILENCE_MS) })).json();
+    } catch (error) {
+      if (error.status < 500) return { error: error.message };
+      if (error instanceof Disconnected && !model.problem) {
+        setProblem(error.message, error);
+        model.update();
+        refresh(); // The next state clears the message.
+      }
+      await pause(RECONNECT_MS);
+    }
+  }
 }
 
 /** Send a request and return its JSON response. On failure, show the error until a later request succeeds. */
@@ -197,17 +220,31 @@ export function keepEdit(setting) {
   model.update();
 }
 
-/** Push the pending edits of the current scope. `force` skips validation. */
-export function pushEdits(reason, forS, force = false) {
-  const { scope, epoch, settings } = model.state;
-  const edits = { __proto__: null, ...here().edits };
-  const body = { scope, texts: {}, unset: [], reason, for_s: forS, seen_epoch: epoch, force };
-  for (const { info } of settings.filter(({ info }) => edits[info.key])) {
-    const { text, isReset } = edits[info.key];
-    if (isReset) body.unset.push(info.key);
-    else body.texts[info.key] = text;
+/** Push the pending edits of the current scope. `body` is their request. */
+export const pushEdits = (body) => send("api/push", body, editsIn(body));
+
+/** Return the pending edits that a request contains. */
+const editsIn = ({ texts, unset }) =>
+  ({ __proto__: null, ...Object.fromEntries([...Object.keys(texts), ...unset].map((key) => [key, here().edits[key]])) });
+
+/** Start a canary rollout of the pending edits, and drop them once it runs. Repeating the request is harmless. */
+export async function startRollout(body) {
+  const own = here();
+  const edits = editsIn(body);
+  /** @type {Push} */
+  const push = (own.push = { scope: body.scope, canary: body.canary, seenEpoch: body.seen_epoch, edits, sent: edits, isRunning: true });
+  model.update();
+  try {
+    await request("api/rollout", { body: { ...body, unset: undefined } });
+    push.is_stored = true;
+    for (const [key, edit] of Object.entries(edits)) if (own.edits[key] === edit) delete own.edits[key];
+    Object.assign(own.intent, { reason: "", isCanary: false });
+  } catch (error) {
+    Object.assign(push, error instanceof Unanswered ? { isUnanswered: true } : { error: error.message, can_force: error.canForce });
   }
-  return send("api/push", body, edits);
+  Object.assign(push, { isRunning: false, edits: {} });
+  model.update();
+  refresh();
 }
 
 /** Fetch and show the preview of a rollback. */

@@ -1,6 +1,6 @@
 /** The entry point: renders the page from the model and installs the global event handlers. */
 
-import { closePanels, discardedEdits, historyList, otherEdits, pushForm, pushResult, resultTitle, temporaryOverrides, undoForm } from "./activity.js";
+import { historyList, temporaryOverrides } from "./activity.js";
 import { h, paragraphs, render } from "./dom.js";
 import { saveDrafts } from "./drafts.js";
 import { sectionLinks, showSetting } from "./filters.js";
@@ -8,8 +8,11 @@ import { focusNamedSetting, LOG, place, scopeOfPlace } from "./links.js";
 import { changeLog, followLog } from "./log.js";
 import { follow, here, model } from "./model.js";
 import { editedPlaces } from "./places.js";
+import { closePanels, pushResult, resultTitle, undoForm } from "./result.js";
+import { discardedEdits, orphanedEdits, otherEdits, pushForm } from "./review.js";
+import { scopeBar } from "./scope.js";
 import { settingList } from "./settings.js";
-import { count, digits, shortName } from "./text.js";
+import { count, digits } from "./text.js";
 import { health, workerList } from "./workers.js";
 
 const VIEWS = ["settings", "workers", "history"];
@@ -41,13 +44,13 @@ function page({ state, problem, isLoggedOut }) {
         changeLog(state),
       ],
       state && shown !== LOG && state.services.length > 0 && [
-        title(state),
+        scopeBar(state),
         h("div", { key: "trials", class: "trials" }, temporaryOverrides(state)),
         h("nav", { key: "views", class: "views", "aria-label": "Views" }, VIEWS.map(viewButton)),
         h("div", { key: "settings", class: "settings" }, settingList(state)),
         h("div", { key: "side", class: "side" },
           h("div", { class: "dock" }, plan && undoForm(plan), push && pushResult(push), pushForm(state),
-            discarded && discardedEdits(discarded), otherEdits(state.scope)),
+            discarded && discardedEdits(discarded), orphanedEdits(state), otherEdits(state.scope)),
           h("aside", {}, workerList(state), historyList(state))),
       ],
       state && shown !== LOG && state.services.length === 0 && h("p", { key: "empty", class: "empty" }, "No worker has joined this fleet yet.")),
@@ -82,22 +85,6 @@ function scopeLink(name, scope, content, details) {
   return h("a", {
     key: name, href: `#${name}`, class: isEdited && "edited", "aria-current": isCurrent && "page",
   }, content, h("span", { class: "spoken" }, details, isEdited && ", with pending changes"));
-}
-
-/** @param {PageState} state */
-function title({ scope, targets: { groups, instances, changed } }) {
-  const [service] = scope.split("@");
-  const choose = ({ target }) => (location.hash = target.value);
-  const option = (other) => h("option", { key: other, value: other },
-    `${groups.includes(other) ? "Group" : "Only"} ${shortName(other, scope)}`);
-  const options = (label, isWanted) => {
-    const others = [...groups, ...instances].filter((other) => changed.includes(other) === isWanted);
-    return others.length > 0 && h("optgroup", { key: label, label }, others.map(option));
-  };
-  return h("div", { key: "title", class: "title" },
-    h("h1", {}, scope === "_all" ? "All services" : service),
-    scope !== "_all" && h("select", { "aria-label": "Workers to change", oninput: choose, value: scope },
-      h("option", { value: service }, "All workers"), options("With overrides", true), options("Without overrides", false)));
 }
 
 function viewButton(name) {

@@ -56,7 +56,7 @@ export async function request(path, { body = undefined, signal = undefined, type
   }
   const isPage = response.ok && typeOf(response).startsWith("text/html");
   if (response.status === 401 || response.type === "opaqueredirect" || isPage) throw new LoggedOut(LOGGED_OUT);
-  if (!response.ok) throw await readError(response);
+  if (!response.ok) throw Object.assign(await readError(response), { status: response.status });
   return response;
 }
 
@@ -64,8 +64,8 @@ const typeOf = (response) => response.headers.get("Content-Type") ?? "";
 
 async function readError(response) {
   if (typeOf(response).startsWith("application/json")) {
-    const { error, detail } = await response.json(); // FastAPI uses `detail`.
-    return new Error(error ?? String(detail));
+    const { error, detail, can_force: canForce } = await response.json(); // FastAPI uses `detail`.
+    return Object.assign(new Error(error ?? String(detail)), { canForce });
   }
   if (typeOf(response).startsWith("text/plain") && response.status < 500) return new Error(await response.text());
   // This may be a proxy's timeout, in which case the request can still have succeeded.

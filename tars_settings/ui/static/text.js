@@ -44,22 +44,6 @@ export const shortName = (worker, scope) => worker.replace(`${scope.split("@")[0
 /** Return whether two keys are equal or one contains the other, like `audio` and `audio.gain`. */
 export const overlap = (key, other) => `${key}.`.startsWith(`${other}.`) || `${other}.`.startsWith(`${key}.`);
 
-/** Return the CLI commands equivalent to the edits. They prompt for secrets, to keep them out of the shell history. */
-export function toCommand(scope, settings, edits, { reason, duration }) {
-  const quoteText = (text) => (/^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
-  const options = `${duration > 0 ? ` --for ${duration}s` : ""}${reason && ` --reason ${quoteText(reason)}`}`;
-  const [removed, changed] = [true, false].map((isReset) =>
-    settings.map(({ info }) => info).filter(({ key }) => Boolean(edits[key].isReset) === isReset));
-  const changes = changed.map(({ key, secret }) => {
-    const { text } = edits[key];
-    return text === null ? `${key}:=null` : secret ? key : quoteText(`${key}=${text}`);
-  });
-  return [
-    changes.length && `tars-settings push ${scope} ${changes.join(" ")}${options}`,
-    removed.length && `tars-settings unset ${scope} ${removed.map(({ key }) => key).join(" ")}${options}`,
-  ].filter(Boolean).join("\n");
-}
-
 /** The maximum number of workers listed by name in one message. The rest are counted. */
 export const MAX_NAMES = 4;
 

@@ -1,0 +1,64 @@
+"""Words the impact of a push, for both the terminal and the web UI."""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from msgspec import UNSET
+
+from tars_settings.fleet.preview.display import Formatter, value_text
+from tars_settings.fleet.preview.impact import Caveat, Impact, Kind
+from tars_settings.text import plural
+
+MAX_VALUE_LENGTH = 40
+"""A longer overriding value is not printed, because it is not part of the change. `--json` has it."""
+
+CAVEATS: dict[Kind, str] = {
+    "frozen": "frozen by TARS_SETTINGS_FOLLOW",
+    "unknown": "no setting {keys}",
+    "stronger": "{keys} overridden by {source}",
+    "hidden": "{keys} overridden by {source}",
+    "local": "{keys} taken from {source} instead",
+    "merged": "{keys} may be overridden by entries from {source}",
+    "offline": "offline, so local overrides are unknown",
+    "unreported": "local overrides are not reported",
+    "restart": "restart needed for {keys}",
+}
+_SOURCES = {"": "local configuration", "argument": "an argument"}
+
+
+class CaveatText(NamedTuple):
+    """Why some workers would not use the new values immediately."""
+
+    kind: Kind
+    workers: tuple[str, ...]
+    text: str
+    """The message to display after the workers' names."""
+
+
+def summarize_impact(impact: Impact) -> str:
+    """Return how many workers would get every change, as a phrase."""
+    if not impact.workers:
+        return "no known workers"
+    states = f" ({impact.online:,} online, {impact.offline:,} offline)" if impact.offline else ""
+    return f"{impact.online + impact.offline:,} of {plural(impact.workers, 'worker')} would get every change{states}"
+
+
+def describe_caveats(impact: Impact, formatter: Formatter) -> Iterator[CaveatText]:
+    """Yield one message for each reason and set of workers."""
+    groups = defaultdict[object, list[Caveat]](list)
+    for caveat in impact.caveats:
+        groups[caveat.kind, caveat.source, caveat.workers].append(caveat)
+    for first, *rest in groups.values():
+        keys = ", ".join(_key_and_value(caveat, formatter) for caveat in (first, *rest))
+        if first.kind == "stronger":
+            is_own = all(name.partition("~")[0] == first.source for name in first.workers)
+            source = "a worker override" if is_own else first.source or "group or worker overrides"
+        else:
+            source = _SOURCES.get(first.source, f"the {first.source}")
+        yield CaveatText(first.kind, first.workers, CAVEATS[first.kind].format(keys=keys, source=source))
+
+
+def _key_and_value(caveat: Caveat, formatter: Formatter) -> str:
+    text = "" if caveat.value is UNSET else value_text(caveat.key, caveat.value, formatter)
+    return f"{caveat.key} (stays {text})" if 0 < len(text) <= MAX_VALUE_LENGTH else caveat.key

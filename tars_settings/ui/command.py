@@ -1,0 +1,91 @@
+"""Writes the CLI command that makes the same push as the web UI."""
+
+import json
+import shlex
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from msgspec import Struct
+
+from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.snapshot.diff import is_same
+from tars_settings.fleet.snapshot.masking import masked_keys
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.protocol.names import is_at_or_above
+from tars_settings.text import to_text
+
+_UNITS = {"d": 86_400, "h": 3600, "m": 60, "s": 1}
+
+
+class Command(Struct, frozen=True):
+    """A command line for a POSIX shell. It contains no secrets."""
+
+    text: str
+    notes: tuple[str, ...]
+    """What to know before running the command."""
+
+
+def write_command(
+    snapshot: FleetSnapshot,
+    scope: str,
+    changes: Changes,
+    canary: Sequence[str] = (),
+    bake_s: int = 0,
+    expect_epoch: int | None = None,
+    *,
+    force: bool = False,
+) -> Command:
+    """Return the command for a push, or for a rollout if there are *canary* groups. It prompts for secrets."""
+    values = {key: value for key, value in changes.values.items() if value is not None}
+    secret = sorted(masked_keys(snapshot, scope, values))
+    options = ["--for", _format_duration(changes.for_s)] if changes.for_s else []
+    if changes.reason:
+        options.append(f"--reason{'=' if changes.reason.startswith('-') else ' '}{shlex.quote(changes.reason)}")
+    if force:
+        options.append("--force")
+    push = [
+        _format_secret(key, secret) if key in secret else shlex.quote(_format_change(snapshot, scope, key, value))
+        for key, value in changes.values.items()
+    ]
+    if canary:
+        push += ["--canary", shlex.quote(",".join(canary)), "--bake", _format_duration(bake_s)]
+    commands = [["push", shlex.quote(scope), *push]] if changes.values else []
+    if expect_epoch is not None and commands:
+        commands[0] += ["--expect-revision", str(expect_epoch)]
+    if changes.unset:
+        # Validation can fail, so the push goes first, unless the unset would then remove its values.
+        is_first = any(is_at_or_above(key, other) for key in changes.unset for other in changes.values)
+        commands.insert(0 if is_first else len(commands), ["unset", *map(shlex.quote, (scope, *changes.unset))])
+    text = " &&\n".join(" ".join(["tars-settings", *command, *options]) for command in commands)
+    return Command(text, tuple(_notes(changes, secret)))
+
+
+def _notes(changes: Changes, secret: Sequence[str]) -> Iterator[str]:
+    for key in secret:
+        variable, is_whole = _variable(key, secret), isinstance(changes.values[key], list | dict)
+        action = f"Reads {key} from ${variable}" if variable else f"Prompts for {key}"
+        yield f"{action}{', as JSON with all of its entries' if is_whole else ''}."
+    if changes.values and changes.unset:
+        yield "The CLI needs two revisions to set and unset values. The button makes one."
+
+
+def _format_change(snapshot: FleetSnapshot, scope: str, key: str, value: Any) -> str:
+    """Return `KEY=TEXT` if the CLI parses it to exactly this value, and otherwise `KEY:=JSON`."""
+    text = to_text(value)
+    if value is not None and text.isprintable() and is_same(snapshot.parse(scope, {key: text})[key], value):
+        return f"{key}={text}"
+    return f"{key}:={json.dumps(value, ensure_ascii=not text.isprintable())}"
+
+
+def _format_secret(key: str, secret: Sequence[str]) -> str:
+    variable = _variable(key, secret)
+    return shlex.quote(key) + (f'="${{{variable}:?}}"' if variable else "")
+
+
+def _variable(key: str, secret: Sequence[str]) -> str:
+    """Return the shell variable for a secret that has no prompt, because the CLI reads `a@b` as `KEY@FILE`."""
+    return f"SECRET_{secret.index(key) + 1}" if "@" in key else ""
+
+
+def _format_duration(seconds: int) -> str:
+    return next(f"{seconds // size}{unit}" for unit, size in _UNITS.items() if seconds % size == 0)
