@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import Browser, expect
 
 from tests.support.web import open_browser
-from tests.ui.conftest import OpenPage
+from tests.ui.conftest import OpenPage, expire_in
 
 
 @pytest.fixture(scope="module")
@@ -38,7 +38,7 @@ def test_the_pictures_fit_into_the_documentation(address: str, open_page: OpenPa
     expect(page.get_by_text("Quiet speakers were cut off").first).to_be_visible()
     page.get_by_label("vad_threshold", exact=True).fill("0.65")
     page.get_by_label("Reason").fill("The dishwasher is running")
-    page.get_by_label("Expiry").select_option("Expires in 1 hour")
+    expire_in(page, "1 hour")
     pictures = Path(os.environ.get("PICTURES", tmp_path))
     page.screenshot(path=pictures / "page.png")
 

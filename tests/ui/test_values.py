@@ -11,7 +11,7 @@ from pydantic import Field, SecretStr
 from tars_settings import Fleet, Settings
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.test_mask import PASSWORDS
-from tests.ui.conftest import control, push, row
+from tests.ui.conftest import control, push, push_button, row
 
 
 class SttSettings(Settings, service="stt-worker"):
@@ -93,7 +93,7 @@ def test_a_refusal_shows_an_accepted_spelling_before_anything_is_pushed(page: Pa
         type_(page, key, text)
         expect(row(page, key)).to_contain_text(error)
         expect(page.get_by_role("form")).to_contain_text(f"{key}: {error}")
-        expect(page.get_by_role("button", name="Push", exact=True)).to_be_disabled()
+        expect(push_button(page)).to_be_disabled()
         page.get_by_role("button", name=f"Discard the change to {key}").click()
 
 
@@ -172,8 +172,9 @@ def test_a_switch_that_can_have_no_value_offers_all_three(page: Page, workers: d
 def test_the_history_shows_each_changed_part_of_a_dict(page: Page, ben: Fleet) -> None:
     ben.push("stt-worker", {"ids": {"id": 2**53 + 1, "old": 1}})
     ben.push("stt-worker", {"ids": {"id": 2**53 + 3, "new": 1}}, reason="renumbered")
-    entry = page.get_by_role("listitem").filter(has_text="renumbered").last
-    for text in (f"ids.id{2**53 + 1} → {2**53 + 3}", "ids.old− 1", "ids.new+ 1"):  # noqa: RUF001
+    page.get_by_role("link", name="History of").click()
+    entry = page.locator(".entry").filter(has_text="renumbered")
+    for text in (f"ids.id {2**53 + 1} → {2**53 + 3}", "−ids.old 1", "+ids.new 1"):  # noqa: RUF001
         expect(entry).to_contain_text(text)
 
 

@@ -44,7 +44,7 @@ export function pushResult(push) {
     h("h2", {}, resultTitle(push)),
     isRunning && waiting.length > 0
       && h("progress", { max: applied.length + waiting.length, value: applied.length, "aria-label": "Acknowledgements" }),
-    !error && entry && diff(entry.diff ?? []),
+    !error && entry && diff(entry.diff),
     paragraphs([isUnanswered && (isStored ? FOUND : UNANSWERED), error, ...texts(true)], "error"),
     !isRunning && paragraphs([...texts(false), ...warnings]),
     !isRunning && h("div", { class: "actions" },

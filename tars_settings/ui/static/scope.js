@@ -1,6 +1,7 @@
 /** The scope bar, which stays in view and selects the workers that the edits are for. */
 
 import { h } from "./dom.js";
+import { historyLink } from "./log.js";
 import { model, PAUSE_MS, pause, persist } from "./model.js";
 import { count, digits, shortName } from "./text.js";
 
@@ -41,7 +42,8 @@ export function scopeBar({ scope, targets: { groups, instances, changed, sizes, 
         options("With overrides", true), options("Without overrides", false),
         unlisted > 0 && h("option", { key: "more", disabled: true }, `Search for ${count(unlisted, "other worker")}`)),
       unlisted > 0 && workerSearch(service),
-    ]);
+    ],
+    historyLink(scope));
 }
 
 /** Render the search field and its matches. Enter selects the exact match, or else the first one. */

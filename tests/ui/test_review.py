@@ -1,0 +1,178 @@
+"""The review panel and the scope bar, in a browser."""
+
+
+import pytest
+from playwright.sync_api import Locator, Page, Route, expect
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+
+from tars_settings import Fleet
+from tars_settings.ui import create_app
+from tests.support.fleets import WorkerProcess
+from tests.support.waiting import wait_until
+from tests.support.web import serve_app
+from tests.ui.conftest import OpenPage, control, push, push_button
+
+IS_UNCOVERED = """element => {
+  const { x, y, width, height } = element.getBoundingClientRect();
+  return element.contains(document.elementFromPoint(x + width / 2, y + height / 2));
+}"""
+
+
+def diff(page: Page) -> Locator:
+    """The diff in the review panel, unless it is outdated."""
+    return page.get_by_role("form").locator(".diff").filter(visible=True)
+
+
+def test_the_panel_shows_the_diff_and_who_keeps_another_value(page: Page, ben: Fleet) -> None:
+    ben.push("stt-worker@kitchen", {"microphone.device": "<b>usb</b>"})
+    control(page, "language").select_option("de")
+    control(page, "microphone.device").fill("<img src=x>")
+    control(page, "silence").fill("90")
+    expect(diff(page).get_by_role("listitem")).to_have_text(
+        [
+            '+language "auto" (default) → "de"',
+            "+silence 2s (default) → 90s",
+            '+microphone.device "default" (default) → "<img src=x>"',
+        ]
+    )
+    impact = page.get_by_label("Affected workers")
+    expect(impact).to_contain_text("1 of 3 workers would get every change")
+    expect(impact).to_contain_text('kitchen: microphone.device (stays "<b>usb</b>") overridden by a worker override')
+    expect(impact).to_contain_text("studio: language overridden by the environment")
+    expect(page.get_by_role("form").locator("img, b")).to_have_count(0)
+    ben.push("stt-worker@kitchen", unset=["microphone.device"])
+    expect(impact).to_contain_text("2 of 3 workers would get every change")
+
+
+def test_the_review_the_result_and_the_rollback_show_the_same_diff(page: Page) -> None:
+    control(page, "silence").fill("90")
+    expect(diff(page)).to_have_text("+silence 2s (default) → 90s")
+    push(page)
+    result = page.get_by_label("Last push")
+    expect(result.locator(".diff")).to_have_text("+silence 2s (default) → 90s")
+    result.get_by_role("button", name="Roll back").click()
+    rollback = page.get_by_label("Rollback", exact=True)
+    expect(rollback.locator(".diff")).to_have_text("−silence 90s → 2s (default)")  # noqa: RUF001
+    rollback.get_by_role("button", name="Roll back").click()
+    expect(control(page, "silence")).to_have_value("2s")
+
+
+@pytest.mark.parametrize("width", [390, 1280])
+def test_the_target_stays_in_view(open_page: OpenPage, address: str, width: int) -> None:
+    page = open_page(address, viewport={"width": width, "height": 500})
+    menu = page.get_by_label("Workers to change")
+    for scope, name in [("", "3 workers"), ("@rev-b", "rev-b (1 worker)"), ("@kitchen", "kitchen")]:
+        page.evaluate(f"location.hash = 'stt-worker{scope}/microphone.gain'")
+        expect(menu).to_have_value(f"stt-worker{scope}")
+        control(page, "microphone.gain").fill("2")
+        expect(push_button(page)).to_have_text(f"Push to {name}")
+        assert page.evaluate("scrollY") > 0
+        for element in (menu, page.get_by_role("heading", level=1), push_button(page)):
+            assert element.evaluate(IS_UNCOVERED)
+
+
+def test_an_outdated_preview_is_never_shown(page: Page, ben: Fleet) -> None:
+    held: list[Route] = []
+
+    def wait_for_requests(number: int) -> None:
+        wait_until(lambda: page.evaluate("true") and len(held) >= number)  # Playwright handles routes during calls.
+
+    control(page, "vad_threshold").fill("0.6")
+    expect(diff(page)).to_contain_text("→ 0.6")
+    page.get_by_text("CLI command").click()
+    page.route("**/api/preview", lambda route: held.append(route))
+    for number, text in enumerate(["0.7", "0.8"], 1):
+        control(page, "vad_threshold").fill(text)
+        assert diff(page).count() == page.get_by_role("form").locator("code").count() == 0
+        wait_for_requests(number)
+    held[1].continue_()
+    expect(diff(page)).to_contain_text("→ 0.8")
+    with page.expect_response("**/api/preview") as late:
+        held[0].continue_()
+    late.value.finished()
+    expect(page.get_by_role("form").locator("code")).to_contain_text("vad_threshold=0.8")
+    ben.push("stt-worker@hallway", {"vad_threshold": 0.1})
+    expect(diff(page)).to_have_count(0)
+    page.unroute("**/api/preview")
+    expect(page.get_by_label("Affected workers")).to_contain_text("hallway: vad_threshold (stays 0.1)")
+    ben.push("stt-worker@hallway", unset=["vad_threshold"])
+
+
+def test_lost_requests_are_repeated(page: Page) -> None:
+    for path in ("check", "preview"):
+        page.route(f"**/api/{path}", lambda route: route.abort(), times=1)
+    control(page, "vad_threshold").fill("7")
+    expect(diff(page)).to_contain_text("→ 7")
+    expect(page.get_by_role("form")).to_contain_text("must be at most 1")
+
+
+def test_a_draft_for_a_vanished_setting_can_be_discarded(page: Page, ben: Fleet) -> None:
+    ben.push("stt-worker", {"legacy": 1}, force=True)
+    control(page, "legacy").fill("2")
+    control(page, "microphone.gain").fill("2")
+    ben.push("stt-worker", unset=["legacy"])
+    orphans = page.get_by_label("Changes to removed settings")
+    expect(orphans).to_contain_text("legacy")
+    expect(diff(page).get_by_role("listitem")).to_have_count(1)
+    orphans.get_by_role("button", name="Discard").click()
+    expect(orphans).to_have_count(0)
+    expect(control(page, "microphone.gain")).to_have_value("2")
+
+
+def test_a_read_only_user_is_told_and_sends_nothing(open_page: OpenPage, ben: Fleet, tab: Page) -> None:
+    def get_user(request: Request) -> str:
+        if request.method == "POST":
+            raise HTTPException(403, "eva may only read")
+        return "eva"
+
+    with serve_app(create_app(ben, get_user)) as address:
+        page, methods = open_page(address, tab), set[str]()
+        page.on("request", lambda request: methods.add(request.method))
+        control(page, "vad_threshold").fill("0.6")
+        expect(page.get_by_role("form")).to_contain_text("You have read-only access")
+        expect(push_button(page)).to_be_disabled()
+        ben.push("stt-worker", {"model": "tiny"})
+        expect(control(page, "model")).to_have_value("tiny")
+        assert "POST" not in methods
+        page.get_by_role("link", name="tts-worker").click()
+
+
+def test_a_canary_rollout_starts_from_the_panel(page: Page, ben: Fleet, workers: dict[str, WorkerProcess]) -> None:
+    control(page, "vad_threshold").fill("0.65")
+    page.get_by_role("radio", name="Canary first").check()
+    page.get_by_role("button", name="Remove rev-b").click()
+    expect(page.get_by_role("button", name="Start rollout", exact=True)).to_be_disabled()
+    page.get_by_label("Add a group").select_option("stt-worker@rev-b")
+    page.get_by_label("Bake time").select_option("Bake each group for 30 minutes")
+    command = "tars-settings push stt-worker vad_threshold=0.65 --canary rev-b --bake 30m"
+    expect(page.get_by_role("form").locator("code")).to_have_text(command)
+    start = page.get_by_role("button", name="Start rollout on rev-b")
+    page.route("**/api/rollout", lambda route: (route.fetch(), route.abort()), times=1)
+    start.click()
+    expect(page.get_by_role("status")).to_have_text("No response")
+    start.click()
+    expect(page.get_by_role("status")).to_have_text("Rollout started on rev-b")
+    expect(page.get_by_role("form")).to_have_count(0)
+    wait_until(lambda: workers["studio"].state.settings["vad_threshold"] == 0.65)
+    assert workers["kitchen"].state.settings["vad_threshold"] == 0.5
+    assert len(ben.snapshot("stt-worker").rollouts("stt-worker")) == 1
+    ben.abort_rollout("stt-worker")
+
+
+@pytest.mark.parametrize(("width", "scheme"), [(390, "light"), (390, "dark"), (1280, "light"), (1280, "dark")])
+def test_the_panel_is_accessible(open_page: OpenPage, address: str, ben: Fleet, width: int, scheme: str) -> None:
+    axe = pytest.importorskip("axe_playwright_python.sync_playwright").Axe()
+    text = "the microphone on the {} shelf, next to the radio in the kitchen"
+    ben.push("stt-worker", {"microphone.device": text.format("upper"), "microphone.gain": 3})
+    page = open_page(address, viewport={"width": width, "height": 800}, color_scheme=scheme)
+    control(page, "language").select_option("de")
+    control(page, "microphone.gain").fill("2")
+    control(page, "microphone.device").fill(text.format("lower"))
+    page.get_by_role("radio", name="Canary first").check()
+    if width == 390:
+        page.get_by_role("heading", name="3 changes to stt-worker").click()
+    expect(diff(page).locator(".diff-passage ins")).to_have_text("lower")
+    assert axe.run(page).response["violations"] == []
+    assert page.evaluate("document.scrollingElement.scrollWidth") == width
+    page.screenshot(path=f"/tmp/review_{width}_{scheme}.png")
