@@ -1,5 +1,6 @@
 """The state that the web UI renders for one scope. Long lists of workers are truncated and counted."""
 
+from collections import Counter
 from collections.abc import Iterable
 
 from msgspec import Struct
@@ -34,6 +35,7 @@ from tars_settings.ui.history import HistoryEntry, list_history, list_rollouts
 from tars_settings.ui.overview.cohorts import by_service, count_by_service, find_cohorts, select
 from tars_settings.ui.overview.problems import Problems, list_problems
 from tars_settings.ui.overview.state import MAX_RECENT_CHANGES, OVERVIEW, Overview, describe_overview
+from tars_settings.ui.review import fingerprint
 
 MAX_WORKERS = 100
 """The maximum number of workers listed. The rest can be found by searching."""
@@ -63,6 +65,10 @@ class Targets(Struct, frozen=True):
     """The first few workers, those with values of their own, and the selected one."""
     changed: list[str]
     """The groups and workers that have values of their own."""
+    sizes: dict[str, int]
+    """The number of known workers in the service and in each of its groups."""
+    unlisted: int
+    """The number of workers that are missing from `instances`."""
 
 
 class PageState(Struct, frozen=True):
@@ -73,8 +79,11 @@ class PageState(Struct, frozen=True):
     by: str
     """The logged-in user."""
     can_reveal: bool
+    can_write: bool
     scope: str
     epoch: int
+    fingerprint: str
+    """Changes whenever the preview of a push to this scope could change."""
     services: list[ServiceAnswer]
     targets: Targets
     workers: WorkersAnswer
@@ -106,6 +115,7 @@ def describe_page(
     *,
     by: str = "",
     can_reveal: bool = False,
+    can_write: bool = True,
 ) -> PageState:
     """Return the web UI's state for a scope, by default the first service.
 
@@ -131,10 +141,12 @@ def describe_page(
     return PageState(
         by=by,
         can_reveal=can_reveal,
+        can_write=can_write,
         fleet=fleet.config.fleet_key.fleet_id if fleet.config.fleet_key else "",
         broker=without_credentials(fleet.config.broker or ""),
         scope=scope,
         epoch=snapshot.last_epoch(scope),
+        fingerprint=fingerprint(snapshot, scope),
         services=count_by_service(by_service(snapshot, cohorts)),
         targets=_list_targets(snapshot, scope),
         workers=search_workers(workers, search, MAX_NAMES),
@@ -166,8 +178,9 @@ def _describe_home(fleet: Fleet, search: str, by: str, can_reveal: bool) -> Page
         broker=without_credentials(fleet.config.broker or ""),
         scope=OVERVIEW,
         epoch=0,
+        fingerprint="",
         services=count_by_service(services),
-        targets=Targets([], [], []),
+        targets=Targets([], [], [], {}, 0),
         workers=WorkersAnswer(len(snapshot.workers()), []),
         worker_problems=list_problems(snapshot, cohorts, cohorts),
         setting_notes=[],
@@ -221,11 +234,14 @@ def _query_kept_values(fleet: Fleet, notes: Iterable[Note]) -> list[Note]:
 def _list_targets(snapshot: FleetSnapshot, scope: str) -> Targets:
     service = service_of(scope)
     workers = snapshot.workers(service)
-    groups = {group for worker in workers for group in worker.group_scopes}
+    sizes = Counter(group for worker in workers for group in worker.group_scopes)
+    groups = set(sizes)
     with_values = {other for other in snapshot.scopes(service) if "@" in other}
     instances = {scope, *with_values, *(worker.scopes[-1] for worker in workers[:MAX_WORKERS])}
     return Targets(
         groups=sorted(groups),
         instances=sorted(instances - groups - {service}),
         changed=sorted(filter(snapshot.has_values, with_values)),
+        sizes={service: len(workers), **sizes},
+        unlisted=len({worker.scopes[-1] for worker in workers} - instances),
     )

@@ -230,8 +230,9 @@ def test_a_frozen_worker_is_not_listed_as_a_lost_connection(tars_fleet: InMemory
     with patch.dict(os.environ, tars_fleet.environment("attic") | {"TARS_SETTINGS_FOLLOW": "no"}), join(LampSettings):
         wait_until(tars_fleet.workers)
     state = page_state.describe_page(tars_fleet, "lamp")
-    assert state.lost_workers == []
-    assert [list(note.workers) for note in state.worker_problems] == [["lamp@attic"]]
+    (problem,) = state.worker_problems.listed
+    assert problem.workers == ["lamp@attic"]
+    assert problem.text.startswith("is frozen")
 
 
 def test_a_reset_leads_to_the_value_for_all_services_also_if_that_is_off(tars_fleet: InMemoryFleet) -> None:

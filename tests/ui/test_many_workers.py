@@ -19,7 +19,7 @@ from tars_settings.ui.page_state import describe_page
 from tests.support.runtimes import change_runtime
 from tests.support.waiting import wait_until
 from tests.support.web import serve_app
-from tests.ui.conftest import control, push
+from tests.ui.conftest import control, push, push_button
 from tests.ui.robot import SttSettings, TtsSettings
 
 NUMBER = 3000
@@ -98,6 +98,20 @@ def test_workers_have_some_seconds_to_receive_a_push(
     expect(health).to_contain_text("3,000 workers (pi-0, pi-1, pi-10, and 2,997 more): has not received the latest")
     report()
     expect(page.get_by_role("status")).to_have_text("3,001 of 3,001 workers applied it")
+
+
+def test_the_scope_bar_reaches_a_worker_that_its_menu_omits(page: Page) -> None:
+    menu = page.get_by_label("Workers to change")
+    expect(menu.locator("option[value='stt-worker@pi-299']")).to_have_count(0)
+    control(page, "silence").fill("3")
+    expect(push_button(page)).to_have_text("Push to 3,001 workers")
+    page.get_by_label("Find a worker").fill("pi-299")
+    expect(page.get_by_label("Matching workers")).to_contain_text("pi-2990")
+    page.keyboard.press("Enter")
+    expect(menu).to_have_value("stt-worker@pi-299")
+    page.get_by_label("Find a worker").fill("2998")
+    page.get_by_label("Matching workers").get_by_role("link").click()
+    expect(menu).to_have_value("stt-worker@pi-2998")
 
 
 def test_a_search_finds_one_of_many_workers(page: Page) -> None:

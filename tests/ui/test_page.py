@@ -21,7 +21,7 @@ from tars_settings.fleet.rollout.plan import Plan
 from tars_settings.ui.answers import describe_result
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.waiting import wait_until
-from tests.ui.conftest import Command, OpenPage, control, open_history, push, row, undo
+from tests.ui.conftest import Command, OpenPage, control, expire_in, open_history, push, push_button, row, undo
 
 HALLWAY = WorkerKey("stt-worker@hallway", "silence")
 STUDIO = WorkerKey("stt-worker@studio", "silence")
@@ -30,7 +30,9 @@ STUDIO = WorkerKey("stt-worker@studio", "silence")
 def test_a_change_reaches_all_workers(page: Page, workers: dict[str, WorkerProcess]) -> None:
     control(page, "vad_threshold").fill("0.7")
     control(page, "keep_recordings").check()
-    expect(page.get_by_role("form")).to_contain_text("vad_threshold0.5 → 0.7keep_recordingsoff → on")
+    expect(page.get_by_role("form")).to_contain_text(
+        "vad_threshold 0.5 (default) → 0.7+keep_recordings false (default) → true"
+    )
     page.keyboard.press("Control+s")
     page.keyboard.type("noisy kitchen\n")
     expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
@@ -53,7 +55,7 @@ def test_a_value_that_workers_would_refuse_is_pushed_only_on_purpose(page: Page,
     undo(page, "Roll back")
     control(page, "vad_threshold").fill("7")
     expect(row(page, "vad_threshold")).to_contain_text("must be at most 1")
-    expect(page.get_by_role("button", name="Push", exact=True)).to_be_disabled()
+    expect(push_button(page)).to_be_disabled()
     anyway.click()
     expect(row(page, "vad_threshold")).to_contain_text("hallway, kitchen, studio: rejects vad_threshold")
     undo(page, "Roll back")
@@ -158,7 +160,7 @@ def test_what_was_typed_is_there_again_when_the_tab_comes_back(page: Page, ben: 
     page.get_by_label("Advanced").check()
     control(page, "cloud.key").fill("open-sesame")
     control(page, "cloud.proxy").fill("http://ann:open-sesame@proxy")
-    page.get_by_label("Expiry").select_option("Expires in 1 hour")
+    expire_in(page, "1 hour")
     assert "open-sesame" not in page.evaluate("JSON.stringify({ ...sessionStorage, ...localStorage })")
     page.reload()
     expect(control(page, "silence")).to_have_value("9")
@@ -174,12 +176,12 @@ def test_what_was_typed_is_there_again_when_the_tab_comes_back(page: Page, ben: 
 def test_a_value_outside_of_the_limits_cannot_be_pushed(page: Page) -> None:
     control(page, "microphone.gain").fill("5")
     expect(row(page, "microphone.gain")).to_contain_text("must be at most 4")
-    expect(page.get_by_role("button", name="Push", exact=True)).to_be_disabled()
+    expect(push_button(page)).to_be_disabled()
 
 
 def test_a_temporary_value_is_pushed_with_its_duration(page: Page, ben: Fleet) -> None:
     control(page, "silence").fill("5")
-    page.get_by_label("Expiry").select_option("Expires in 10 minutes")
+    expire_in(page, "10 minutes")
     push(page)
     expect(row(page, "silence")).to_contain_text("Expires in 10 minutes")
     wait_until(lambda: ben.history("stt-worker")[0].for_s == 600)
@@ -188,7 +190,7 @@ def test_a_temporary_value_is_pushed_with_its_duration(page: Page, ben: Fleet) -
 def test_a_failed_push_keeps_its_reason_and_duration(page: Page, ben: Fleet) -> None:
     control(page, "silence").fill("6")
     page.get_by_label("Reason").fill("party")
-    page.get_by_label("Expiry").select_option("Expires in 1 hour")
+    expire_in(page, "1 hour")
     page.route("**/api/push", lambda route: route.abort(), times=1)
     push(page)
     expect(page.get_by_role("heading", name="No response")).to_be_visible()
@@ -308,10 +310,10 @@ def test_a_reset_for_a_time_says_when_the_value_returns(page: Page, ben: Fleet) 
     ben.push("stt-worker", {"microphone.gain": 3})
     expect(control(page, "microphone.gain")).to_have_value("3")
     row(page, "microphone.gain").get_by_role("button", name="Reset").click()
-    page.get_by_label("Expiry").select_option("Expires in 10 minutes")
+    expire_in(page, "10 minutes")
     page.get_by_text("CLI command").click()
     command = page.get_by_role("form").locator("code")
-    expect(command).to_have_text("tars-settings unset stt-worker microphone.gain --for 600s")
+    expect(command).to_have_text("tars-settings unset stt-worker microphone.gain --for 10m")
     push(page)
     reset = "temporarily reset microphone.gain. The previous value is restored in 10 minutes."
     expect(page.locator(".trials")).to_contain_text(reset)
@@ -430,8 +432,9 @@ def test_of_a_long_text_only_the_changed_words_are_shown(page: Page) -> None:
     expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
     words[4] = "television"
     control(page, "microphone.device").fill(" ".join(words))
-    expect(page.get_by_role("form")).to_contain_text("… the radio are …")
-    expect(page.get_by_role("form")).to_contain_text("… the television are …")
+    passage = page.get_by_role("form").locator(".diff-passage")
+    expect(passage.locator("del, ins")).to_have_text(["radio", "television"])
+    expect(passage).not_to_contain_text("cat")
     page.get_by_role("button", name="Discard", exact=True).click()
     undo(page, "Roll back")
     expect(control(page, "microphone.device")).to_have_value("default")
@@ -493,9 +496,9 @@ def test_edits_are_shown_as_a_command(page: Page) -> None:
     control(page, "cloud.key").fill("open-sesame")
     page.get_by_label("Reason").fill("party")
     page.get_by_text("CLI command").click()
-    command = "tars-settings push stt-worker 'wake_words=hey tars\nit'\\''s me' cloud.key --reason party"
-    assert page.get_by_role("form").locator("code").text_content() == command
-    expect(page.get_by_role("form")).to_contain_text("wake_words+ it's me")
+    command = """tars-settings push stt-worker 'wake_words=["hey tars", "it'"'"'s me"]' cloud.key --reason party"""
+    expect(page.get_by_role("form").locator("code")).to_have_text(command)
+    expect(page.get_by_role("form")).to_contain_text('+wake_words[1] "it\'s me"')
 
 
 def test_a_long_history_opens_without_losing_the_focus(page: Page, ben: Fleet) -> None:
@@ -516,7 +519,7 @@ def test_a_change_by_somebody_else_is_not_overwritten_unseen(page: Page, ben: Fl
     control(page, "vad_threshold").fill("0.9")
     ben.push("stt-worker", {"vad_threshold": 0.3})
     expect(row(page, "vad_threshold")).to_contain_text("ben (ops-1) changed this to 0.3 while you were editing")
-    expect(page.get_by_role("button", name="Push", exact=True)).to_be_disabled()
+    expect(push_button(page)).to_be_disabled()
     page.get_by_role("button", name="Keep mine").click()
     expect(control(page, "vad_threshold")).to_be_focused()
     push(page)
@@ -604,7 +607,7 @@ def test_a_push_to_a_group_changes_its_workers(page: Page, workers: dict[str, Wo
         "default",
         "usb",
     ]
-    page.get_by_label("Workers to change").select_option("All workers")
+    page.get_by_label("Workers to change").select_option("stt-worker")
     expect(row(page, "microphone.device")).to_contain_text("rev-b: overridden")
     expect(page.locator("optgroup[label='With overrides']")).to_contain_text("Group rev-b")
 

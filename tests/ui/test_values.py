@@ -11,7 +11,7 @@ from pydantic import Field, SecretStr
 from tars_settings import Fleet, Settings
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.test_mask import PASSWORDS
-from tests.ui.conftest import control, push, row
+from tests.ui.conftest import control, push, push_button, row
 
 
 class SttSettings(Settings, service="stt-worker"):
@@ -93,7 +93,7 @@ def test_a_refusal_shows_an_accepted_spelling_before_anything_is_pushed(page: Pa
         type_(page, key, text)
         expect(row(page, key)).to_contain_text(error)
         expect(page.get_by_role("form")).to_contain_text(f"{key}: {error}")
-        expect(page.get_by_role("button", name="Push", exact=True)).to_be_disabled()
+        expect(push_button(page)).to_be_disabled()
         page.get_by_role("button", name=f"Discard the change to {key}").click()
 
 

@@ -1,11 +1,11 @@
 /** The History page: changes grouped by day. Its filters are in the URL, `#_changes/words/date/scope`, for sharing. */
 
-import { pushResult, undoForm } from "./activity.js";
 import { button, h } from "./dom.js";
 import { historyEntry } from "./entry.js";
 import { LOG, place } from "./links.js";
 import { here, search } from "./model.js";
 import { at } from "./places.js";
+import { pushResult, undoForm } from "./result.js";
 import { count, shortName } from "./text.js";
 
 const PAGE_SIZE = 50;

@@ -1,18 +1,19 @@
 /** The entry point: renders the page from the model and installs the global event handlers. */
 
-import { closePanels, discardedEdits, otherEdits, pushForm, pushResult, resultTitle, undoForm } from "./activity.js";
 import { h, paragraphs, render } from "./dom.js";
 import { saveDrafts } from "./drafts.js";
 import { showSetting } from "./filters.js";
 import { focusNamedSetting, LOG, OVERVIEW, place, scopeOfPlace } from "./links.js";
-import { changeLog, followLog, historyLink, rollbackDock } from "./log.js";
+import { changeLog, followLog, rollbackDock } from "./log.js";
 import { follow, here, model } from "./model.js";
 import { hostOf, navigation } from "./navigation.js";
 import { overview } from "./overview.js";
 import { editedPlaces } from "./places.js";
+import { closePanels, pushResult, resultTitle, undoForm } from "./result.js";
+import { discardedEdits, orphanedEdits, otherEdits, pushForm } from "./review.js";
+import { scopeBar } from "./scope.js";
 import { rolloutCards, temporaryOverrides } from "./rollouts.js";
 import { settingList } from "./settings.js";
-import { shortName } from "./text.js";
 import { fleetProblems, workerSummary } from "./workers.js";
 
 /** @param {typeof model} model */
@@ -37,33 +38,16 @@ function page({ state, problem, isLoggedOut }) {
         rollbackDock(),
       ],
       state && shown !== LOG && shown !== OVERVIEW && state.services.length > 0 && [
-        title(state),
+        scopeBar(state),
         workerSummary(state),
         h("div", { key: "trials", class: "trials" }, rolloutCards(state), temporaryOverrides(state)),
         h("div", { key: "settings", class: "settings" }, settingList(state)),
         h("div", { key: "side", class: "side" },
           h("div", { class: "dock" }, plan && undoForm(plan), push && pushResult(push), pushForm(state),
-            discarded && discardedEdits(discarded), otherEdits(state.scope))),
+            discarded && discardedEdits(discarded), orphanedEdits(state), otherEdits(state.scope))),
       ],
       state && shown !== LOG && state.services.length === 0 && h("p", { key: "empty", class: "empty" }, "No worker has joined this fleet yet.")),
   ];
-}
-
-/** @param {PageState} state */
-function title({ scope, targets: { groups, instances, changed } }) {
-  const [service] = scope.split("@");
-  const choose = ({ target }) => (location.hash = target.value);
-  const option = (other) => h("option", { key: other, value: other },
-    `${groups.includes(other) ? "Group" : "Only"} ${shortName(other, scope)}`);
-  const options = (label, isWanted) => {
-    const others = [...groups, ...instances].filter((other) => changed.includes(other) === isWanted);
-    return others.length > 0 && h("optgroup", { key: label, label }, others.map(option));
-  };
-  return h("div", { key: "title", class: "title" },
-    h("h1", {}, scope === "_all" ? "All services" : service),
-    historyLink(scope),
-    scope !== "_all" && h("select", { "aria-label": "Workers to change", oninput: choose, value: scope },
-      h("option", { value: service }, "All workers"), options("With overrides", true), options("Without overrides", false)));
 }
 
 model.update = () => {

@@ -97,8 +97,8 @@ def count_problems(scene: Scene) -> tuple[int, int]:
     counts = re.findall(r"^tars_settings_\w+_problems\{.*\} (\d+)$", metrics, re.M)
     if counts:  # On a busy machine, a read with `SHORT_CATCH_UP` can fail.
         with suppress(BrokerError), scene.fleet() as fleet:
-            page = describe_page(fleet, "")
-            return sum(map(int, counts)), sum(map(len, (page.problems, page.worker_problems, page.lost_workers)))
+            page = describe_page(fleet, "_overview")
+            return sum(map(int, counts)), len(page.problems) + len(page.worker_problems.listed)
     return -1, -1
 
 
