@@ -117,13 +117,13 @@ def describe_page(
     can_reveal: bool = False,
     can_write: bool = True,
 ) -> PageState:
-    """Return the web UI's state for a scope, by default the first service.
+    """Return the web UI's state for a scope, by default the first service, or for `OVERVIEW`.
 
-    *search* filters the workers and *words* the history, which lists up to *pushes* entries older than the Unix time
+    *search* searches the fleet and *words* the history, which lists up to *pushes* entries older than the Unix time
     *before*. *push* is the revision whose acknowledgements are shown, and *other* is a scope to compare with.
     """
     if scope == OVERVIEW:
-        return _describe_home(fleet, search, by, can_reveal)
+        return _describe_home(fleet, search, by, can_reveal, can_write)
     scope = scope or next(iter(fleet.services()), ALL)
     # Taken first, so that an edit based on this state conflicts with any newer push.
     snapshot = fleet.snapshot(*filter(None, (scope, other)))
@@ -164,7 +164,7 @@ def describe_page(
     )
 
 
-def _describe_home(fleet: Fleet, search: str, by: str, can_reveal: bool) -> PageState:
+def _describe_home(fleet: Fleet, search: str, by: str, can_reveal: bool, can_write: bool) -> PageState:
     """Return the state of the overview, which has no settings form and queries no workers."""
     snapshot = fleet.snapshot(ALL)
     cohorts = find_cohorts(snapshot)
@@ -174,6 +174,7 @@ def _describe_home(fleet: Fleet, search: str, by: str, can_reveal: bool) -> Page
     return PageState(
         by=by,
         can_reveal=can_reveal,
+        can_write=can_write,
         fleet=fleet.config.fleet_key.fleet_id if fleet.config.fleet_key else "",
         broker=without_credentials(fleet.config.broker or ""),
         scope=OVERVIEW,

@@ -238,7 +238,7 @@ def test_other_websites_show_the_page_in_a_frame_only_if_the_application_allows_
             with tab.expect_event("framenavigated", lambda frame: frame.parent_frame):
                 tab.goto(other_address)
             frame = tab.frame_locator("iframe")
-            expect(frame.get_by_role("heading", name="tts-worker")).to_have_count(int(is_shown))
+            expect(frame.get_by_role("heading", name="Overview")).to_have_count(int(is_shown))
 
 
 def test_the_page_works_if_the_browser_stores_nothing(new_page: Callable[..., Page], workers: InMemoryFleet) -> None:

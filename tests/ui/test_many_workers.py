@@ -79,8 +79,11 @@ def test_a_push_is_followed_and_equal_problems_are_one_line(page: Page, report: 
     expect(page.get_by_role("status")).to_have_text("0 of 3,001 workers applied it")
     health = page.get_by_label("Health")
     expect(health.get_by_role("listitem")).to_have_count(1)
-    expect(health).to_contain_text("stt-worker, 3,001 workers (pi-0, pi-1, pi-10, and 2,998 more): rejects wake_words")
+    expect(health).to_contain_text("3,001 workers (pi-0, pi-1, pi-10, and 2,998 more)")
     page.get_by_role("link", name="tts-worker").click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("tts-worker")
+    expect(health.get_by_role("listitem")).to_have_count(0)
+    page.get_by_role("link", name="Overview").click()
     health.get_by_role("link", name="wake_words").click()
     expect(control(page, "wake_words")).to_be_focused()
 
@@ -95,7 +98,7 @@ def test_workers_have_some_seconds_to_receive_a_push(
     expect(health).not_to_contain_text("has not received")
     monkeypatch.setattr("tars_settings.fleet.snapshot.notes.GRACE_PERIOD_S", 0)
     monkeypatch.setattr(streams, "MAX_AGE_S", 0)
-    expect(health).to_contain_text("3,000 workers (pi-0, pi-1, pi-10, and 2,997 more): has not received the latest")
+    expect(health).to_contain_text("has not received the latest revision yet — 3,000 workers (pi-0, pi-1, pi-10, and")
     report()
     expect(page.get_by_role("status")).to_have_text("3,001 of 3,001 workers applied it")
 
@@ -115,11 +118,11 @@ def test_the_scope_bar_reaches_a_worker_that_its_menu_omits(page: Page) -> None:
 
 
 def test_a_search_finds_one_of_many_workers(page: Page) -> None:
-    rows = page.locator(".workers").get_by_role("listitem")
-    expect(rows.first).to_contain_text("more")  # Workers with the same state share a row.
-    page.get_by_role("button", name="Show all 100 workers").click()
-    expect(rows).to_have_count(100)
-    page.get_by_label("Search workers").fill("pi-2999 ready")
+    page.get_by_role("link", name="Overview").click()
+    rows = page.get_by_label("Workers", exact=True).get_by_role("listitem")
+    page.get_by_label("Search the fleet").fill("pi-")
+    expect(page.get_by_label("Workers", exact=True)).to_contain_text("30 of 3,000")
+    page.get_by_label("Search the fleet").fill("pi-2999 ready")
     expect(rows).to_have_count(1)
     rows.get_by_role("link", name="pi-2999").click()
     expect(page.get_by_label("Workers to change")).to_have_value("stt-worker@pi-2999")

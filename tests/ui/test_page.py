@@ -589,7 +589,7 @@ def test_a_setting_is_reset_to_the_value_for_all_services(page: Page, ben: Fleet
 
 def test_a_push_to_one_worker_leaves_the_others_alone(page: Page, workers: dict[str, WorkerProcess]) -> None:
     page.get_by_label("Workers to change").select_option("stt-worker@kitchen")
-    expect(page.locator(".workers").get_by_role("listitem")).to_have_text([re.compile("^kitchen")])
+    expect(page.get_by_label("Health")).to_contain_text(re.compile(r"^1 healthy\s*kitchen"))
     page.get_by_label("Advanced").check()
     control(page, "beam_size").fill("8")
     push(page)
@@ -599,7 +599,7 @@ def test_a_push_to_one_worker_leaves_the_others_alone(page: Page, workers: dict[
 
 def test_a_push_to_a_group_changes_its_workers(page: Page, workers: dict[str, WorkerProcess]) -> None:
     page.get_by_label("Workers to change").select_option("stt-worker@rev-b")
-    expect(page.locator(".workers").get_by_role("listitem")).to_have_text([re.compile("studio.*rev-b")])
+    expect(page.get_by_label("Health")).to_contain_text(re.compile(r"^1 healthy\s*studio.*rev-b"))
     control(page, "microphone.device").fill("usb")
     push(page)
     expect(page.get_by_role("status")).to_contain_text("1 of 1 worker applied it")
@@ -666,7 +666,8 @@ def test_on_a_phone_a_link_leads_from_another_view_to_its_setting(
 ) -> None:
     page = open_page(address, viewport={"width": 390, "height": 700})
     epoch = ben.push("stt-worker", {"microphone.gain": 5}, force=True).epoch
-    page.get_by_role("button", name="history").click()
+    page.get_by_role("link", name="Overview").click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("Overview")
     page.get_by_label("Health").get_by_role("link", name="microphone.gain").first.click()
     expect(control(page, "microphone.gain")).to_be_focused()
     ben.roll_back("stt-worker", epoch)

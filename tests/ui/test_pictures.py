@@ -35,15 +35,21 @@ def address(tmp_path: Path) -> Iterator[str]:
 
 def test_the_pictures_fit_into_the_documentation(address: str, open_page: OpenPage, tmp_path: Path) -> None:
     page = open_page(address, viewport={"width": 1280, "height": 800})
-    expect(page.get_by_text("Quiet speakers were cut off").first).to_be_visible()
     page.get_by_label("vad_threshold", exact=True).fill("0.65")
     page.get_by_label("Reason").fill("The dishwasher is running")
     expire_in(page, "1 hour")
     pictures = Path(os.environ.get("PICTURES", tmp_path))
     page.screenshot(path=pictures / "page.png")
 
+    home = open_page(address, viewport={"width": 1280, "height": 720})
+    home.get_by_role("link", name="Overview").click()
+    expect(home.get_by_label("Recent changes")).to_contain_text("Quiet speakers were cut off")
+    expect(home.locator(".columns")).to_be_in_viewport(ratio=1)
+    home.mouse.move(0, 0)
+    home.screenshot(path=pictures / "overview.png")
+
     phone = open_page(address, viewport={"width": 390, "height": 844}, color_scheme="dark", device_scale_factor=2)
     phone.get_by_label("vad_threshold", exact=True).fill("0.65")
     phone.evaluate("scrollTo(0, 0)")
     phone.screenshot(path=pictures / "page-dark.png")
-    assert all((pictures / name).stat().st_size < 200_000 for name in ("page.png", "page-dark.png"))
+    assert all((pictures / name).stat().st_size < 200_000 for name in ("overview.png", "page.png", "page-dark.png"))

@@ -1,6 +1,5 @@
 """The review panel and the scope bar, in a browser."""
 
-
 import pytest
 from playwright.sync_api import Locator, Page, Route, expect
 from starlette.exceptions import HTTPException

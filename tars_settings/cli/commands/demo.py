@@ -74,8 +74,8 @@ def push_sample_changes(fleet: InMemoryFleet) -> None:
     fleet.push("wake-word", {"phrases": ["hey tars", "computer"]}, reason="Guests forget the first phrase")
     fleet.push("llm-worker", {"api_key": "not-a-real-key"}, reason="The endpoint now requires authentication")
     fleet.push(SERVICE, {"silence": "PT2S", "microphone.gain": 1.4}, reason="Quiet speakers were cut off")
-    fleet.push(f"{SERVICE}@garage", {"microphone.gain": 2.5}, reason="The microphone is far from the workbench")
-    fleet.push(f"{SERVICE}@kitchen", {"vad_threshold": 0.7}, reason="The dishwasher is loud")
+    fleet.push(f"{SERVICE}@garage", {"microphone.gain": 2.5}, reason="Distant microphone")
+    fleet.push(f"{SERVICE}@kitchen", {"vad_threshold": 0.7}, reason="Loud dishwasher")
 
 
 def play() -> Iterator[Result]:

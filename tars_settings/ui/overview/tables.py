@@ -49,7 +49,7 @@ class Marks(Struct, frozen=True):
     """The worker that each mark stands for. The names are empty if the table is condensed."""
 
 
-class Row(Struct, frozen=True):
+class TableRow(Struct, frozen=True):
     """A worker, a group, or the workers that are in no group."""
 
     kind: Literal["worker", "group", "ungrouped"]
@@ -76,7 +76,7 @@ class Table(Struct, frozen=True):
     """The settings that have a column."""
     other_keys: list[str]
     """Further settings that differ."""
-    rows: list[Row]
+    rows: list[TableRow]
     other_rows: int
 
 
@@ -105,11 +105,11 @@ def _weigh(item: tuple[Cohort, Held]) -> int:
     return len(cohort.workers) if cohort.problems and held.kind != "shared" else 0
 
 
-def _count_unhealthy(row: Row) -> int:
+def _count_unhealthy(row: TableRow) -> int:
     return sum(marks.workers for marks in row.marks if marks.health in ("problem", "lost"))
 
 
-def _is_special(row: Row) -> bool:
+def _is_special(row: TableRow) -> bool:
     return any(share.kind not in ("shared", "offline", "pending") for cell in row.cells for share in cell.shares)
 
 
@@ -127,7 +127,7 @@ def _by_group(service: str, cohorts: Iterable[Cohort]) -> dict[_Label, _Members]
     return rows
 
 
-def _build_row(label: _Label, members: _Members, columns: Sequence[Mapping[Cohort, Held]], per_mark: int) -> Row:
+def _build_row(label: _Label, members: _Members, columns: Sequence[Mapping[Cohort, Held]], per_mark: int) -> TableRow:
     by_health, problems = defaultdict[Health, list[Worker]](list), Counter[str]()
     for cohort, workers in members:
         by_health[cohort.health] += workers
@@ -135,7 +135,7 @@ def _build_row(label: _Label, members: _Members, columns: Sequence[Mapping[Cohor
     marks = [_build_marks(health, by_health[health], per_mark) for health in HEALTH_ORDER if health in by_health]
     total, common = sum(it.workers for it in marks), problems.most_common(MAX_VARIANTS)
     cells = [_build_cell(members, column) for column in columns]
-    return Row(*label, total, marks, common, len(problems) - len(common), cells)
+    return TableRow(*label, total, marks, common, len(problems) - len(common), cells)
 
 
 def _build_marks(health: Health, workers: Sequence[Worker], per_mark: int) -> Marks:

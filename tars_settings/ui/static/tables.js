@@ -55,7 +55,7 @@ function serviceTable(table) {
 }
 
 /**
- * @param {Row} row
+ * @param {TableRow} row
  * @param {Table} table
  */
 function tableRow(row, { keys, rows }) {
@@ -77,7 +77,7 @@ function briefTable(tables, title) {
 
 /**
  * Render the marks of a row, and the same facts as text. Screen readers get only the text.
- * @param {Row} row
+ * @param {TableRow} row
  */
 function health({ kind, name, scope, marks, problems, other_problems: others }, suffix = null) {
   const isWorker = kind === "worker";
@@ -99,7 +99,7 @@ function health({ kind, name, scope, marks, problems, other_problems: others }, 
 
 /**
  * @param {Cell} cell
- * @param {Row} row
+ * @param {TableRow} row
  */
 function values({ shares, others }, { scope }, key) {
   return h("div", { class: "values" },

@@ -1,0 +1,123 @@
+"""The overview and the navigation in a browser."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Browser, Page, expect
+
+from tars_settings.ui import create_app
+from tests.support.brokers import Mosquitto
+from tests.support.fleets import BrokerFleet, WorkerProcess
+from tests.support.web import open_browser, serve_app
+from tests.ui.fleets import Crowd, incident
+from tests.ui.robot import TtsSettings
+
+MARKUP = "<img src=x id=injected>"
+
+
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    """A browser that does not depend on the broker and workers of the other UI tests."""
+    with open_browser() as browser:
+        yield browser
+
+
+@pytest.fixture
+def crowd() -> Iterator[Crowd]:
+    with incident() as crowd:
+        yield crowd
+
+
+@pytest.fixture
+def page(crowd: Crowd, browser: Browser) -> Iterator[Page]:
+    errors = []
+    with serve_app(create_app(crowd.fleet, lambda _: "ann")) as url, browser.new_page(base_url=url) as page:
+        page.on("pageerror", errors.append)
+        page.goto("/")
+        yield page
+    assert not errors
+
+
+def test_one_screen_names_the_site_and_the_change_and_rolls_it_back(page: Page, crowd: Crowd) -> None:
+    health = page.get_by_label("Health")
+    expect(health).to_contain_text("disk: almost full — gateway, all 25 workers in group porto")
+    expect(health).to_contain_text("Recent change: log_level = TRACE in gateway@porto")
+    porto = page.get_by_role("row").nth(1)
+    expect(porto.get_by_role("cell")).to_contain_text(["25 × disk: almost full", "TRACE", "30", "50"])  # noqa: RUF001
+    expect(page.locator("table .mark")).to_have_count(200)
+    marked = page.get_by_label("Recent changes").locator(".entry").filter(has_text="have a problem")
+    expect(marked).to_contain_text("gateway@porto")
+    expect(marked).to_be_in_viewport()
+    marked.get_by_role("button", name="Roll back").click()
+    page.get_by_label("Rollback", exact=True).get_by_role("button", name="Roll back").click()
+    expect(page.get_by_role("columnheader", name="log_level")).to_have_count(0)
+    crowd.fleet.settle()
+    assert crowd.leaders["porto"].current.log_level == "INFO"
+
+
+def test_counts_marks_and_search_results_lead_to_workers_and_settings(page: Page) -> None:
+    page.get_by_role("button", name="disk: almost full").click()
+    expect(page.get_by_label("Workers", exact=True).get_by_role("listitem")).to_have_count(25)
+    page.get_by_label("Search the fleet").fill("trace")
+    expect(page.get_by_label("Overrides")).to_contain_text("gateway@porto/log_level")
+    page.keyboard.press("Enter")
+    expect(page.get_by_label("log_level", exact=True)).to_be_focused()
+    page.get_by_role("link", name="Overview").click()
+    page.get_by_label("Search the fleet").fill("")
+    page.get_by_title("oslo-0: healthy").click()
+    expect(page.get_by_label("Workers to change")).to_have_value("gateway@oslo-0")
+    expect(page.get_by_label("Health")).not_to_contain_text("disk")
+
+
+def test_pushed_and_reported_text_stays_text(page: Page, crowd: Crowd) -> None:
+    crowd.push("gateway@oslo", {"upload_url": MARKUP}, reason=MARKUP)
+    crowd.leaders["oslo"].set_problem("disk", MARKUP)
+    crowd.report()
+    for part in page.get_by_label("Health"), page.get_by_role("table"), page.get_by_label("Recent changes"):
+        expect(part).to_contain_text(MARKUP)
+    expect(page.locator("#injected")).to_have_count(0)
+    page.get_by_label("Search the fleet").fill("injected")
+    expect(page.get_by_label("Overrides")).to_contain_text(MARKUP)
+    expect(page.locator("#injected")).to_have_count(0)
+    assert pytest.importorskip("axe_playwright_python.sync_playwright").Axe().run(page).response["violations"] == []
+
+
+def test_a_phone_reaches_every_service_and_the_history(page: Page, crowd: Crowd) -> None:
+    page.set_viewport_size({"width": 360, "height": 700})
+    for number in range(12):
+        crowd.push(f"service-{number}", {"volume": 1})
+    navigation, title = page.get_by_role("navigation"), page.get_by_role("heading", level=1)
+    navigation.get_by_role("button", name="Services").click()
+    navigation.get_by_role("link", name="service-9").click()
+    expect(title).to_have_text("service-9")
+    expect(navigation.get_by_role("link", name="service-9")).to_be_hidden()
+    for name in "History", "Overview":
+        expect(navigation.get_by_role("link", name=name)).to_be_in_viewport(ratio=1)
+        navigation.get_by_role("link", name=name).click()
+        expect(title).to_have_text(name)
+    assert page.evaluate("document.scrollingElement.scrollWidth") == 360
+
+
+def test_no_health_is_shown_while_the_server_is_unreachable(page: Page) -> None:
+    expect(page.get_by_text("175 healthy")).to_be_visible()
+    page.route("**/api/state*", lambda route: route.abort())
+    page.evaluate("dispatchEvent(new Event('refresh'))")
+    expect(page.get_by_text("The status of the workers is unknown.")).to_be_visible()
+    expect(page.get_by_text("healthy")).to_have_count(0)
+
+
+def test_no_health_is_shown_while_the_broker_is_unreachable(browser: Browser, tmp_path: Path) -> None:
+    with Mosquitto() as broker:
+        fleet = BrokerFleet(broker, tmp_path)
+        worker = WorkerProcess(fleet, TtsSettings, fleet.environment())
+        with fleet.operator() as ann, serve_app(create_app(ann, lambda _: "ann")) as url, browser.new_page() as page:
+            page.goto(url)
+            expect(page.get_by_text("1 healthy")).to_be_visible()
+            broker.stop()
+            expect(page.get_by_label("Fleet problems")).to_contain_text("Lost the connection to the broker")
+            expect(page.get_by_text("healthy")).to_have_count(0)
+            expect(page.locator(".mark")).to_have_count(0)
+            broker.start()
+            expect(page.get_by_text("1 healthy")).to_be_visible()
+        worker.kill()
