@@ -6,10 +6,9 @@ from operator import attrgetter
 from typing import Any
 
 from msgspec import UNSET, Struct
-from msgspec.structs import asdict, replace
+from msgspec.structs import replace
 
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.history.log import Changes, PastPush
 from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.notes import Note, describe_problems
@@ -197,14 +196,6 @@ def list_settings(snapshot: FleetSnapshot, scope: str, in_use: Mapping[str, InUs
     values = {s.info.key: value for s in settings if (value := look_up(parent_values, s.info.key)) is not UNSET}
     inherited = {s.info.key: s.info.default for s in settings} | snapshot.mask(scope, values)
     return [_describe_setting(setting, inherited[setting.info.key], schema) for setting in settings]
-
-
-def describe_push(snapshot: FleetSnapshot, scope: str, push: PastPush | Changes) -> dict[str, Any]:
-    """Return the fields of a push, with its values formatted as editable strings."""
-    schema, fields = snapshot.schema(service_of(scope)), asdict(push)
-    for name in {"values", "former"} & fields.keys():
-        fields[name] = {key: write_text(schema, key, value) for key, value in fields[name].items()}
-    return fields
 
 
 def describe_result(result: PushResult) -> PushAnswer:
