@@ -64,9 +64,12 @@ def test_the_page_shows_what_it_has_shown_before(page: Page) -> None:
 
     page.get_by_role("link", name="All services").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("All services")
-    page.get_by_label("Search all changes").fill("slow speakers")  # Pushes of the same second have no order.
-    expect(page.locator(".history ol > li")).to_have_count(1)
     answers.append(describe("All services.", everything))
+
+    page.get_by_role("link", name="History", exact=True).click()
+    page.get_by_label("Search changes").fill("slow speakers")  # Pushes of the same second have no order.
+    expect(page.locator(".log .entry")).to_have_count(1)
+    answers.append(describe("The history.", page.locator(".log .entry .diff"), page.locator(".entry-origin")))
 
     open_service(page)
     for words in ("speech gate", "speech language"):

@@ -175,3 +175,14 @@ def test_a_stalled_rollout_promises_no_promotion(
     assert [value.is_canary for value in describe_page(tars_fleet, "app").temporary] == [True]
     card.get_by_role("button", name="Stop and roll back").click()
     expect(card).to_contain_text("stopped by ann")
+
+
+def test_a_read_only_user_gets_no_buttons_that_push(browser: Browser, page: Page, tars_fleet: InMemoryFleet) -> None:
+    tars_fleet.push("app", {"log_level": "DEBUG"})
+    start_rollout(page)
+    app = create_app(tars_fleet, lambda request: "eva" if request.method == "GET" else "")
+    with serve_app(app) as address, browser.new_page(base_url=address) as guest:
+        for route, text in (("/#app", "stage 1 of 3"), ("/#_changes", "revision 1")):
+            guest.goto(route)
+            expect(guest.get_by_role("main")).to_contain_text(text)
+            expect(guest.get_by_role("button", name="roll back")).to_have_count(0)

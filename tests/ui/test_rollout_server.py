@@ -1,6 +1,9 @@
 """A rollout whose `tars-settings ui` process stops, with a real broker and worker processes."""
 
+import os
 import signal
+import subprocess
+import sys
 from urllib.parse import urlsplit
 
 import httpx
@@ -8,9 +11,19 @@ import pytest
 
 from tars_settings import Fleet
 from tars_settings.ui.rollouts import SHUT_DOWN
-from tests.support.fleets import WorkerProcess
+from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.waiting import wait_until
 from tests.ui.conftest import Command
+
+EMBEDDED = """
+from starlette.testclient import TestClient
+from tars_settings import Fleet
+from tars_settings.ui import create_app
+
+client = TestClient(create_app(Fleet(), lambda request: "ann"))
+body = {"scope": "stt-worker", "values": {"beam_size": 9}, "canary": ["rev-b"]}
+print(client.post("/api/rollout", json=body).json()["id"])
+"""
 
 
 def post(address: str, route: str, **body: object) -> httpx.Response:
@@ -45,6 +58,16 @@ def test_a_clean_shutdown_rolls_back(
         process.send_signal(number)
         process.wait(60)
     assert outcome(ben, rollout_id) == ("aborted", SHUT_DOWN)
+    wait_until(lambda: sizes(workers) == [5, 5, 5])
+
+
+def test_an_application_that_embeds_the_ui_rolls_back_when_it_exits(
+    fleet: BrokerFleet, workers: dict[str, WorkerProcess], ben: Fleet
+) -> None:
+    wait_until(lambda: [worker.status.state for worker in ben.workers("stt-worker")] == 3 * ["ready"])
+    variables = os.environ | fleet.environment("server") | {"TARS_SETTINGS_WRITER_KEY": str(fleet.writers[0])}
+    rollout_id = subprocess.check_output([sys.executable, "-c", EMBEDDED], env=variables, text=True, timeout=60)
+    assert outcome(ben, rollout_id.strip()) == ("aborted", SHUT_DOWN)
     wait_until(lambda: sizes(workers) == [5, 5, 5])
 
 

@@ -2,7 +2,7 @@
 
 import { diff } from "./diff.js";
 import { button, h, quote } from "./dom.js";
-import { planUndo } from "./model.js";
+import { model, planUndo } from "./model.js";
 import { rolloutState } from "./rollouts.js";
 import { clockTime, lasting, shortName } from "./text.js";
 
@@ -26,7 +26,7 @@ export function historyEntry(entry, { hasDay = false, badge = null } = {}) {
       rollout && h("p", {}, describeRollout(rollout, scope))),
     h("div", { class: "entry-revision line" },
       epoch > 0 && h("span", { class: "soft" }, `revision ${epoch}`),
-      isInForce && button("Roll back", () => planUndo(entry), `Roll back revision ${epoch} of ${scope}`)));
+      isInForce && model.state.can_write && button("Roll back", () => planUndo(entry), `Roll back revision ${epoch} of ${scope}`)));
 }
 
 /** @param {RolloutSummary} rollout */

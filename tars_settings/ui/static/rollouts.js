@@ -53,7 +53,7 @@ function rolloutCard(entry, isCutOff) {
       rolloutState(rollout), h("strong", {}, linkTo(scope, "", scope)),
       h("span", { class: "soft" }, quote(entry.author), reason && [": ", quote(reason)])),
     isActive(rollout)
-      ? h("button", { type: "button", class: "rollout-stop", onclick: () => stop(scope, id) }, stopping === true ? "Stopping…" : "Stop and roll back")
+      ? model.state.can_write && h("button", { type: "button", class: "rollout-stop", onclick: () => stop(scope, id) }, stopping === true ? "Stopping…" : "Stop and roll back")
       : button("Dismiss", dismiss),
     diff(entry.diff),
     h("ol", { class: "stages" }, stages.map((stage) => stageItem(stage, entry, isCutOff))),
@@ -140,6 +140,6 @@ export function temporaryOverrides({ scope: shown, temporary, settings }) {
         ? [" temporarily reset ", linkTo(scope, key), ". The previous value is restored "]
         : [" temporarily set ", linkTo(scope, key), " = ", quote(toLabel(info, text)), ` in ${scope}. Expires `],
       time(at + forS), ". ",
-      button("Stop", () => focusAfter("result", () => undo(scope, epoch)), `Stop ${key} of ${scope}`));
+      model.state.can_write && button("Stop", () => focusAfter("result", () => undo(scope, epoch)), `Stop ${key} of ${scope}`));
   });
 }
