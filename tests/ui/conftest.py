@@ -152,7 +152,7 @@ def open_page(new_page: Callable[..., Page], problems: list[object]) -> Iterator
         page = tab or new_page(**options)
         pages.append(page)
         page.goto(address)
-        page.get_by_role("link", name="stt-worker").click()
+        page.get_by_role("link", name="stt-worker").first.click()
         expect(page.get_by_role("heading", level=1)).to_have_text("stt-worker")
         return page
 
