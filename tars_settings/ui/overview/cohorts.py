@@ -31,6 +31,8 @@ class Cohort:
     """The assignments of the workers' scopes in ascending precedence, including superseded ones."""
     advice: list[Advice]
     """The notes on the first worker, with their remedies."""
+    configuration: int
+    """Equal for cohorts that differ only in the problems that they report, and so hold the same values."""
 
     @property
     def first(self) -> Worker:
@@ -64,23 +66,28 @@ def find_cohorts(snapshot: FleetSnapshot) -> list[Cohort]:
     def expiries(service: str, scopes: tuple[str, ...]) -> set[int]:
         return {ends_at(value) for value in assignments(service, scopes) if value.for_s}
 
-    alike = defaultdict[tuple[tuple[str, tuple[str, ...]], object], list[Worker]](list)
+    alike = defaultdict[tuple[tuple[str, tuple[str, ...]], int, object], list[Worker]](list)
+    configurations: dict[object, int] = {}
     for worker in snapshot.workers():
         place = worker.service, tuple(filter(with_pushes.__contains__, worker.scopes))
         # A worker's clock matters only where it has already expired a temporary value.
         at = max((end for end in expiries(*place) if end <= worker.status.at), default=0)
-        status = replace(worker.status, at=at, run="", final=None)
-        alike[place, (status, worker.group_scopes, worker.is_silent)].append(worker)
+        status = replace(worker.status, at=at, run="", final=None, problems=())
+        configuration = configurations.setdefault((place, status, worker.group_scopes), len(configurations))
+        alike[place, configuration, (worker.status.problems, worker.is_silent)].append(worker)
     by_worker = defaultdict[str, list[Advice]](list)
     for advice in advise(snapshot, (workers[0] for workers in alike.values())):
         by_worker[advice.note.worker].append(advice)
-    return [Cohort(workers, assignments(*place), by_worker[workers[0].name]) for (place, _), workers in alike.items()]
+    return [
+        Cohort(workers, assignments(*place), by_worker[workers[0].name], configuration)
+        for (place, configuration, _), workers in alike.items()
+    ]
 
 
 def select(cohorts: Iterable[Cohort], scope: str) -> list[Cohort]:
     """Return the cohorts reduced to the workers of a scope."""
     parts = ((cohort, [worker for worker in cohort.workers if worker.belongs_to(scope)]) for cohort in cohorts)
-    return [Cohort(workers, cohort.assignments, cohort.advice) for cohort, workers in parts if workers]
+    return [Cohort(workers, it.assignments, it.advice, it.configuration) for it, workers in parts if workers]
 
 
 def count_workers(cohorts: Iterable[Cohort]) -> int:

@@ -80,7 +80,8 @@ class Problems(Struct, frozen=True):
 
 def list_problems(snapshot: FleetSnapshot, cohorts: Sequence[Cohort], everyone: Sequence[Cohort]) -> Problems:
     """Return the problems of *cohorts*. Groups and changes are matched against *everyone*, the whole fleet."""
-    found, everywhere = _by_problem(cohorts), _by_problem(everyone)
+    found = _by_problem(cohorts)
+    everywhere = found if cohorts is everyone else _by_problem(everyone)
     largest = sorted(found.items(), key=lambda item: (-count_workers(item[1]), item[0]))[:MAX_PROBLEMS]
     changes, listed = _RecentChanges(snapshot, everyone), []
     for (service, text), affected in largest:
@@ -134,7 +135,7 @@ class _RecentChanges:
     def __init__(self, snapshot: FleetSnapshot, everyone: Sequence[Cohort]) -> None:
         self._snapshot = snapshot
         self._values = defaultdict[tuple[str, _Push], dict[str, Assignment]](dict)
-        self._pushes = cache(self._find_pushes)
+        self._pushes: dict[int, set[_Push]] = {}
         self._reach = cache(lambda service: self._count(it for it in everyone if it.first.service == service))
 
     def find(self, service: str, affected: Sequence[Cohort]) -> RelatedChange | None:
@@ -154,7 +155,10 @@ class _RecentChanges:
     def _count(self, cohorts: Iterable[Cohort]) -> Counter[_Push]:
         counts = Counter[_Push]()
         for cohort in cohorts:
-            counts.update(dict.fromkeys(self._pushes(cohort), len(cohort.workers)))
+            if cohort.configuration not in self._pushes:
+                self._pushes[cohort.configuration] = self._find_pushes(cohort)
+            for push in self._pushes[cohort.configuration]:
+                counts[push] += len(cohort.workers)
         return counts
 
     def _find_pushes(self, cohort: Cohort) -> set[_Push]:

@@ -90,8 +90,9 @@ def build_table(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]
     is_small = total <= MAX_WORKER_ROWS
     members = _by_worker(cohorts) if is_small else _by_group(service, cohorts)
     per_mark = math.ceil(sum(len(workers) for row in members.values() for _, workers in row) / MAX_MARKS) or 1
+    unhealthy = [cohort for cohort in cohorts if cohort.problems]
     # The settings that set unhealthy workers apart must not be among those that lack a column.
-    keys = sorted(differing, key=lambda key: -sum(map(_weigh, differing[key].items())))
+    keys = sorted(differing, key=lambda key: -_count_special(unhealthy, differing[key]))
     columns = [differing[key] for key in keys[:MAX_COLUMNS]]
     rows = [_build_row(label, row, columns, per_mark) for label, row in members.items()]
     rows.sort(key=lambda row: (-_count_unhealthy(row), not (is_small or _is_special(row)), not row.name, row.name))
@@ -100,9 +101,8 @@ def build_table(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]
     return Table(service, total, several, per_mark, keys[:MAX_COLUMNS], keys[MAX_COLUMNS:], shown, len(rows[MAX_ROWS:]))
 
 
-def _weigh(item: tuple[Cohort, Held]) -> int:
-    cohort, held = item
-    return len(cohort.workers) if cohort.problems and held.kind != "shared" else 0
+def _count_special(cohorts: Iterable[Cohort], column: Mapping[int, Held]) -> int:
+    return count_workers(cohort for cohort in cohorts if column[cohort.configuration].kind != "shared")
 
 
 def _count_unhealthy(row: TableRow) -> int:
@@ -127,7 +127,7 @@ def _by_group(service: str, cohorts: Iterable[Cohort]) -> dict[_Label, _Members]
     return rows
 
 
-def _build_row(label: _Label, members: _Members, columns: Sequence[Mapping[Cohort, Held]], per_mark: int) -> TableRow:
+def _build_row(label: _Label, members: _Members, columns: Sequence[Mapping[int, Held]], per_mark: int) -> TableRow:
     by_health, problems = defaultdict[Health, list[Worker]](list), Counter[str]()
     for cohort, workers in members:
         by_health[cohort.health] += workers
@@ -144,9 +144,9 @@ def _build_marks(health: Health, workers: Sequence[Worker], per_mark: int) -> Ma
     return Marks(health, len(workers), names)
 
 
-def _build_cell(members: _Members, column: Mapping[Cohort, Held]) -> Cell:
+def _build_cell(members: _Members, column: Mapping[int, Held]) -> Cell:
     counts = Counter[Held]()
     for cohort, workers in members:
-        counts[column[cohort]] += len(workers)
+        counts[column[cohort.configuration]] += len(workers)
     shares = [Share(held.kind, held.text, workers) for held, workers in counts.most_common(MAX_VARIANTS)]
     return Cell(shares, counts.total() - sum(share.workers for share in shares))

@@ -51,9 +51,10 @@ def format_assignment(snapshot: FleetSnapshot, service: str, value: Assignment) 
     return f"{value.key} = {format_value(snapshot, service, value.key, value.value, value.is_secret)}"
 
 
-def find_differing(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]) -> dict[str, dict[Cohort, Held]]:
-    """Return what each cohort holds, for each setting that differs between them or that one of them has not applied."""
+def find_differing(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]) -> dict[str, dict[int, Held]]:
+    """Return the settings that differ or that a cohort has not applied, with the values by `Cohort.configuration`."""
     report = snapshot.report(service)
+    cohorts = list({cohort.configuration: cohort for cohort in cohorts}.values())
 
     @cache
     def infos_of(hashes: tuple[str, ...]) -> dict[str, SettingInfo]:
@@ -65,7 +66,7 @@ def find_differing(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Coho
     versions = [infos_of(hashes) for hashes in {cohort.first.status.schemas for cohort in cohorts}]
     candidates = KeySet(_find_candidates(cohorts, versions))
     keys = [key for key in report.settings if candidates.overlaps(key)]
-    held: dict[str, dict[Cohort, Held]] = {key: {} for key in keys}
+    held: dict[str, dict[int, Held]] = {key: {} for key in keys}
     variants: dict[str, set[object]] = {key: set() for key in keys}
     for cohort in cohorts if keys else ():
         worker, current = cohort.first, effective(cohort.assignments)
@@ -80,7 +81,7 @@ def find_differing(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Coho
             setting = settings.get(key) if key in infos else None
             obstacle = _find_obstacle(cohort, setting, is_synced)
             configured = _describe(snapshot, service, setting) if setting else Held("undefined")
-            held[key][cohort] = Held(obstacle) if obstacle else configured
+            held[key][cohort.configuration] = Held(obstacle) if obstacle else configured
             # Workers that are offline or syncing add no column, so that columns do not come and go with each push.
             variants[key].add("local" if obstacle == "local" else _identify(configured, setting))
             if obstacle in ("rejected", "restart", "old version"):
