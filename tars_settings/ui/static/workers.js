@@ -50,7 +50,7 @@ export function workerSummary(state) {
     h("div", { class: "members" }, healthCounts(state),
       total > 0 && h("p", { class: "soft" },
         linkWorkers(workers.map(({ name }) => name), scope, { total }), total === 1 && describeWorker(workers[0]))),
-    problemList(state, 1));
+    problemList(state));
 }
 
 /** @param {WorkerAnswer} worker */
@@ -61,12 +61,12 @@ function describeWorker({ state, at, release, groups }) {
 }
 
 /**
- * Render the workers' problems, initially only the `limit` most widespread.
+ * Render the workers' problems, initially only the most widespread.
  * @param {PageState} state
  */
-export function problemList({ scope, worker_problems: { listed, omitted } }, limit = SHORT_PROBLEMS) {
+export function problemList({ scope, worker_problems: { listed, omitted } }) {
   if (!listed.length) return null;
-  const { shown, more } = shorten("problems", listed, limit);
+  const { shown, more } = shorten("problems", listed, SHORT_PROBLEMS);
   return h("div", { key: "problems", class: "alarm" },
     h("ul", {}, shown.map((problem) => problemRow(problem, scope))),
     more && h("p", { class: "links" }, more),
