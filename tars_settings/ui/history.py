@@ -106,7 +106,7 @@ def _describe(snapshot: FleetSnapshot, entry: Entry, is_in_force: bool, at: int 
         keys=(*entry.values, *entry.unset, *entry.other_keys),
         diff=[*describe_differences(snapshot, entry.scope, entry.differences), *_other_lines(snapshot, entry)],
         is_in_force=is_in_force and not entry.is_cancellation and not entry.is_revoked,
-        rollout=entry.rollout and _summarize(entry.rollout),
+        rollout=_summarize(entry.rollout) if entry.rollout else None,
     )
 
 

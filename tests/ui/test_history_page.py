@@ -74,7 +74,7 @@ def test_a_history_lists_every_push_that_affects_its_workers(page: Page, tars_fl
     tars_fleet.push("_all", {"limit": 2})
     tars_fleet.push("app@porto", {"log_level": "TRACE"}, reason="hunting-a-bug", for_s=5400)
     page.goto("/#app")
-    page.get_by_role("link", name="History of app").click()
+    page.get_by_role("link", name="History of").click()
     entries = page.locator(".log .entry")
     for text in ("app@porto", "TRACE", "hunting-a-bug", "for 90 minutes"):
         expect(entries.first).to_contain_text(text)
@@ -140,7 +140,7 @@ def test_a_rollout_is_watched_and_stopped(page: Page, apps: list[Live[App]]) -> 
     wait_until(lambda: [app.current.limit for app in apps] == [1, 1, 1])
     card.get_by_role("button", name="Dismiss").click()
     page.reload()
-    page.get_by_role("link", name="History of app").wait_for()
+    page.get_by_role("link", name="History of").wait_for()
     expect(card).to_have_count(0)
     page.goto("/#_changes")
     expect(page.locator(".log .entry")).to_have_text([re.compile("Rollout aborted.*stopped by ann")])

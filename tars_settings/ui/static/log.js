@@ -25,7 +25,7 @@ const address = ({ words = "", date = "", scope = "" }) =>
 /** Render a link to the history of a scope. */
 export const historyLink = (scope) =>
   h("a", { key: "history", class: "history-link", href: address({ scope: scope === "_all" ? "" : scope }) },
-    "History", h("span", { class: "spoken" }, ` of ${scope}`));
+    "History", h("span", { class: "spoken" }, " of these workers"));
 
 /** Apply the filters in the URL fragment. */
 export function followLog() {

@@ -50,7 +50,7 @@ function rolloutCard(entry, isCutOff) {
   const stopping = stops.get(id);
   return h("section", { key: `rollout ${scope} ${id}`, class: `rollout card ${state}`, "aria-label": `Rollout ${id} of ${scope}` },
     h("div", { class: "rollout-title" },
-      rolloutState(rollout), h("strong", {}, linkTo(scope, "", scope)),
+      rolloutState(rollout), h("strong", {}, model.state.scope === scope ? scope : linkTo(scope, "", scope)),
       h("span", { class: "soft" }, quote(entry.author), reason && [": ", quote(reason)])),
     isActive(rollout)
       ? model.state.can_write && h("button", { type: "button", class: "rollout-stop", onclick: () => stop(scope, id) }, stopping === true ? "Stopping…" : "Stop and roll back")
