@@ -109,6 +109,13 @@ def test_dict_entries_and_temporary_values_are_those_of_the_worker(lamps: InMemo
     assert home(lamps).overview.tables[0].keys == ["limits"]
 
 
+def test_the_common_start_of_long_values_can_be_elided(lamps: InMemoryFleet) -> None:
+    for name in "a", "b":
+        lamps.join(LampSettings, instance=name)
+        lamps.push(f"lamp@{name}", {"url": f"https://upload.example/{name}"})
+    assert home(lamps).overview.tables[0].prefixes == ["https://upload."]
+
+
 def test_secrets_are_masked_and_cannot_be_searched_for(lamps: InMemoryFleet) -> None:
     lamps.join(LampSettings, instance="a")
     live = lamps.join(LampSettings, instance="b")

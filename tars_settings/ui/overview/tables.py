@@ -3,6 +3,7 @@
 import math
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import takewhile
 from typing import Literal, get_args
 
 from msgspec import Struct
@@ -21,6 +22,8 @@ MAX_MARKS = 300
 """Beyond this number of marks in a table, one mark stands for several workers."""
 MAX_VARIANTS = 3
 """The maximum number of values in a cell, and of problems in a row. The rest are counted."""
+CONTEXT_LENGTH = 8
+"""How much of a common prefix is kept before the first difference."""
 HEALTH_ORDER: tuple[Health, ...] = get_args(Health)
 
 
@@ -74,6 +77,8 @@ class Table(Struct, frozen=True):
     workers_per_mark: int
     keys: list[str]
     """The settings that have a column."""
+    prefixes: list[str]
+    """For each column, a start that all its values share and that can be elided, so that the difference is in view."""
     other_keys: list[str]
     """Further settings that differ."""
     rows: list[TableRow]
@@ -97,8 +102,24 @@ def build_table(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]
     rows = [_build_row(label, row, columns, per_mark) for label, row in members.items()]
     rows.sort(key=lambda row: (-_count_unhealthy(row), not (is_small or _is_special(row)), not row.name, row.name))
     several = 0 if is_small else count_workers(cohort for cohort in cohorts if len(cohort.first.group_scopes) > 1)
-    shown = rows[:MAX_ROWS]
-    return Table(service, total, several, per_mark, keys[:MAX_COLUMNS], keys[MAX_COLUMNS:], shown, len(rows[MAX_ROWS:]))
+    return Table(
+        service,
+        workers=total,
+        in_several_groups=several,
+        workers_per_mark=per_mark,
+        keys=keys[:MAX_COLUMNS],
+        prefixes=list(map(_find_prefix, columns)),
+        other_keys=keys[MAX_COLUMNS:],
+        rows=rows[:MAX_ROWS],
+        other_rows=len(rows[MAX_ROWS:]),
+    )
+
+
+def _find_prefix(column: Mapping[int, Held]) -> str:
+    texts = {held.text for held in column.values() if held.text}
+    shared = takewhile(lambda chars: len(set(chars)) == 1, zip(*texts, strict=False))
+    prefix = "".join(chars[0] for chars in shared)[:-CONTEXT_LENGTH]
+    return prefix if len(texts) > 1 and len(prefix) > 1 else ""
 
 
 def _count_special(cohorts: Iterable[Cohort], column: Mapping[int, Held]) -> int:

@@ -7,6 +7,7 @@ import { model, undo } from "./model.js";
 import { request } from "./server.js";
 import { storage } from "./storage.js";
 import { author, clockTime, count, digits, lasting, shortName, toLabel } from "./text.js";
+import { isHealthKnown } from "./workers.js";
 
 const STYLES = { running: "active", completed: "ok", stalled: "warning", expired: "warning", aborted: "error" };
 const MARKS = { done: "✓", aborted: "✕", stalled: "!", expired: "!" };
@@ -29,9 +30,9 @@ export function rolloutState({ state, stages }) {
  * Render a card for each rollout that is active or has ended recently.
  * @param {PageState} state
  */
-export function rolloutCards({ rollouts, disconnected_at: isCutOff }) {
-  return rollouts.filter(({ rollout }) => isActive(rollout) || !dismissed().includes(rollout.id))
-    .map((entry) => rolloutCard(entry, Boolean(isCutOff)));
+export function rolloutCards(state) {
+  return state.rollouts.filter(({ rollout }) => isActive(rollout) || !dismissed().includes(rollout.id))
+    .map((entry) => rolloutCard(entry, !isHealthKnown(state)));
 }
 
 /** @param {RolloutSummary} rollout */

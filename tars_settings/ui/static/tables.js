@@ -58,12 +58,12 @@ function serviceTable(table) {
  * @param {TableRow} row
  * @param {Table} table
  */
-function tableRow(row, { keys, rows }) {
+function tableRow(row, { keys, prefixes, rows }) {
   const label = row.name || (rows.length === 1 ? "All workers" : "No group");
   return h("tr", { key: `${row.kind} ${row.name}`, class: row.problems.length > 0 && "unhealthy" },
     h("th", { scope: "row" }, row.name ? linkTo(row.scope, "", label) : label),
     h("td", {}, health(row)),
-    row.cells.map((cell, i) => h("td", { key: keys[i], "data-key": keys[i] }, values(cell, row, keys[i]))));
+    row.cells.map((cell, i) => h("td", { key: keys[i], "data-key": keys[i] }, values(cell, row, keys[i], prefixes[i]))));
 }
 
 /** @param {Table[]} tables */
@@ -101,7 +101,7 @@ function health({ kind, name, scope, marks, problems, other_problems: others }, 
  * @param {Cell} cell
  * @param {TableRow} row
  */
-function values({ shares, others }, { scope }, key) {
+function values({ shares, others }, { scope }, key, prefix) {
   return h("div", { class: "values" },
     shares.map(({ kind, text, workers }) => {
       const isValue = !(kind in OBSTACLES);
@@ -109,7 +109,7 @@ function values({ shares, others }, { scope }, key) {
       const classes = [isValue && "mono", kind === "shared" ? "plain" : `chip ${TONES[kind] ?? ""}`].filter(Boolean).join(" ");
       return h("span", {},
         h("a", { class: classes, href: `#${scope}/${key}`, title: isValue && text, translate: isValue && "no" },
-          isValue ? quote(text) : OBSTACLES[kind], note && h("span", { class: "spoken" }, ` (${note})`)),
+          isValue ? quote(prefix ? `…${text.slice(prefix.length)}` : text) : OBSTACLES[kind], note && h("span", { class: "spoken" }, ` (${note})`)),
         shares.length > 1 && h("small", { class: "soft" }, ` ×${digits(workers)}`));
     }),
     others > 0 && h("small", { class: "soft" }, `+${count(others, "worker")}`));
@@ -126,5 +126,5 @@ function legend(tables) {
   return h("p", { key: "legend", class: "legend soft", "aria-hidden": "true" },
     [...healths].sort().map((health) => h("span", {}, h("span", { class: `mark ${health}` }), HEALTH[health])),
     [...kinds].filter((kind) => kind === "override" || kind === "temporary").sort()
-      .map((kind) => h("span", { class: `chip ${TONES[kind]}` }, kind)));
+      .map((kind) => h("span", { class: `chip mono ${TONES[kind]}` }, kind)));
 }
