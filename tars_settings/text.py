@@ -19,6 +19,8 @@ def printable(text: str) -> str:
 
 def has_words(texts: Iterable[str], words: str) -> bool:
     """Return whether every search term in *words* occurs in *texts*, ignoring order and case."""
+    if not words:
+        return True
     text = " ".join(texts).lower()
     return all(word in text for word in words.lower().split())
 

@@ -59,9 +59,8 @@ class FleetSnapshot:
     def scopes(self, scope: str = ALL) -> list[str]:
         """Return the scopes that have pushes and apply to a scope's workers, in ascending precedence."""
         store = self.pushes.store
-        related = self.scopes_over(scope).union(
-            self.scopes_above(scope), *(worker.scopes for worker in self.workers(scope))
-        )
+        workers = self.workers(scope) if "@" in scope else ()  # The scopes within a service are found by name.
+        related = self.scopes_over(scope).union(self.scopes_above(scope), *(worker.scopes for worker in workers))
         return self.sort_scopes((other for other in store.scopes & related if store.journals(other)), scope)
 
     def sort_scopes(self, scopes: Iterable[str], scope: str = ALL) -> list[str]:
@@ -84,7 +83,8 @@ class FleetSnapshot:
         """Return the scopes that have pushes and take precedence over *scope* for at least some of its workers."""
         store = self.pushes.store
         by_name = {other for other in store.scopes if scope in (ALL, service_of(other)) and other != scope}
-        of_workers = {other for worker in self.workers(scope) for other in worker.scopes_over(scope)}
+        workers = self.workers(scope) if "@" in scope else ()  # Otherwise `by_name` is complete.
+        of_workers = {other for worker in workers for other in worker.scopes_over(scope)}
         return {other for other in by_name | (of_workers & store.scopes) if store.journals(other)}
 
     def require(self, scope: str, *keys: str) -> None:
