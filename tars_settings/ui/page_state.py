@@ -1,42 +1,44 @@
 """The state that the web UI renders for one scope. Long lists of workers are truncated and counted."""
 
-from typing import Any
+from collections import Counter
+from collections.abc import Iterable
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from tars_settings.errors import ConfigurationError, ObjectionError, PushError
 from tars_settings.fleet.credentials import without_credentials
 from tars_settings.fleet.fleet import Fleet, ask_worker
-from tars_settings.fleet.history.log import for_all_at
 from tars_settings.fleet.snapshot.diff import parse_edits
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.timeline import Timeline
 from tars_settings.mask import MASK, mask_value
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, service_of
-from tars_settings.protocol.status import is_frozen
 from tars_settings.schema.parsing import write_text
 from tars_settings.ui.answers import (
+    MAX_NAMES,
     MAX_PUSHES,
-    NoteGroup,
     PushAnswer,
     ServiceAnswer,
     SettingAnswer,
     WorkersAnswer,
     describe_result,
     describe_workers,
-    group_notes,
-    list_pushes,
-    list_services,
     list_settings,
     search_workers,
 )
 from tars_settings.ui.chips import list_chips
+from tars_settings.ui.history import HistoryEntry, list_history, list_rollouts
+from tars_settings.ui.overview.cohorts import by_service, count_by_service, find_cohorts, select
+from tars_settings.ui.overview.problems import Problems, list_problems
+from tars_settings.ui.overview.state import MAX_RECENT_CHANGES, OVERVIEW, Overview, describe_overview
+from tars_settings.ui.review import fingerprint
 from tars_settings.ui.rows import Row, describe_rows, find_syntax_error
 
 MAX_WORKERS = 100
 """The maximum number of workers listed. The rest can be found by searching."""
-MAX_PROBLEMS = 100
 
 
 class Temporary(Struct, frozen=True):
@@ -51,8 +53,8 @@ class Temporary(Struct, frozen=True):
     by: str
     at: int
     for_s: int
-    for_all_at: int
-    """The Unix time at which a canary is promoted, or 0 for any other value."""
+    is_canary: bool
+    """Whether the value belongs to a running or stalled rollout."""
 
 
 class Targets(Struct, frozen=True):
@@ -63,6 +65,10 @@ class Targets(Struct, frozen=True):
     """The first few workers, those with values of their own, and the selected one."""
     changed: list[str]
     """The groups and workers that have values of their own."""
+    sizes: dict[str, int]
+    """The number of known workers in the service and in each of its groups."""
+    unlisted: int
+    """The number of workers that are missing from `instances`."""
 
 
 class PageState(Struct, frozen=True):
@@ -73,21 +79,27 @@ class PageState(Struct, frozen=True):
     by: str
     """The logged-in user."""
     can_reveal: bool
+    can_write: bool
     scope: str
     epoch: int
+    fingerprint: str
+    """Changes whenever the preview of a push to this scope could change."""
     services: list[ServiceAnswer]
     targets: Targets
     workers: WorkersAnswer
-    worker_problems: list[NoteGroup]
-    lost_workers: list[str]
+    worker_problems: Problems
+    """The problems of the scope's own workers."""
     settings: list[SettingAnswer]
     rows: dict[str, Row]
-    history: list[dict[str, Any]]
+    history: list[HistoryEntry]
     older_pushes: int
+    rollouts: list[HistoryEntry]
+    """The active and recently ended rollouts of the service."""
     push: PushAnswer | None
     temporary: list[Temporary]
     problems: list[str]
     disconnected_at: float
+    overview: Overview | None = None
 
 
 def describe_page(
@@ -101,52 +113,85 @@ def describe_page(
     *,
     by: str = "",
     can_reveal: bool = False,
+    can_write: bool = True,
 ) -> PageState:
-    """Return the web UI's state for a scope, by default the first service.
+    """Return the web UI's state for a scope, by default the first service, or for `OVERVIEW`.
 
-    *search* filters the workers and *words* the history, which lists up to *pushes* entries older than the Unix time
+    *search* searches the fleet and *words* the history, which lists up to *pushes* entries older than the Unix time
     *before*. *push* is the revision whose acknowledgements are shown.
     """
+    if scope == OVERVIEW:
+        return _describe_home(fleet, search, by, can_reveal, can_write)
     scope = scope or next(iter(fleet.services()), ALL)
     # Taken first, so that an edit based on this state conflicts with any newer push.
     snapshot = fleet.snapshot(scope)
     settings = list_settings(snapshot, scope, ask_worker(fleet, scope))
     result = fleet.follow_push(scope, push) if push else None
-    notes_by_worker = [(worker, snapshot.notes(worker)) for worker in snapshot.workers()]
-    all_workers = describe_workers(notes_by_worker)
-    names = {worker.name for worker in snapshot.workers(scope)}
-    workers = [worker for worker in all_workers if worker.name in names]
-    notes = [note for _, some in notes_by_worker for note in some]
-    own_notes = [note for note in notes if note.key and note.worker in names]
-    frozen = {worker.name for worker, _ in notes_by_worker if is_frozen(worker.status)}
-    lost = {worker.name for worker in all_workers if worker.state == "offline" and worker.problems} - frozen
-    history, older = list_pushes(snapshot, scope, words, before, pushes)
+    cohorts = find_cohorts(snapshot)
+    own = select(cohorts, scope)
+    workers = describe_workers((it, [note for note, _ in cohort.advice]) for cohort in own for it in cohort.workers)
+    own_notes = [replace(n, worker=it.name) for c in own for n, _ in c.advice if n.key for it in c.workers]
+    timelines = {it: Timeline(snapshot, it, count_ended=False) for it in (scope, service_of(scope))}
+    history, older = list_history(snapshot, timelines[scope], words, before, pushes)
+    rollouts = list_rollouts(snapshot, timelines[service_of(scope)])
     overrides = snapshot.overrides(scope)
     resets = [value for value in snapshot.assignments(scope) if value.is_unset]
+    chips = list_chips(fleet, snapshot, scope, settings, own_notes, overrides)
     return PageState(
         by=by,
         can_reveal=can_reveal,
+        can_write=can_write,
         fleet=fleet.config.fleet_key.fleet_id if fleet.config.fleet_key else "",
         broker=without_credentials(fleet.config.broker or ""),
         scope=scope,
         epoch=snapshot.last_epoch(scope),
-        services=list_services(snapshot, all_workers),
+        fingerprint=fingerprint(snapshot, scope),
+        services=count_by_service(by_service(snapshot, cohorts)),
         targets=_list_targets(snapshot, scope),
-        workers=search_workers(workers, search, MAX_WORKERS),
-        worker_problems=group_notes(n for n in notes if n.is_problem and n.worker not in lost)[:MAX_PROBLEMS],
-        lost_workers=sorted(lost),
+        workers=search_workers(workers, search, MAX_NAMES),
+        worker_problems=list_problems(snapshot, own, cohorts),
         settings=settings,
-        rows=describe_rows(
-            snapshot.schema(service_of(scope)),
-            settings,
-            list_chips(fleet, snapshot, scope, settings, own_notes, overrides),
-        ),
+        rows=describe_rows(snapshot.schema(service_of(scope)), settings, chips),
         history=history,
         older_pushes=older,
+        rollouts=rollouts,
         push=describe_result(result) if result else None,
-        temporary=[_describe_temporary(snapshot, value) for value in (*overrides, *resets) if value.for_s],
+        temporary=[_describe_temporary(snapshot, value, rollouts) for value in (*overrides, *resets) if value.for_s],
         problems=list(fleet.problems),
         disconnected_at=fleet.disconnected_at,
+    )
+
+
+def _describe_home(fleet: Fleet, search: str, by: str, can_reveal: bool, can_write: bool) -> PageState:
+    """Return the state of the overview, which has no settings form and queries no workers."""
+    snapshot = fleet.snapshot(ALL)
+    cohorts = find_cohorts(snapshot)
+    services = by_service(snapshot, cohorts)
+    timeline = Timeline(snapshot, ALL, count_ended=False)
+    history, older = list_history(snapshot, timeline, limit=MAX_RECENT_CHANGES)
+    return PageState(
+        by=by,
+        can_reveal=can_reveal,
+        can_write=can_write,
+        fleet=fleet.config.fleet_key.fleet_id if fleet.config.fleet_key else "",
+        broker=without_credentials(fleet.config.broker or ""),
+        scope=OVERVIEW,
+        epoch=0,
+        fingerprint="",
+        services=count_by_service(services),
+        targets=Targets([], [], [], {}, 0),
+        workers=WorkersAnswer(len(snapshot.workers()), []),
+        worker_problems=list_problems(snapshot, cohorts, cohorts),
+        settings=[],
+        rows={},
+        history=history,
+        older_pushes=older,
+        push=None,
+        temporary=[],
+        rollouts=list_rollouts(snapshot, timeline),
+        problems=list(fleet.problems),
+        disconnected_at=fleet.disconnected_at,
+        overview=describe_overview(snapshot, services, search),
     )
 
 
@@ -169,23 +214,27 @@ def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str
     return {"error": "", "meaning": write_text(snapshot.schema(scope), key, values[key])}
 
 
-def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment) -> Temporary:
-    """Describe a temporary override and, for a canary, the time at which it is promoted."""
+def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment, rollouts: Iterable[HistoryEntry]) -> Temporary:
     scope, key = assignment.scope, assignment.key
     shown = mask_value(snapshot.mask(scope, {key: assignment.value})[key], assignment.is_secret)
     text = write_text(snapshot.schema(service_of(scope)), key, shown)
     origin = assignment.epoch, assignment.writer, assignment.by, assignment.at
-    return Temporary(scope, key, text, *origin, assignment.for_s, for_all_at(assignment))
+    active = (it.rollout for it in rollouts if it.rollout and it.rollout.state in ("running", "stalled"))
+    is_canary = any((stage.scope, stage.epoch) == (scope, assignment.epoch) for it in active for stage in it.stages)
+    return Temporary(scope, key, text, *origin, assignment.for_s, is_canary)
 
 
 def _list_targets(snapshot: FleetSnapshot, scope: str) -> Targets:
     service = service_of(scope)
     workers = snapshot.workers(service)
-    groups = {group for worker in workers for group in worker.group_scopes}
+    sizes = Counter(group for worker in workers for group in worker.group_scopes)
+    groups = set(sizes)
     with_values = {other for other in snapshot.scopes(service) if "@" in other}
     instances = {scope, *with_values, *(worker.scopes[-1] for worker in workers[:MAX_WORKERS])}
     return Targets(
         groups=sorted(groups),
         instances=sorted(instances - groups - {service}),
         changed=sorted(filter(snapshot.has_values, with_values)),
+        sizes={service: len(workers), **sizes},
+        unlisted=len({worker.scopes[-1] for worker in workers} - instances),
     )

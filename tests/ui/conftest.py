@@ -32,14 +32,28 @@ def control(page: Page, key: str) -> Locator:
     return page.get_by_label(key, exact=True)
 
 
+def push_button(page: Page) -> Locator:
+    return page.get_by_role("button", name="Push to ")
+
+
 def push(page: Page) -> None:
-    page.get_by_role("button", name="Push", exact=True).click()
+    push_button(page).click()
+
+
+def expire_in(page: Page, duration: str) -> None:
+    page.get_by_role("radio", name="For a while").check()
+    page.get_by_label("Expiry").select_option(f"Expires in {duration}")
 
 
 def undo(page: Page, name: str) -> None:
     """Press a button that undoes a push, and confirm what the page shows. "Roll back" is that of the last push."""
     (page.get_by_label("Last push") if name == "Roll back" else page).get_by_role("button", name=name).first.click()
     page.get_by_label("Rollback", exact=True).get_by_role("button", name="Roll back").click()
+
+
+def open_history(page: Page) -> None:
+    """Go from a scope's page to its history. `page.go_back()` returns."""
+    page.get_by_role("link", name="History of").click()
 
 
 def row(page: Page, key: str) -> Locator:
@@ -138,7 +152,8 @@ def open_page(new_page: Callable[..., Page], problems: list[object]) -> Iterator
         page = tab or new_page(**options)
         pages.append(page)
         page.goto(address)
-        page.get_by_role("link", name="stt-worker").first.click()
+        expect(page.get_by_role("heading", level=1)).to_have_text("Overview")
+        page.get_by_role("main").get_by_role("link", name="stt-worker", exact=True).first.click()
         expect(page.get_by_role("heading", level=1)).to_have_text("stt-worker")
         return page
 

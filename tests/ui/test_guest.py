@@ -96,14 +96,14 @@ def test_a_push_that_failed_without_the_broker_is_forgotten_when_it_is_back(tab:
             control(tab, "volume").fill("60")
             broker.stop()
             expect(tab.get_by_role("alert")).to_contain_text("cannot connect")
-            expect(tab.get_by_label("Health")).to_contain_text("Lost the connection to the broker")
-            expect(tab.get_by_role("heading", name="Workers")).to_have_count(0)
+            expect(tab.get_by_label("Fleet problems")).to_contain_text("Lost the connection to the broker")
+            expect(tab.get_by_label("Health")).to_have_count(0)
             push(tab)
             failure = tab.get_by_role("heading", name="Nothing was changed")
             expect(failure).to_be_visible()
             broker.start()
             expect(failure).to_have_count(0)
-            expect(tab.get_by_label("Health")).to_have_text("No problems, 1 worker online")
+            expect(tab.get_by_label("Health")).to_contain_text("1 healthy")
             push(tab)
             expect(tab.get_by_role("status")).to_have_text("1 of 1 worker applied it")
             tab.goto("about:blank")
@@ -238,7 +238,7 @@ def test_other_websites_show_the_page_in_a_frame_only_if_the_application_allows_
             with tab.expect_event("framenavigated", lambda frame: frame.parent_frame):
                 tab.goto(other_address)
             frame = tab.frame_locator("iframe")
-            expect(frame.get_by_role("heading", name="tts-worker")).to_have_count(int(is_shown))
+            expect(frame.get_by_role("heading", name="Overview")).to_have_count(int(is_shown))
 
 
 def test_the_page_works_if_the_browser_stores_nothing(new_page: Callable[..., Page], workers: InMemoryFleet) -> None:

@@ -21,7 +21,7 @@ from tars_settings.fleet.rollout.plan import Plan
 from tars_settings.ui.answers import describe_result
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.waiting import wait_until
-from tests.ui.conftest import Command, OpenPage, control, push, row, undo
+from tests.ui.conftest import Command, OpenPage, control, expire_in, open_history, push, push_button, row, undo
 
 HALLWAY = WorkerKey("stt-worker@hallway", "silence")
 STUDIO = WorkerKey("stt-worker@studio", "silence")
@@ -30,7 +30,9 @@ STUDIO = WorkerKey("stt-worker@studio", "silence")
 def test_a_change_reaches_all_workers(page: Page, workers: dict[str, WorkerProcess]) -> None:
     control(page, "vad_threshold").fill("0.7")
     control(page, "keep_recordings").check()
-    expect(page.get_by_role("form")).to_contain_text("vad_threshold0.5 → 0.7keep_recordingsoff → on")
+    expect(page.get_by_role("form")).to_contain_text(
+        "vad_threshold 0.5 (default) → 0.7+keep_recordings false (default) → true"
+    )
     page.keyboard.press("Control+s")
     page.keyboard.type("noisy kitchen\n")
     expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
@@ -53,7 +55,7 @@ def test_a_value_that_workers_would_refuse_is_pushed_only_on_purpose(page: Page,
     undo(page, "Roll back")
     control(page, "vad_threshold").fill("7")
     expect(row(page, "vad_threshold")).to_contain_text("must be at most 1")
-    expect(page.get_by_role("button", name="Push", exact=True)).to_be_disabled()
+    expect(push_button(page)).to_be_disabled()
     anyway.click()
     expect(row(page, "vad_threshold")).to_contain_text("hallway, kitchen, studio reject it: ")
     undo(page, "Roll back")
@@ -64,7 +66,9 @@ def test_a_refusal_is_shown_beside_its_setting_and_can_be_undone(page: Page, fle
         epoch = operator.push("stt-worker", {"wake_words": ["hey tars", "yo"]}, force=True).epoch
     expect(row(page, "wake_words")).to_contain_text(re.compile("hallway, kitchen, studio reject it: .*so short"))
     expect(row(page, "wake_words")).to_contain_text("hallway, kitchen, studio keep hey tars")
-    undo(page, f"Roll back revision {epoch}")
+    open_history(page)
+    undo(page, f"Roll back revision {epoch} ")
+    page.go_back()
     expect(row(page, "wake_words")).not_to_contain_text("reject")
     expect(control(page, "wake_words")).to_have_value("hey tars")
 
@@ -156,7 +160,7 @@ def test_what_was_typed_is_there_again_when_the_tab_comes_back(page: Page, ben: 
     page.get_by_label("Advanced").check()
     control(page, "cloud.key").fill("open-sesame")
     control(page, "cloud.proxy").fill("http://ann:open-sesame@proxy")
-    page.get_by_label("Expiry").select_option("Expires in 1 hour")
+    expire_in(page, "1 hour")
     assert "open-sesame" not in page.evaluate("JSON.stringify({ ...sessionStorage, ...localStorage })")
     page.reload()
     expect(control(page, "silence")).to_have_value("9")
@@ -172,12 +176,12 @@ def test_what_was_typed_is_there_again_when_the_tab_comes_back(page: Page, ben: 
 def test_a_value_outside_of_the_limits_cannot_be_pushed(page: Page) -> None:
     control(page, "microphone.gain").fill("5")
     expect(row(page, "microphone.gain")).to_contain_text("must be at most 4")
-    expect(page.get_by_role("button", name="Push", exact=True)).to_be_disabled()
+    expect(push_button(page)).to_be_disabled()
 
 
 def test_a_temporary_value_is_pushed_with_its_duration(page: Page, ben: Fleet) -> None:
     control(page, "silence").fill("5")
-    page.get_by_label("Expiry").select_option("Expires in 10 minutes")
+    expire_in(page, "10 minutes")
     push(page)
     expect(row(page, "silence")).to_contain_text("expires in 10 minutes")
     wait_until(lambda: ben.history("stt-worker")[0].for_s == 600)
@@ -186,7 +190,7 @@ def test_a_temporary_value_is_pushed_with_its_duration(page: Page, ben: Fleet) -
 def test_a_failed_push_keeps_its_reason_and_duration(page: Page, ben: Fleet) -> None:
     control(page, "silence").fill("6")
     page.get_by_label("Reason").fill("party")
-    page.get_by_label("Expiry").select_option("Expires in 1 hour")
+    expire_in(page, "1 hour")
     page.route("**/api/push", lambda route: route.abort(), times=1)
     push(page)
     expect(page.get_by_role("heading", name="No response")).to_be_visible()
@@ -261,16 +265,16 @@ def test_the_push_of_somebody_else_is_not_taken_for_a_lost_one(page: Page, ben: 
 
 def test_an_undo_says_what_became_of_it_wherever_the_user_is(page: Page, ben: Fleet) -> None:
     def undo_change(text: str) -> Locator:
-        page.locator(".history li").filter(has_text=text).get_by_role("button", name="Roll back").click()
+        page.locator(".entry").filter(has_text=text).get_by_role("button", name="Roll back").click()
         return page.get_by_label("Rollback", exact=True).get_by_role("button", name="Roll back")
 
-    page.get_by_role("link", name="All services").first.click()
+    page.get_by_role("link", name="History", exact=True).click()
     for volume in 30, 31:
         ben.push("tts-worker", {"volume": volume})
-    undo_change("→ 31 %").click()
+    undo_change("→ 31").click()
     expect(page.get_by_role("status")).to_have_text("In tts-worker: 1 of 1 worker applied it")
     ben.push("tts-worker", {"volume": 32})
-    confirmation = undo_change("→ 32 %")
+    confirmation = undo_change("→ 32")
     ben.push("tts-worker", {"volume": 33})
     confirmation.click()
     expect(page.get_by_role("status")).to_have_text("In tts-worker: Nothing was changed")
@@ -296,10 +300,10 @@ def test_a_reset_for_a_time_says_when_the_value_returns(page: Page, ben: Fleet) 
     ben.push("stt-worker", {"microphone.gain": 3})
     expect(control(page, "microphone.gain")).to_have_value("3")
     row(page, "microphone.gain").get_by_role("button", name="Reset").click()
-    page.get_by_label("Expiry").select_option("Expires in 10 minutes")
+    expire_in(page, "10 minutes")
     page.get_by_text("CLI command").click()
     command = page.get_by_role("form").locator("code")
-    expect(command).to_have_text("tars-settings unset stt-worker microphone.gain --for 600s")
+    expect(command).to_have_text("tars-settings unset stt-worker microphone.gain --for 10m")
     push(page)
     reset = "temporarily reset microphone.gain. The previous value is restored in 10 minutes."
     expect(page.locator(".trials")).to_contain_text(reset)
@@ -353,11 +357,13 @@ def test_an_entry_of_the_history_is_undone(page: Page, ben: Fleet) -> None:
     epoch = ben.push("stt-worker", {"microphone.device": "usb"}).epoch
     ben.push("stt-worker", {"language": "de"})
     expect(control(page, "microphone.device")).to_have_value("usb")
-    page.get_by_role("button", name=f"Roll back revision {epoch}").click()
+    open_history(page)
+    page.get_by_role("button", name=f"Roll back revision {epoch} of stt-worker", exact=True).click()
     plan = page.get_by_label("Rollback", exact=True)
-    expect(plan).to_contain_text("microphone.deviceusb → reset")
+    expect(plan).to_contain_text("microphone.device")
     expect(plan).not_to_contain_text("language")
     page.keyboard.press("Enter")
+    page.go_back()
     expect(control(page, "microphone.device")).to_have_value("default")
     expect(control(page, "language")).to_have_value("de")
 
@@ -376,13 +382,13 @@ def test_the_form_says_that_a_push_can_end_the_trial_of_somebody_else(page: Page
         trial.check()
         trial.push(0)
         control(page, "silence").fill("7")
-        expect(page.locator(".trials")).to_contain_text("a canary of vad_threshold = 0.65 in stt-worker@rev-b")
+        expect(page.locator(".rollout")).to_contain_text(re.compile("vad_threshold.*0.65.*rev-b"))
         expect(warning).to_have_count(0)
         control(page, "vad_threshold").fill("0.75")
         expect(warning).to_have_text(
             "ben (ops-1) has a canary of vad_threshold in stt-worker@rev-b. Your push may cancel it."
         )
-        expect(page.locator(".trials")).to_contain_text("If the canary stays healthy, it is promoted in 10 minutes.")
+        expect(page.locator(".rollout")).to_contain_text("All workers 3 workers, if the canaries stay healthy")
         push(page)
         expect(page.get_by_role("form")).to_have_count(0)
         wait_until(lambda: ben.values("stt-worker").get("vad_threshold") == 0.75)
@@ -393,16 +399,19 @@ def test_the_form_says_that_a_push_can_end_the_trial_of_somebody_else(page: Page
 def test_the_log_has_the_changes_of_all_services_with_former_values(page: Page, ben: Fleet) -> None:
     ben.push("tts-worker", {"volume": 60}, reason="visitors")
     ben.push("tts-worker", {"volume": 40}, reason="neighbours")
-    page.get_by_label("Search all changes").fill("NEIGHBOURS volume")
-    entries = page.locator(".history").get_by_role("listitem").filter(has_text="Revision")
+    page.get_by_role("link", name="History", exact=True).click()
+    page.get_by_label("Search changes").fill("NEIGHBOURS volume")
+    entries = page.locator(".log .entry")
     expect(entries).to_have_count(1)
-    expect(entries).to_contain_text("of tts-worker by ben")
+    expect(entries).to_contain_text(re.compile("tts-worker.*ben"))
     expect(entries).to_contain_text("60 → 40")
     undo(page, "Roll back revision")
     wait_until(lambda: ben.values("tts-worker")["volume"] == 60)
-    page.get_by_label("Search all changes").fill("")
+    page.get_by_label("Search changes").fill("")
+    page.get_by_label("Service", exact=True).select_option("stt-worker")
+    expect(page.get_by_label("Group or worker")).to_be_visible()
     expect(entries.filter(has_text="volume")).to_have_count(0)
-    page.get_by_role("link", name="All services").first.click()
+    page.get_by_label("Service", exact=True).select_option("All services")
     expect(entries.filter(has_text="volume").first).to_be_visible()
 
 
@@ -413,8 +422,9 @@ def test_of_a_long_text_only_the_changed_words_are_shown(page: Page) -> None:
     expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
     words[4] = "television"
     control(page, "microphone.device").fill(" ".join(words))
-    expect(page.get_by_role("form")).to_contain_text("… the radio are …")
-    expect(page.get_by_role("form")).to_contain_text("… the television are …")
+    passage = page.get_by_role("form").locator(".diff-passage")
+    expect(passage.locator("del, ins")).to_have_text(["radio", "television"])
+    expect(passage).not_to_contain_text("cat")
     page.get_by_role("button", name="Discard", exact=True).click()
     undo(page, "Roll back")
     expect(control(page, "microphone.device")).to_have_value("default")
@@ -433,27 +443,28 @@ def test_what_changed_has_a_place_that_a_colleague_can_open(page: Page, ben: Fle
     ben.push("tts-worker", {"volume": 61}, reason="guests of ours")
     for volume in range(52):
         ben.push("tts-worker", {"volume": volume}, timeout_s=0)
-    page.get_by_role("link", name="Change history").click()
+    page.get_by_role("link", name="History", exact=True).click()
     changes = page.locator(".log")
     expect(changes.get_by_role("heading", level=2)).to_have_text(date.today().strftime("%A, %B %-d, %Y"))
     expect(changes.locator("ol > li")).to_have_count(50)
     expect(changes.get_by_text("guests of ours")).to_have_count(0)
-    changes.get_by_role("button", name="older revision").click()
+    changes.get_by_role("button", name="older change").click()
     expect(changes.locator("ol > li").nth(52)).to_be_visible()
 
     page.get_by_label("Search changes").fill("tts-worker guests of ours")
     expect(changes.locator("ol > li")).to_have_count(1)
-    expect(changes).to_contain_text("61 %")
-    expect(changes).to_contain_text("No older revisions.")
+    expect(changes).to_contain_text("→ 61")
+    expect(changes).to_contain_text("No older changes.")
     page.reload()
     expect(page.get_by_label("Search changes")).to_have_value("tts-worker guests of ours")
     expect(changes.locator("ol > li")).to_have_count(1)
     page.get_by_label("Until").fill("2026-01-31")
-    expect(changes).to_contain_text("No matching revisions.")
+    expect(changes).to_contain_text("No matching changes.")
 
     page.get_by_role("link", name="tts-worker").first.click()
-    expect(page.get_by_label("Search all changes")).to_have_value("")
-    expect(page.locator(".history").get_by_text("Revision").first).to_be_visible()
+    open_history(page)
+    expect(page.get_by_label("Search changes")).to_have_value("")
+    expect(changes.get_by_text("revision").first).to_be_visible()
 
 
 def test_a_worker_shows_its_own_value_and_the_source(page: Page, ben: Fleet) -> None:
@@ -476,16 +487,17 @@ def test_edits_are_shown_as_a_command(page: Page) -> None:
     control(page, "cloud.key").fill("open-sesame")
     page.get_by_label("Reason").fill("party")
     page.get_by_text("CLI command").click()
-    command = "tars-settings push stt-worker 'wake_words=hey tars\nit'\\''s me' cloud.key --reason party"
-    assert page.get_by_role("form").locator("code").text_content() == command
-    expect(page.get_by_role("form")).to_contain_text("wake_words+ it's me")
+    command = """tars-settings push stt-worker 'wake_words=["hey tars", "it'"'"'s me"]' cloud.key --reason party"""
+    expect(page.get_by_role("form").locator("code")).to_have_text(command)
+    expect(page.get_by_role("form")).to_contain_text('+wake_words[1] "it\'s me"')
 
 
 def test_a_long_history_opens_without_losing_the_focus(page: Page, ben: Fleet) -> None:
-    for rate in range(8001, 8008):
-        ben.push("stt-worker", {"sample_rate": rate})
-    page.get_by_role("button", name=re.compile("Show all .* revisions")).press("Enter")
-    assert page.evaluate("document.activeElement.textContent") == "Show fewer", "it must not wait for news"
+    for rate in range(8001, 8053):
+        ben.push("stt-worker", {"sample_rate": rate}, timeout_s=0)
+    open_history(page)
+    page.get_by_role("button", name="Show more").press("Enter")
+    expect(page.locator(".log .entry").nth(50).locator("a").first).to_be_focused()
 
 
 def test_a_push_from_the_command_line_appears_as_plain_text(page: Page, ben: Fleet) -> None:
@@ -498,7 +510,7 @@ def test_a_change_by_somebody_else_is_not_overwritten_unseen(page: Page, ben: Fl
     control(page, "vad_threshold").fill("0.9")
     ben.push("stt-worker", {"vad_threshold": 0.3})
     expect(row(page, "vad_threshold")).to_contain_text("ben (ops-1) changed this to 0.3 while you were editing")
-    expect(page.get_by_role("button", name="Push", exact=True)).to_be_disabled()
+    expect(push_button(page)).to_be_disabled()
     page.get_by_role("button", name="Keep mine").click()
     expect(control(page, "vad_threshold")).to_be_focused()
     push(page)
@@ -569,7 +581,7 @@ def test_a_setting_is_reset_to_the_value_for_all_services(page: Page, ben: Fleet
 
 def test_a_push_to_one_worker_leaves_the_others_alone(page: Page, workers: dict[str, WorkerProcess]) -> None:
     page.get_by_label("Workers to change").select_option("stt-worker@kitchen")
-    expect(page.locator(".workers").get_by_role("listitem")).to_have_text([re.compile("^kitchen")])
+    expect(page.get_by_label("Health")).to_contain_text(re.compile(r"^1 healthy\s*kitchen"))
     page.get_by_label("Advanced").check()
     control(page, "beam_size").fill("8")
     push(page)
@@ -579,7 +591,7 @@ def test_a_push_to_one_worker_leaves_the_others_alone(page: Page, workers: dict[
 
 def test_a_push_to_a_group_changes_its_workers(page: Page, workers: dict[str, WorkerProcess]) -> None:
     page.get_by_label("Workers to change").select_option("stt-worker@rev-b")
-    expect(page.locator(".workers").get_by_role("listitem")).to_have_text([re.compile("studio.*rev-b")])
+    expect(page.get_by_label("Health")).to_contain_text(re.compile(r"^1 healthy\s*studio.*rev-b"))
     control(page, "microphone.device").fill("usb")
     push(page)
     expect(page.get_by_role("status")).to_contain_text("1 of 1 worker applied it")
@@ -587,7 +599,7 @@ def test_a_push_to_a_group_changes_its_workers(page: Page, workers: dict[str, Wo
         "default",
         "usb",
     ]
-    page.get_by_label("Workers to change").select_option("All workers")
+    page.get_by_label("Workers to change").select_option("stt-worker")
     expect(row(page, "microphone.device")).to_contain_text("rev-b usb")
     expect(page.locator("optgroup[label='With overrides']")).to_contain_text("Group rev-b")
 
@@ -646,7 +658,8 @@ def test_on_a_phone_a_link_leads_from_another_view_to_its_setting(
 ) -> None:
     page = open_page(address, viewport={"width": 390, "height": 700})
     epoch = ben.push("stt-worker", {"microphone.gain": 5}, force=True).epoch
-    page.get_by_role("button", name="history").click()
+    page.get_by_role("link", name="Overview").click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("Overview")
     page.get_by_label("Health").get_by_role("link", name="microphone.gain").first.click()
     expect(control(page, "microphone.gain")).to_be_focused()
     ben.roll_back("stt-worker", epoch)

@@ -1,7 +1,7 @@
 /** The UI state of each route ("place"), which is either a scope or the "Change history" view. */
 
-/** The page size of the history. */
-export const SHOWN_PUSHES = 50;
+/** The number of history entries that a page other than History receives. */
+const SHOWN_PUSHES = 20;
 
 const places = { __proto__: null };
 
@@ -14,8 +14,8 @@ const create = () => ({
    * overridden.
    */
   edits: { __proto__: null }, // No prototype, because `constructor` is a valid key.
-  /** The reason and TTL of the next push. */
-  intent: { reason: "", duration: "0" },
+  /** The reason and TTL of the next push. If `isCanary`, it is a rollout to the `canary` scopes, with a `bake` time. */
+  intent: { reason: "", duration: "0", isCanary: false, canary: [], bake: "600" },
   /** The most recently discarded edits, kept until the next edit. */
   discarded: null,
   /** The last push: its in-flight `edits` and the server's response. `isUnanswered` means that the response was lost. */
@@ -33,8 +33,6 @@ const create = () => ({
   selection: { search: "", words: "", before: 0, pushes: SHOWN_PUSHES },
   /** The names of the expanded lists. */
   openLists: new Set(),
-  /** The selected view on a phone, which has room for only one. */
-  view: "settings",
 });
 
 /** Return the UI state of a route, creating it on first use. */

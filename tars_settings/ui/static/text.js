@@ -23,9 +23,20 @@ export function fromNow(unixS) {
   return name === "second" && seconds < 1 ? "just now" : relative.format(Math.round(seconds / size), name);
 }
 
+const clock = new Intl.DateTimeFormat("en", { hour: "2-digit", minute: "2-digit", hourCycle: "h23" });
+const monthAndDay = new Intl.DateTimeFormat("en", { month: "short", day: "numeric" });
+
+/** Format a Unix time in the local time zone: `18:37` if it is today or the day is known, otherwise `Mar 4, 18:37`. */
+export function clockTime(unixS, isDayKnown = false) {
+  const date = new Date(1000 * unixS);
+  if (Number.isNaN(date.getTime())) return "an unknown time"; // A TTL can reach beyond the range of dates.
+  const isToday = isDayKnown || date.toDateString() === new Date().toDateString();
+  return isToday ? clock.format(date) : `${monthAndDay.format(date)}, ${clock.format(date)}`;
+}
+
 /** Format a duration: `10 minutes`. */
 export function lasting(seconds) {
-  const [name, size] = UNITS.findLast(([, size]) => seconds % size === 0);
+  const [name, size] = UNITS.findLast(([, size]) => seconds % size === 0 && seconds >= size) ?? UNITS[0];
   return count(seconds / size, name);
 }
 
@@ -43,22 +54,6 @@ export const shortName = (worker, scope) => worker.replace(`${scope.split("@")[0
 
 /** Return whether two keys are equal or one contains the other, like `audio` and `audio.gain`. */
 export const overlap = (key, other) => `${key}.`.startsWith(`${other}.`) || `${other}.`.startsWith(`${key}.`);
-
-/** Return the CLI commands equivalent to the edits. They prompt for secrets, to keep them out of the shell history. */
-export function toCommand(scope, settings, edits, { reason, duration }) {
-  const quoteText = (text) => (/^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
-  const options = `${duration > 0 ? ` --for ${duration}s` : ""}${reason && ` --reason ${quoteText(reason)}`}`;
-  const [removed, changed] = [true, false].map((isReset) =>
-    settings.map(({ info }) => info).filter(({ key }) => Boolean(edits[key].isReset) === isReset));
-  const changes = changed.map(({ key, secret }) => {
-    const { text } = edits[key];
-    return text === null ? `${key}:=null` : secret ? key : quoteText(`${key}=${text}`);
-  });
-  return [
-    changes.length && `tars-settings push ${scope} ${changes.join(" ")}${options}`,
-    removed.length && `tars-settings unset ${scope} ${removed.map(({ key }) => key).join(" ")}${options}`,
-  ].filter(Boolean).join("\n");
-}
 
 /** The maximum number of workers listed by name in one message. The rest are counted. */
 export const MAX_NAMES = 4;
