@@ -122,12 +122,15 @@ def _to_event(name: str, data: object) -> bytes:
 
 def _push_progress(push: Callable[..., PushAnswer]) -> Iterator[bytes]:
     progress: deque[PushResult] = deque(maxlen=1)
-    with ThreadPoolExecutor(1) as executor:
-        running = executor.submit(push, on_progress=progress.append)
-        while wait([running], PROGRESS_INTERVAL_S).not_done:
-            if progress:
-                yield _to_line(partial(describe_result, progress.pop()))
-        yield _to_line(running.result)
+    executor = ThreadPoolExecutor(1)
+    running = executor.submit(push, on_progress=progress.append)
+    # Not `with`: if the client disconnects, the garbage collector closes this generator in an arbitrary thread. That
+    # may be the connection's thread, which must not wait for the push.
+    executor.shutdown(wait=False)
+    while wait([running], PROGRESS_INTERVAL_S).not_done:
+        if progress:
+            yield _to_line(partial(describe_result, progress.pop()))
+    yield _to_line(running.result)
 
 
 def _to_line(get_content: Callable[[], object]) -> bytes:

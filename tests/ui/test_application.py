@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -22,7 +23,7 @@ from playwright.sync_api import expect
 from starlette.middleware.gzip import GZipMiddleware
 from starlette.testclient import TestClient
 
-from tars_settings import Fleet, Settings, join
+from tars_settings import Fleet, PushResult, Settings, join
 from tars_settings.protocol.names import ALL
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app, page_state, streams
@@ -221,6 +222,23 @@ def test_a_state_shows_one_moment_whenever_a_colleague_pushes(
     assert [state.epoch, state.services, state.settings, state.history, state.targets.changed] == [0, [], [], [], []]
     state = page_state.describe_page(tars_fleet, "app")
     assert [(setting.info.key, state.epoch) for setting in state.settings] == [("volume", 1)]
+
+
+def test_abandoning_the_progress_of_a_push_does_not_wait_for_the_push() -> None:
+    """The garbage collector closes the stream of a closed tab, in whichever thread it happens to run."""
+    may_end, has_ended = threading.Event(), threading.Event()
+
+    def push(on_progress):
+        on_progress(PushResult("app", 1, is_stored=True))
+        may_end.wait(20)
+        has_ended.set()
+
+    lines = streams._push_progress(push)
+    next(lines)
+    lines.close()
+    assert not has_ended.is_set()
+    may_end.set()
+    assert has_ended.wait(60)
 
 
 def test_a_frozen_worker_is_not_listed_as_a_lost_connection(tars_fleet: InMemoryFleet) -> None:
