@@ -173,6 +173,8 @@ def describe_workers(workers: Iterable[tuple[Worker, Iterable[Note]]]) -> list[W
 def search_workers(workers: Iterable[WorkerAnswer], text: str, limit: int) -> WorkersAnswer:
     """Return up to *limit* workers whose name, groups, state, version or problems contain every search term."""
     found = [w for w in workers if has_words((w.name, *w.groups, w.state, w.release, *w.problems), text)]
+    if text:  # Otherwise `pi-2` could be lost among `pi-20` to `pi-2999`.
+        found.sort(key=lambda worker: worker.name.partition("~")[0].partition("@")[2] != text.strip())
     return WorkersAnswer(len(found), found[:limit])
 
 

@@ -16,6 +16,7 @@ from starlette.testclient import TestClient
 from tars_settings import Fleet, Settings
 from tars_settings.mask import MASK
 from tars_settings.ui import create_app
+from tars_settings.ui.answers import WorkerAnswer, search_workers
 from tars_settings.ui.page_state import describe_page
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.waiting import wait_until
@@ -177,3 +178,8 @@ def test_a_push_to_a_worker_outdates_the_previews_of_its_service(ben: Fleet) -> 
     before = describe_page(ben, "app").fingerprint
     ben.push("app@kitchen", {"limit": 3})
     assert describe_page(ben, "app").fingerprint != before
+
+
+def test_a_search_lists_the_worker_with_exactly_that_name_first() -> None:
+    workers = [WorkerAnswer(f"app@{name}", "ready", 0, "", (), [], (), (), ()) for name in ("pi-20", "pi-2~7")]
+    assert [worker.name for worker in search_workers(workers, "pi-2", 1).workers] == ["app@pi-2~7"]

@@ -77,7 +77,7 @@ def test_a_typed_text_means_the_same_as_on_the_command_line(page: Page, workers:
     }
     for key, (text, _) in texts.items():
         type_(page, key, text)
-    expect(page.get_by_role("form")).to_contain_text("offset-PT1M30S → -PT1.5S")
+    expect(page.get_by_role("form")).to_contain_text('offset "-PT1M30S" (default) → "-PT1.5S"')
     settings = push_and_read(page, workers)
     assert {key: settings[key] for key in texts} == {key: value for key, (_, value) in texts.items()}
 
@@ -101,7 +101,7 @@ def test_no_value_differs_from_an_empty_text(page: Page, workers: dict[str, Work
     type_(page, "limit", "")
     type_(page, "name", "")
     control(page, "model").select_option("no value")
-    expect(page.get_by_role("form")).to_contain_text("namenull → emptylimit9007199254740993 → no value")
+    expect(page.get_by_role("form")).to_contain_text('"null" (default) → ""+limit 9007199254740993 (default) → null')
     settings = push_and_read(page, workers)
     assert (settings["name"], settings["limit"], settings["model"]) == ("", None, None)
     page.get_by_role("button", name="Set name to no value").click()
@@ -151,7 +151,8 @@ def test_enter_does_not_lengthen_a_text_of_one_line(page: Page) -> None:
 def test_the_new_value_stands_on_the_right_of_the_old_one(page: Page) -> None:
     type_(page, "greeting", "תודה")
     form = page.get_by_role("form")
-    old, new = form.get_by_text("שלום").bounding_box(), form.get_by_text("תודה", exact=True).bounding_box()
+    expect(form.locator("ins")).to_have_text('"תודה"')
+    old, new = (form.get_by_text(f'"{text}"').bounding_box() for text in ("שלום", "תודה"))
     assert old
     assert new
     assert old["x"] + old["width"] < new["x"]
@@ -180,4 +181,5 @@ def test_the_history_shows_each_changed_part_of_a_dict(page: Page, ben: Fleet) -
 
 def test_the_review_shows_reordered_lines(page: Page) -> None:
     control(page, "words").fill("computer\nhey, tars\nrobot")
-    expect(page.get_by_role("form").locator("ins")).to_have_text(["+ computer", "+ hey, tars", "+ robot"])
+    lines = page.get_by_role("form").locator(".diff > li")
+    expect(lines).to_contain_text(["moved from index", '+words[2] "robot"'])
