@@ -182,4 +182,4 @@ def test_the_history_shows_each_changed_part_of_a_dict(page: Page, ben: Fleet) -
 def test_the_review_shows_reordered_lines(page: Page) -> None:
     control(page, "words").fill("computer\nhey, tars\nrobot")
     lines = page.get_by_role("form").locator(".diff > li")
-    expect(lines).to_contain_text(["moved from index", '+words[2] "robot"'])
+    expect(lines).to_have_text(['+words[2] "robot"', '~words[1] "computer" moved from index 1 to 0'])
