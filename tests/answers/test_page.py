@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 from collections.abc import Iterator
 from pathlib import Path
 from unittest.mock import patch
@@ -44,17 +43,22 @@ def describe(title: str, *parts: Locator) -> str:
     return f"{title}\n{''.join(indent(part.aria_snapshot()) for part in parts)}"
 
 
+def wait_for_preview(form: Locator) -> None:
+    expect(form).to_be_visible()
+    expect(form).not_to_contain_text("Updating")
+
+
 def expect_old_epoch(route: Route) -> None:
     """Let the page push as if it did not know of the last pushes yet."""
     route.continue_(post_data=json.dumps(route.request.post_data_json | {"seen_epoch": 1}))
 
 
 def test_the_page_shows_what_it_has_shown_before(page: Page) -> None:
-    everything, settings, others = page.locator("body"), page.locator(".settings"), page.get_by_role("complementary")
+    everything, settings = page.locator("body"), page.locator(".settings")
     form, result = page.get_by_role("form"), page.get_by_label("Last push")
     answers = [describe("A service.", everything)]
 
-    others.get_by_role("link", name="garage").click()
+    page.goto("/#stt-worker@garage")
     expect(page.get_by_label("Workers to change")).to_have_value("stt-worker@garage")
     answers.append(describe("A worker.", everything))
 
@@ -82,6 +86,7 @@ def test_the_page_shows_what_it_has_shown_before(page: Page) -> None:
     control(page, "beam_size").fill("11")
     page.get_by_label("Reset api_key").click()
     expect(form).to_contain_text("must be at most 10")
+    wait_for_preview(form)
     rows = [row(page, key) for key in ("vad_threshold", "beam_size", "api_key")]
     answers.append(describe("Three edits. Two are not valid.", form, *rows))
 
@@ -90,6 +95,7 @@ def test_the_page_shows_what_it_has_shown_before(page: Page) -> None:
     page.route("**/api/push", expect_old_epoch, times=1)
     push(page)
     expect(result.get_by_role("button", name="Close")).to_be_visible()
+    wait_for_preview(form)
     answers.append(describe("A push that came too late.", result, form))
 
     push(page)
@@ -97,28 +103,23 @@ def test_the_page_shows_what_it_has_shown_before(page: Page) -> None:
     answers.append(describe("A push that not all workers use.", result))
 
     open_service(page)
-    page.get_by_role("button", name="Show all 11 revisions").click()
-    expect(page.get_by_role("button", name="Show fewer")).to_be_visible()
-    answers.append(describe("All pushes.", page.get_by_label("Health"), row(page, "vad_threshold"), others))
+    answers.append(describe("After that push.", page.get_by_label("Health"), row(page, "vad_threshold")))
 
     control(page, "prompt").fill("robots")
+    wait_for_preview(form)
     page.set_extra_http_headers({"X-User": ""})
     push(page)
     expect(page.get_by_role("alert")).to_be_visible()
-    answers.append(describe("A push after the end of the login.", page.get_by_role("alert"), result, form))
+    answers.append(describe("A push after the end of the login.", page.get_by_role("alert"), result))
     compare(FILE, "\n".join(answers))
 
 
-def test_the_other_pushes_appear_at_once(page: Page) -> None:
-    button = page.get_by_role("button", name=re.compile("Show all .+ revisions"))
-    assert "Revision 1 by ann" in button.evaluate("button => { button.click(); return document.body.innerText }")
-
-
 def test_a_push_by_somebody_else_does_not_move_the_focus(page: Page, operators: SmallFleet) -> None:
-    button = page.get_by_role("button", name="Roll back revision 7")
+    page.goto("/#_changes")
+    button = page.get_by_role("button", name="Roll back revision 7 of stt-worker")
     button.focus()
-    operators.bob.type("push", "stt-worker", "prompt=robots")
-    expect(control(page, "prompt")).to_have_value("robots")
+    operators.bob.type("push", "stt-worker", "prompt=androids")
+    expect(page.locator(".log")).to_contain_text("androids")
     expect(button).to_be_focused()
 
 

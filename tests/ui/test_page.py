@@ -328,14 +328,15 @@ def test_a_decimal_comma_is_a_point_where_it_cannot_be_anything_else(page: Page)
 def test_back_leads_to_the_place_in_a_long_list(page: Page) -> None:
     page.set_viewport_size({"width": 1280, "height": 300})
     place = control(page, "vad_threshold")
-    page.evaluate("scrollTo(0, 400)")
-    page.wait_for_function("() => history.state?.distance === 400")  # The CSP forbids polling a bare expression.
+    expect(place).to_be_visible()
+    page.evaluate("scrollTo(0, 150)")
+    page.wait_for_function("() => history.state?.distance === 150")  # The CSP forbids polling a bare expression.
     page.get_by_role("link", name="tts-worker").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("tts-worker")
     page.wait_for_function("() => scrollY === 0")
     page.go_back()
     expect(place).to_be_visible()
-    page.wait_for_function("() => scrollY === 400")
+    page.wait_for_function("() => scrollY === 150")
     page.set_viewport_size({"width": 1280, "height": 720})
 
 

@@ -63,7 +63,7 @@ def test_repeated_requests_start_one_rollout_which_another_server_can_stop(
     assert other.post("/api/abort", json=stop, headers={"user": "eva"}).status_code == 403
     for _ in range(2):
         responses.append(other.post("/api/abort", json=stop, headers={"user": "ben"}))
-        assert (responses[-1].json()["state"], responses[-1].json()["outcome"]) == ("aborted", "stopped by ben")
+        assert (responses[-1].json()["state"], responses[-1].json()["outcome"]) == ("aborted", "stopped by ben (test)")
     wait_for_limits(apps, 1, 1)
     assert not any("sesame" in response.text for response in responses)
 

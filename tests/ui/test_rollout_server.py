@@ -79,5 +79,6 @@ def test_the_canary_of_a_killed_server_has_a_ttl_and_another_server_can_stop_it(
     ben.refresh()
     assert [value.for_s for value in ben.assignments("stt-worker@rev-b")] == [900]
     with ui_command() as (_, address):
-        assert post(address, "abort", scope="stt-worker", rollout_id=rollout_id).json()["outcome"] == "stopped by ann"
+        stopped = post(address, "abort", scope="stt-worker", rollout_id=rollout_id).json()
+        assert stopped["outcome"] == "stopped by ann (ops-1)"
     wait_until(lambda: sizes(workers) == [5, 5, 5])
