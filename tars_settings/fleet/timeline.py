@@ -239,21 +239,30 @@ class Timeline:
         for difference in differences:
             if difference.path or difference.kind == "changed":
                 yield difference
-            elif difference.kind == "removed":
-                yield replace(difference, new_source=self._fallback(scope, position, difference.key))
+                continue
+            is_removed = difference.kind == "removed"
+            source, value = self._fallback(scope, position, difference) if is_known or is_removed else (UNKNOWN, UNSET)
+            kind = difference.kind if value is UNSET else "changed"
+            if is_removed:
+                yield replace(difference, kind=kind, new=value, new_source=source)
             else:
-                source = self._fallback(scope, position, difference.key) if is_known else UNKNOWN
-                yield replace(difference, old_source=source)
+                yield replace(difference, kind=kind, old=value, old_source=source)
 
-    def _fallback(self, scope: str, position: Position, key: str) -> str:
-        """Return the scope that a key was inherited from, or else `DEFAULT`. Empty if the setting has no default."""
+    def _fallback(self, scope: str, position: Position, difference: Difference) -> tuple[str, Any]:
+        """Return the scope that a key was inherited from and its value, or else `DEFAULT` and UNSET.
+
+        The source is empty if the setting has no default. The value is also UNSET if it is secret or not a scalar.
+        """
+        key = difference.key
         for wider in reversed(self._snapshot.scopes_above(scope)[:-1]):
             past = self._history(wider).value_before(position, key)
             if past is None:
-                return DEFAULT_OR_INHERITED
+                return DEFAULT_OR_INHERITED, UNSET
             if past.value is not UNSET:
-                return wider
-        return "" if self._snapshot.report(service_of(scope)).is_required(key) else DEFAULT
+                is_secret = past.is_secret or difference.is_secret
+                is_public = all(self._mask(it, key, is_secret, past.value) == past.value for it in (wider, scope))
+                return wider, past.value if is_public and not isinstance(past.value, dict | list) else UNSET
+        return "" if self._snapshot.report(service_of(scope)).is_required(key) else DEFAULT, UNSET
 
     def _mask(self, scope: str, key: str, is_secret: bool, value: Any) -> Any:
         if self._reveal:

@@ -150,3 +150,15 @@ def test_only_the_entries_of_a_page_are_diffed(fleet: InMemoryFleet, monkeypatch
     monkeypatch.setattr(timeline, "find_differences", lambda *it: diffed.append(it[2]) or find_differences(*it))
     page = Timeline(fleet.snapshot(), "app").page(by="ben", limit=2)
     assert (diffed, page.older) == ([6, 4], 1)
+
+
+@pytest.mark.parametrize(
+    ("key", "inherited", "own", "shown"),
+    [("rate", 2, 3, 2), ("pin", "1234", "5678", msgspec.UNSET), ("url", "mqtt://ann:1234@a", "b", msgspec.UNSET)],
+)
+def test_an_override_shows_the_inherited_value_unless_that_is_secret(fleet, key, inherited, own, shown):
+    fleet.push("app", {key: inherited})
+    fleet.push("app@porto", {key: own})
+    fleet.push("app@porto", unset=[key])
+    (removed,), (added,) = (entry.differences for entry in entries(fleet) if entry.scope == "app@porto")
+    assert (added.old, added.old_source) == (removed.new, removed.new_source) == (shown, "app")

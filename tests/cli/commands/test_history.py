@@ -34,7 +34,7 @@ def test_text_includes_other_scopes_but_json_does_not(ann: Person, join: Join) -
     ann.type("push", "stt-worker@porto", "silence_s=3", "log_level=DEBUG", "--reason", "a bug")
     assert lines(ann, SERVICE) == [
         'stt-worker@porto: revision 1 by ann (test): + log_level: (default) → "DEBUG"; '
-        "+ silence_s: (stt-worker) → 3 (a bug)",
+        "+ silence_s: 2 (stt-worker) → 3 (a bug)",
         "stt-worker: revision 1 by ann (test): + silence_s: (default) → 2",
     ]
     assert [push["scope"] for push in ann.read("history", SERVICE)] == [SERVICE]
