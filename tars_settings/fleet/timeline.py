@@ -21,7 +21,8 @@ from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.preview.differences import DEFAULT, Difference, find_differences
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import mask_value
-from tars_settings.protocol.names import ALL, service_of
+from tars_settings.protocol.merge import look_up, put
+from tars_settings.protocol.names import ALL, is_at_or_above, service_of
 from tars_settings.protocol.reasons import Rollback, format_reason, is_canary, rollback_of, without_marker
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.text import has_words, to_text
@@ -204,6 +205,9 @@ class Timeline:
                 schemas = self._snapshot.report(service_of(scope)).find(key)
                 found = find_differences(key, old.value if old else UNSET, new, mask, schemas)
                 differences += self._with_sources(found, scope, action.position, is_known=old is not None)
+                if old and isinstance(new, dict) and (dropped := self._dropped_defaults(action, scope, key, new)):
+                    found = find_differences(key, dropped, {}, mask, schemas)
+                    differences += (replace(difference, old_source=DEFAULT) for difference in found)
         rollback = None if rollout else rollback_of(push)
         return Entry(
             kind="rollout" if rollout else "rollback" if rollback else "canary" if is_canary(push) else "push",
@@ -231,6 +235,31 @@ class Timeline:
         if push.scope != scope:
             return history.value_before(action.position, key)
         return PastValue(push.former.get(key, UNSET)) if history.is_complete_at(push.epoch - 1) else None
+
+    def _dropped_defaults(self, action: _Action, scope: str, key: str, new: dict[str, Any]) -> dict[str, Any]:
+        """Return the entries of today's default that a whole dict removed, where only entries were pushed before."""
+        info = self._snapshot.report(service_of(scope)).settings.get(key)
+        if info is None or not isinstance(info.default, dict) or new.keys() >= info.default.keys():
+            return {}
+        pushed: set[str] = set()
+        for other in self._snapshot.scopes_above(scope):
+            past = self._previous(action, other, key)
+            if past is None or self._was_whole(action, other, key):
+                return {}
+            pushed.update(past.value if isinstance(past.value, dict) else ())
+        return {name: it for name, it in info.default.items() if pushed and name not in pushed and name not in new}
+
+    def _was_whole(self, action: _Action, scope: str, key: str) -> bool:
+        """Return whether a scope had replaced the default of a dict before an action, instead of extending it."""
+        history = self._history(scope)
+        for position, push in zip(reversed(history.positions), reversed(history.pushes), strict=True):
+            is_earlier = push.epoch < action.push.epoch if scope == action.push.scope else position < action.position
+            if is_earlier and not push.for_s and (keys := [it for it in push_keys(push) if is_at_or_above(it, key)]):
+                tree: dict[str, Any] = {}
+                for other in sorted(keys):
+                    put(tree, other, push.values.get(other, UNSET))
+                return look_up(tree, key) is not UNSET
+        return False
 
     def _with_sources(
         self, differences: Iterable[Difference], scope: str, position: Position, *, is_known: bool
