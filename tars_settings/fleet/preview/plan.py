@@ -1,18 +1,18 @@
 """The preview of a push: its differences and its impact, computed from a snapshot that contains the planned push."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.preview.differences import Difference
+from tars_settings.fleet.preview.differences import DEFAULT, Difference, find_differences, key_of_part
 from tars_settings.fleet.preview.impact import Impact, find_impact
-from tars_settings.fleet.preview.values import Outcome
+from tars_settings.fleet.preview.values import Outcome, ScopeValues
 from tars_settings.fleet.push.prepare import prepare_delta
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.names import ALL, keys_above, service_of
+from tars_settings.protocol.names import ALL, KeySet, keys_above, service_of
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 
 
@@ -42,13 +42,30 @@ def preview_push(
     keys = dict.fromkeys(names.get(key, key) for key in changes.keys)
     roots = [key for key in keys if keys.keys().isdisjoint(keys_above(key)[1:])]
     outcome = Outcome(snapshot, after, scope, roots)
-    differences = outcome.differences
+    differences = {key: [*found, *_pinned_defaults(outcome, key)] for key, found in outcome.differences.items()}
     return Preview(
         scope,
         tuple(difference for found in differences.values() for difference in found),
         tuple(key for key in roots if not differences[key]),
         find_impact(outcome, [it for it in planned if it.scope == scope]),
     )
+
+
+def _pinned_defaults(outcome: Outcome, key: str) -> Iterator[Difference]:
+    """Yield the entries of a dict that keep their value, but no longer follow the default."""
+    before, scope, found = outcome.before, outcome.scope, outcome.differences[key]
+    if not any(difference.path for difference in found):
+        return
+    old, new = ScopeValues(before, scope), ScopeValues(outcome.after, scope)
+    if not isinstance(value := new.get(key), dict):
+        return
+    changed, schemas = KeySet(map(key_of_part, found)), before.report(service_of(scope)).find(key)
+    for entry in find_differences(key, {}, value, lambda it: before.mask(scope, {key: it})[key], schemas):
+        part = key_of_part(entry)
+        if not changed.overlaps(part) and old.source(part) == DEFAULT != (source := new.source(part)):
+            yield Difference(
+                key, entry.label, "changed", entry.path, entry.new, entry.new, old_source=DEFAULT, new_source=source
+            )
 
 
 def _plan(snapshot: FleetSnapshot, scope: str, changes: Changes) -> list[Assignment]:
