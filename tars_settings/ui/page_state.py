@@ -204,8 +204,8 @@ def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str
     parts = snapshot.schema(scope).find(key)
     if values[key] not in (None, []) and (syntax_error := find_syntax_error(parts, shown.get(key), text or "")):
         return {"error": syntax_error, "can_force": False}
-    changed, removed = parse_edits(snapshot, scope, {key: text}, shown)
     try:
+        changed, removed = parse_edits(snapshot, scope, {key: text}, shown)
         fleet.check_grants(scope, [*changed, *removed])
         fleet.check(scope, changed, removed, ask=False)
     except (ConfigurationError, PushError) as error:
