@@ -28,6 +28,7 @@ from tars_settings.fleet.fleet import focused
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.push.conflicts import check_expected
 from tars_settings.fleet.snapshot.diff import diff_values
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import ALL, KeySet
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 
@@ -243,8 +244,13 @@ def rollback(service: str, epoch: int | None, to: int | None, dry_run: bool, yes
                 f"The latest revision, {last.epoch}, is already a rollback. To undo it, run: "
                 f"tars-settings rollback {service} {last.epoch}"
             )
-        elif epoch is None and to is None and fleet.snapshot(service).values(service) == snapshot.values(service):
+        elif epoch is None and to is None and _values(fleet.snapshot(service), service) == _values(snapshot, service):
             warn(
                 "No values changed, because the latest revision had no effect. To roll back another revision, "
                 f"pass its number from `tars-settings history {service}`."
             )
+
+
+def _values(snapshot: FleetSnapshot, scope: str) -> object:
+    """Return a scope's pushed values, and its effective ones: the same entries can extend a default or replace it."""
+    return snapshot.values(scope), [setting.value for setting in snapshot.settings(scope)]

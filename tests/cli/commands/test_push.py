@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from tars_settings import Settings
 from tars_settings.protocol.status import Status
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import OldSttSettings, Person, SttSettings, invent_worker
@@ -225,3 +226,15 @@ def test_a_worker_without_the_setting_is_not_counted(ann: Person, join: Join) ->
     assert "1 of 2 workers applied it" in text
     assert "has no setting language" in text
     assert ann.read("push", "_all", "language=en", "--yes")["unknown"] == []
+
+
+def test_a_rollback_that_only_restores_a_default_entry_is_not_called_ineffective(ann, join):
+    class App(Settings, service="app"):
+        limits: dict[str, int] = {"a": 1}
+
+    live = join("kitchen", App)
+    ann.type("push", "app", "limits.b=2")
+    ann.type("push", "app", 'limits:={"b": 2}')
+    assert live.current.limits == {"b": 2}
+    assert "had no effect" not in ann.type("rollback", "app")
+    assert live.current.limits == {"a": 1, "b": 2}
