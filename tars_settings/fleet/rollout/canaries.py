@@ -87,8 +87,10 @@ class Canaries:
         self._known.update(value.push for value in self._assignments(snapshot, scope))
         for value in snapshot.overrides(self._service):
             if self._keys.overlaps(value.key) and any(worker.belongs_to(value.scope) for worker in workers):
+                name = "it" if value.scope == scope else scope
+                subject = scope if value.scope == scope else f"{scope} shares workers with {value.scope}, which"
                 raise PushError(
-                    f"{value.scope} overrides {value.key}, so it cannot be a canary for {self._service}",
+                    f"{subject} overrides {value.key}, so {name} cannot be a canary for {self._service}",
                     f"Run `tars-settings unset {value.scope} {value.key}`, or choose another group",
                     separator=". ",
                 )
