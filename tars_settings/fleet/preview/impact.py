@@ -63,7 +63,7 @@ class Caveat(Struct, frozen=True, omit_defaults=True):
     source: str = ""
     """The overriding scope, or the kind of local source. Empty if it is unknown or differs between the workers."""
     value: Any = UNSET
-    """The masked value that they have from the scope in `source`, if there is one such value."""
+    """The masked value that they have from the scope in `source`, if they are known to hold one such value."""
 
 
 class Impact(Struct, frozen=True):
@@ -84,6 +84,8 @@ class _Cause(NamedTuple):
     source: str = ""
     value: str = ""
     """The masked value of a `Deviation`, as JSON so that it is hashable."""
+    is_held: bool = True
+    """For `stronger`, whether the worker is known to hold the overriding scope's value."""
 
 
 def find_impact(outcome: Outcome, push: Sequence[Assignment]) -> Impact:
@@ -104,14 +106,16 @@ def find_impact(outcome: Outcome, push: Sequence[Assignment]) -> Impact:
 def _to_caveats(after: FleetSnapshot, scope: str, affected: Mapping[_Cause, Sequence[str]]) -> Iterator[Caveat]:
     by_key = defaultdict[_Cause, list[_Cause]](list)
     for cause in sorted(affected, key=lambda it: (*KEEPING_KINDS, it.kind).index(it.kind)):
-        by_key[cause._replace(source="", value="")].append(cause)
+        by_key[cause._replace(source="", value="", is_held=True)].append(cause)
     for (kind, key, *_), causes in by_key.items():
-        if kind in ("stronger", "retried", "other_new", "other_old") and len(causes) > MAX_OVERRIDING_SCOPES:
+        origins = {(cause.source, cause.value) for cause in causes}
+        if kind in ("stronger", "retried", "other_new", "other_old") and len(origins) > MAX_OVERRIDING_SCOPES:
             yield Caveat(kind, tuple(sorted({name for cause in causes for name in affected[cause]})), key)
             continue
         name = after.current_names(scope, [key]).get(key, key) if kind == "stronger" else key
         for cause in causes:
-            value = look_up(merge(after.assignments(cause.source)), name) if kind == "stronger" else UNSET
+            is_known = kind == "stronger" and cause.is_held
+            value = look_up(merge(after.assignments(cause.source)), name) if is_known else UNSET
             masked = value if value is UNSET else after.mask(cause.source, {name: value})[name]
             shown = json.loads(cause.value) if cause.value else masked
             yield Caveat(kind, tuple(affected[cause]), key, cause.source, shown)
@@ -155,7 +159,10 @@ class _Predictor:
         causes += [_Cause("unknown", key) for key in self._values if key in unknown]
         if len(contested := scopes[scopes.index(self._scope) :]) > 1:
             stronger = self._overriding_scopes(contested, status.refused, self._keys - unknown)
-            causes += [_Cause("stronger", key, by) for key, by in stronger.items()]
+            causes += [
+                _Cause("stronger", key, by, is_held=_holds_pushed(names.get(key, key), status, schemas))
+                for key, by in stronger.items()
+            ]
             if status.refused:  # A worker validates its rejected values again with each push.
                 retried = self._overriding_scopes(contested, (), self._keys - unknown - stronger.keys())
                 causes += [_Cause("retried", key, by) for key, by in retried.items()]
@@ -203,6 +210,14 @@ class _Predictor:
 
 def _find(schemas: Iterable[Schema], key: str) -> list[Schema]:
     return [part for schema in schemas for part in schema.find(key)]
+
+
+def _holds_pushed(key: str, status: Status, schemas: Sequence[Schema]) -> bool:
+    """Return whether a worker's report shows that nothing keeps it from using the pushed value of a key."""
+    if status.state == "offline" or status.local is None or any(part.local for part in _find(schemas, key)):
+        return False
+    local = (other for it in status.local if not it.overridable or it.source == ASSIGNMENT for other in it.keys)
+    return not KeySet([*local, *status.hidden, *status.restart, *(it.key for it in status.refused)]).overlaps(key)
 
 
 def _leaves(key: str, value: Any) -> Iterator[tuple[str, Any]]:

@@ -210,3 +210,28 @@ def test_a_change_beside_a_secret_is_located_but_not_shown(
     output = history + json.dumps([preview, ann.read("history", "api")])
     assert "hush" not in output
     assert "42424" not in output
+
+
+@pytest.mark.parametrize("variables", [{"APP_QUOTAS__A": "77"}, {"APP_QUOTAS": '{"a": 77}'}])
+def test_a_kept_value_is_stated_only_for_workers_that_hold_it(
+    ann: Person, join: Join, variables: dict[str, str]
+) -> None:
+    workers = [join("w5", Api, **GROUPS), join("w4", Api, **GROUPS, **variables)]
+    ann.run("push", "api@berlin", "quotas.a=5")
+    assert [live.current.quotas["a"] for live in workers] == [5, 77]
+    lines = dry_run(ann, "push", "api", "quotas.a=6")
+    assert [line for line in lines if "stays" in line] == ["! api@w5: quotas.a (stays 5) overridden by api@berlin"]
+    assert "! api@w4: quotas.a overridden by the environment" in lines
+
+
+@pytest.mark.parametrize(
+    ("group", "message"),
+    [
+        ("berlin", "api@berlin overrides rate, so it cannot be a canary"),
+        ("revb", "api@revb shares workers with api@berlin, which overrides rate, so api@revb cannot be a canary"),
+    ],
+)
+def test_a_rejected_canary_group_is_named(ann: Person, join: Join, group: str, message: str) -> None:
+    join("w3", Api, **GROUPS)
+    ann.run("push", "api@berlin", "rate=5")
+    assert message in " ".join(str(ann.run("push", "api", "rate=6", "--first", group)).split())
