@@ -16,6 +16,7 @@ from tars_settings.fleet.timeline import Timeline
 from tars_settings.mask import MASK, mask_value
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, service_of
+from tars_settings.protocol.status import is_frozen
 from tars_settings.schema.parsing import write_text
 from tars_settings.ui.answers import (
     MAX_NAMES,
@@ -100,6 +101,8 @@ class PageState(Struct, frozen=True):
     problems: list[str]
     disconnected_at: float
     overview: Overview | None = None
+    unconfirmed: str = ""
+    """A warning if the scope is one worker, and `settings` are the fleet's values instead of that worker's own."""
 
 
 def describe_page(
@@ -125,11 +128,14 @@ def describe_page(
     scope = scope or next(iter(fleet.services()), ALL)
     # Taken first, so that an edit based on this state conflicts with any newer push.
     snapshot = fleet.snapshot(scope)
-    settings = list_settings(snapshot, scope, ask_worker(fleet, scope))
+    in_use = ask_worker(fleet, scope)
+    settings = list_settings(snapshot, scope, in_use)
     result = fleet.follow_push(scope, push) if push else None
     cohorts = find_cohorts(snapshot)
     own = select(cohorts, scope)
     workers = describe_workers((it, [note for note, _ in cohort.advice]) for cohort in own for it in cohort.workers)
+    frozen = {it.name for cohort in own for it in cohort.workers if is_frozen(it.status)}
+    workers = [replace(it, state="frozen") if it.name in frozen else it for it in workers]
     own_notes = [replace(n, worker=it.name) for c in own for n, _ in c.advice if n.key for it in c.workers]
     timelines = {it: Timeline(snapshot, it, count_ended=False) for it in (scope, service_of(scope))}
     history, older = list_history(snapshot, timelines[scope], words, before, pushes)
@@ -159,7 +165,20 @@ def describe_page(
         temporary=[_describe_temporary(snapshot, value, rollouts) for value in (*overrides, *resets) if value.for_s],
         problems=list(fleet.problems),
         disconnected_at=fleet.disconnected_at,
+        unconfirmed="" if in_use else _describe_unconfirmed(snapshot, scope),
     )
+
+
+def _describe_unconfirmed(snapshot: FleetSnapshot, scope: str) -> str:
+    """Return the warning for a worker whose values are unknown, or an empty string if *scope* is not a worker."""
+    workers = [worker for worker in snapshot.workers(scope) if worker.scopes[-1] == scope]
+    if not workers:
+        return ""
+    if any(is_frozen(worker.status) for worker in workers):
+        cause = "is frozen by TARS_SETTINGS_FOLLOW"
+    else:
+        cause = "has not reported its values" if any(worker.is_online for worker in workers) else "is offline"
+    return f"Unconfirmed: {scope} {cause}. The fields show the fleet's values, and the worker may hold other values."
 
 
 def _describe_home(fleet: Fleet, search: str, by: str, can_reveal: bool, can_write: bool) -> PageState:
@@ -196,7 +215,10 @@ def _describe_home(fleet: Fleet, search: str, by: str, can_reveal: bool, can_wri
 
 
 def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str, str | bool | None]:
-    """Return the normalised form of an input string, or its validation error. Workers do not validate it."""
+    """Return the normalised form of an input string, or its validation error. Workers do not validate it.
+
+    `can_store` is true if the input is valid and contains no secret, so that the browser may save it as a draft.
+    """
     snapshot = fleet.snapshot(scope)
     values = snapshot.parse(scope, {key: text})
     in_use = ask_worker(fleet, scope, [key]) if MASK in (text or "") else {}  # A masked entry may be the worker's own.
@@ -211,7 +233,8 @@ def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str
     except (ConfigurationError, PushError) as error:
         text = error.message.removeprefix(f"{key} ").removeprefix(f"{key}.")
         return {"error": text, "can_force": isinstance(error, ObjectionError)}
-    return {"error": "", "meaning": write_text(snapshot.schema(scope), key, values[key])}
+    can_store = all(snapshot.mask(scope, it) == it for it in (values, changed))
+    return {"error": "", "meaning": write_text(snapshot.schema(scope), key, values[key]), "can_store": can_store}
 
 
 def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment, rollouts: Iterable[HistoryEntry]) -> Temporary:

@@ -306,7 +306,7 @@ def test_no_worker_tries_a_value_that_the_command_would_not_give_it(
     ann.type("push", "stt-worker", "model=huge", "--dry-run")
     ann.type("apply", tmp_path / "fleet.yaml", "--dry-run", exit_code=4)
     ann.type("push", "stt-worker", "model=huge", "--first", "canary", exit_code=1)
-    assert check_text(fleet, "stt-worker", "model", "huge") == {"error": "", "meaning": "huge"}
+    assert check_text(fleet, "stt-worker", "model", "huge") == {"error": "", "meaning": "huge", "can_store": True}
     ann.type("push", "_all", "voice=joe")
     assert {topic for topic in thief.read() if "_ask" in topic} == {TOPICS.question("tts-worker", "hall")}
 

@@ -161,6 +161,7 @@ def test_what_was_typed_is_there_again_when_the_tab_comes_back(page: Page, ben: 
     control(page, "cloud.key").fill("open-sesame")
     control(page, "cloud.proxy").fill("http://ann:open-sesame@proxy")
     expire_in(page, "1 hour")
+    page.wait_for_function("() => JSON.stringify({ ...sessionStorage }).includes('silence')")
     assert "open-sesame" not in page.evaluate("JSON.stringify({ ...sessionStorage, ...localStorage })")
     page.reload()
     expect(control(page, "silence")).to_have_value("9")

@@ -239,3 +239,38 @@ def test_chips_and_editors_are_accessible(
     page.get_by_label("Details of temperature").click()
     assert axe.run(page).response["violations"] == []
     assert page.evaluate("document.scrollingElement.scrollWidth") == width
+
+
+def test_a_draft_is_stored_only_if_the_server_finds_no_secret(page: Page) -> None:
+    page.evaluate("""() => {
+      window.writes = [];
+      Object.defineProperty(window, "sessionStorage", {
+        configurable: true, value: new Proxy({ clear() {} }, { set: (_, key, value) => writes.push(value) }),
+      });
+    }""")
+    control(page, "New entry in headers").fill("password")
+    page.get_by_role("button", name="Add an entry to headers").click()
+    control(page, "headers.password").fill("open-sesame")
+    control(page, "extra").fill('{"token": "open-sesame"}')
+    control(page, "tools").fill('[{"token": "open-sesame"')
+    control(page, "log_level").fill("harmless")
+    page.wait_for_function("() => writes.join().includes('harmless')")
+    expect(row(page, "tools")).to_contain_text("invalid JSON")
+    assert "open-sesame" not in page.evaluate("writes.join()")
+
+
+def test_keep_mine_keeps_the_entries_of_another_operator(page: Page, fleet: InMemoryFleet, workers: Any) -> None:
+    fleet.push("stt-worker", {"headers": {"x": "1", "gone": "1"}, "extra": {"a": {"b": 1}}})
+    expect(control(page, "headers.x")).to_have_value("1")
+    control(page, "headers.x").fill("mine")
+    page.get_by_role("button", name="Remove headers.gone").click()
+    control(page, "traits.humor").fill("1")
+    control(page, "extra").fill('{"a": {"b": 2}}')
+    theirs = {"headers.x": "2", "headers.y": "2", "headers.token": "open-sesame", "traits.new": BIG, "extra.a.c": [BIG]}
+    fleet.push("stt-worker", theirs)
+    for key in ("headers", "traits", "extra"):
+        row(page, key).get_by_role("button", name="Keep mine").click()
+    push_and_wait(page)
+    assert workers.current.headers == {"x": "mine", "y": "2", "token": "open-sesame"}
+    assert workers.current.traits == {"humor": 1, "id": BIG, "10": 1, "new": BIG}
+    assert workers.current.extra == {"a": {"b": 2, "c": [BIG]}}

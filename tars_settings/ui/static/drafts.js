@@ -28,10 +28,11 @@ export function loadDrafts(fleet) {
   setDrafts(JSON.parse(last)[fleet]);
 }
 
-/** Save the pending edits and push options for a fleet, omitting secrets. */
+/** Return whether an edit is known to contain no secret. For typed input, that takes the server's verdict. */
+const canStore = (edit) => (edit.isReset || edit.can_store) && !edit.isSecret && !hasPassword(edit.text);
+
+/** Save the push options for a fleet, and the pending edits that are known to contain no secret. */
 export function saveDrafts(fleet) {
-  const isHidden = (edit) => edit?.isSecret || hasPassword(edit?.text);
-  const drafts = JSON.stringify({ ...JSON.parse(last), [fleet]: getDrafts() }, (_, value) =>
-    isHidden(value) ? undefined : value);
+  const drafts = JSON.stringify({ ...JSON.parse(last), [fleet]: getDrafts(canStore) });
   if (drafts !== last) storage("sessionStorage")[STORED] = last = drafts;
 }

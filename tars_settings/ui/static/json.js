@@ -31,6 +31,39 @@ export function splitDict(text) {
 export const joinDict = (entries) =>
   `{${[...entries].map(([name, json]) => `\n  ${JSON.stringify(name)}: ${json}`).join(",")}${entries.size ? "\n" : ""}}`;
 
+/** Return a Map from the names of any dict to the source text of its values, or null for any other input. */
+function membersOf(text) {
+  if (typeof text !== "string" || !isValid(text) || !text.trimStart().startsWith("{")) return null;
+  const parts = [];
+  let depth = 0;
+  let start = 0;
+  for (const { 0: token, index } of [...text.matchAll(TOKEN)].slice(1, -1)) {
+    if (!depth) start = index;
+    if (token === "[" || token === "{") depth += 1;
+    if (token === "]" || token === "}") depth -= 1;
+    if (!depth) parts.push(text.slice(start, index + token.length));
+  }
+  return new Map(parts.flatMap((part, i) => (i % 2 ? [] : [[JSON.parse(part), parts[i + 1]]])));
+}
+
+const isSameJson = (a, b) => a?.match(TOKEN).join() === b?.match(TOKEN).join();
+
+/**
+ * Apply the changes from `base` to `mine` on top of `theirs`, entry by entry and at any depth.
+ *
+ * Returns `theirs` itself if nothing changes, and null unless all three are dicts as JSON.
+ */
+export function rebaseDict(base, mine, theirs) {
+  const [before, after, merged] = [base, mine, theirs].map(membersOf);
+  if (!before || !after || !merged) return null;
+  for (const name of before.keys()) if (!after.has(name)) merged.delete(name);
+  for (const [name, json] of after) {
+    if (!isSameJson(json, before.get(name))) merged.set(name, rebaseDict(before.get(name) ?? "{}", json, merged.get(name)) ?? json);
+  }
+  const text = joinDict(merged);
+  return isSameJson(text, theirs) ? theirs : text;
+}
+
 export const isString = (json) => json.startsWith('"');
 
 /** Return a JSON scalar as it is typed: a string has no quotes. */

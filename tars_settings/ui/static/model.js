@@ -1,6 +1,7 @@
 /** The client-side state, and the actions that change it. */
 
 import { loadDrafts } from "./drafts.js";
+import { rebaseDict } from "./json.js";
 import { LOG, place, scopeOfPlace } from "./links.js";
 import { at, everywhere } from "./places.js";
 import { Disconnected, LoggedOut, receive, request, Unanswered } from "./server.js";
@@ -129,6 +130,18 @@ const versionOf = ({ info, text, assignment }) =>
   JSON.stringify([info.key, info.secret ? [assignment?.scope, assignment?.epoch] : text]);
 
 /**
+ * Return a dict as JSON with its secrets masked, or null if the setting has no such text.
+ * @param {SettingAnswer} setting
+ */
+function dictText({ info, text, value }) {
+  if (!value || typeof value !== "object" || Array.isArray(value)) return null;
+  return (info.secret ? model.state.rows[info.key]?.editor?.masked_text : text) || null;
+}
+
+/** Return the properties that tie an edit to the setting's current value. */
+const originOf = (setting) => ({ version: versionOf(setting), base: dictText(setting) });
+
+/**
  * Return whether another operator has changed a setting since the user started editing it.
  * @param {SettingAnswer} setting
  */
@@ -151,10 +164,10 @@ export function isPushed(key) {
 export function edit(setting, text) {
   const { edits } = here();
   const { key } = setting.info;
-  const { error, version = versionOf(setting) } = edits[key] ?? {};
+  const { error, version = versionOf(setting), base = dictText(setting) } = edits[key] ?? {};
   here().discarded = null;
   if (text === currentText(setting)) delete edits[key];
-  else check(key, (edits[key] = { text, meaning: text, error, version, isSecret: setting.info.secret }));
+  else check(key, (edits[key] = { text, meaning: text, error, version, base, isSecret: setting.info.secret }));
   model.update();
 }
 
@@ -207,7 +220,7 @@ export async function ask(path, body) {
  */
 export function reset(setting) {
   const text = setting.info.differs ? undefined : setting.inherited;
-  here().edits[setting.info.key] = { text, isReset: true, version: versionOf(setting) };
+  here().edits[setting.info.key] = { text, isReset: true, ...originOf(setting) };
   model.update();
 }
 
@@ -218,12 +231,19 @@ export function discard({ info }) {
 }
 
 /**
- * Resolve a conflict in favour of the user's edit.
+ * Resolve a conflict in favour of the user's edit. In a dict, only the entries that the user changed are kept.
  * @param {SettingAnswer} setting
  */
 export function keepEdit(setting) {
-  here().edits[setting.info.key].version = versionOf(setting);
-  model.update();
+  const { edits } = here();
+  const { key } = setting.info;
+  const mine = edits[key];
+  const theirs = dictText(setting);
+  const merged = mine.isReset ? null : rebaseDict(mine.base, mine.text, theirs);
+  Object.assign(edits[key], originOf(setting));
+  if (merged === null) model.update();
+  else if (merged === theirs) discard(setting);
+  else edit(setting, merged);
 }
 
 /** Push the pending edits of the current scope. `body` is their request. */
@@ -304,7 +324,7 @@ function forgetPushedEdits({ push, edits, intent }) {
     const setting = state.scope === push.scope && state.settings.find(({ info }) => info.key === key);
     if (edits[key] === edit) delete edits[key];
     // The user has edited the setting again. Their own push is not a conflict.
-    else if (edits[key] && setting) keepEdit(setting);
+    else if (edits[key] && setting) Object.assign(edits[key], originOf(setting));
   }
   push.edits = {};
 }

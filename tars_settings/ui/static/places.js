@@ -11,7 +11,7 @@ const create = () => ({
    *
    * Each has the input `text` (null for a null value), the server's normalised `meaning` or its `error`, `isReset`, and
    * the `version` of the value that was edited. `can_force` means that the error comes from the workers and can be
-   * overridden.
+   * overridden. `can_store` means that the server has found no secret. For a dict, `base` is the JSON that was edited.
    */
   edits: { __proto__: null }, // No prototype, because `constructor` is a valid key.
   /** The reason and TTL of the next push. If `isCanary`, it is a rollout to the `canary` scopes, with a `bake` time. */
@@ -45,9 +45,10 @@ export const everywhere = () => Object.values(places);
 export const editedPlaces = () =>
   Object.entries(places).map(([name, { edits }]) => [name, edits]).filter(([, edits]) => Object.keys(edits).length);
 
-/** Return the pending edits and push options of all routes, by name. */
-export const getDrafts = () => ({
-  edits: Object.fromEntries(editedPlaces()),
+/** Return the push options of all routes by name, and the pending edits that `isWanted` accepts. */
+export const getDrafts = (isWanted) => ({
+  edits: Object.fromEntries(editedPlaces().map(([name, edits]) =>
+    [name, Object.fromEntries(Object.entries(edits).filter(([, edit]) => isWanted(edit)))])),
   intents: Object.fromEntries(Object.entries(places).map(([name, { intent }]) => [name, intent])),
 });
 
