@@ -23,8 +23,8 @@ export function settingList(state) {
   const listed = listedSettings(state);
   const none = state.scope === "_all" ? "The services have no settings in common." : "This service has not reported any settings.";
   return [
-    state.unconfirmed && h("p", { key: "unconfirmed", class: "warning", role: "note" }, quote(state.unconfirmed)),
     filterFields(state),
+    state.unconfirmed && h("p", { key: "unconfirmed", class: "warning unconfirmed", role: "note" }, quote(state.unconfirmed)),
     toSections(listed, settings).map(([title, group]) => h("section", { key: `section ${title}` },
       title && h("h2", { id: `section-${title}`, tabindex: -1 }, title),
       h("ul", { class: "card" }, group.map((setting) => settingRow(setting, state))))),
