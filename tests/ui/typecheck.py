@@ -1,7 +1,7 @@
 """Checks the web UI's JavaScript against the server's types: `python -m tests.ui.typecheck`.
 
-Writes the TypeScript declarations of all responses to `tars_settings/ui/api.d.ts`, where editors find them too, and
-runs `tsc`. The declarations are global, so JSDoc can name them without an import.
+Writes the TypeScript declarations of all responses to `api.d.ts` in this directory, and runs `tsc`. The declarations
+are global, so JSDoc can name them without an import.
 """
 
 import shutil
@@ -12,11 +12,10 @@ from pathlib import Path
 import msgspec
 from starlette.responses import StreamingResponse
 
-import tars_settings.ui
 from tars_settings.ui.page_state import PageState
 from tars_settings.ui.routes import OPERATIONS
 
-UI = Path(tars_settings.ui.__file__).parent
+HERE = Path(__file__).parent
 TYPESCRIPT = "typescript@5.9"
 SCALARS = {"string": "string", "integer": "number", "number": "number", "boolean": "boolean", "null": "null"}
 
@@ -56,11 +55,11 @@ def to_typescript(schema):
 
 def main():
     responses = [it.response_type for it in OPERATIONS if it.response_type is not StreamingResponse]
-    (UI / "api.d.ts").write_text(declare([PageState, *responses]))
+    (HERE / "api.d.ts").write_text(declare([PageState, *responses]))
     npx = shutil.which("npx")
     if not npx:
         sys.exit("The JavaScript cannot be checked without npx. Install Node.js and npm.")
-    sys.exit(subprocess.call([npx, "--yes", "--package", TYPESCRIPT, "tsc", "--project", UI / "jsconfig.json"]))
+    sys.exit(subprocess.call([npx, "--yes", "--package", TYPESCRIPT, "tsc", "--project", HERE / "jsconfig.json"]))
 
 
 if __name__ == "__main__":
