@@ -1,5 +1,6 @@
 """The OpenAPI document, generated from the signatures and docstrings of the `Routes` methods."""
 
+import inspect
 from collections.abc import Iterable
 from typing import Any
 
@@ -42,7 +43,7 @@ def _describe(operation: Operation, components: dict[str, Any]) -> dict[str, Any
     media_type = "text/event-stream" if operation.response_type is StreamingResponse else "application/json"
     result: dict[str, Any] = {
         "operationId": operation.function.__name__,
-        "summary": operation.function.__doc__,
+        "summary": inspect.getdoc(operation.function),
         "responses": {
             "200": {"description": "Success", "content": {media_type: {"schema": response}}},
             "default": ERROR,
