@@ -93,7 +93,7 @@ def remove(name: str) -> Result:
         if is_interactive() and (missing := fleet.keys.missing_workers()):
             warn(f"{MISSING_WORKERS}: {list_names(missing, MAX_NAMES)}")
             warn(f"Values of {name} that only these workers hold would be lost, so start them first.")
-            warn("If they will not come back, run: tars-settings status --forget")
+            warn("To remove retired workers, run: tars-settings status --forget")
             if not confirm(f"Remove {name} now?"):
                 return Result(None, [UNCHANGED])
         before = fleet.snapshot(*fleet.snapshot().services())

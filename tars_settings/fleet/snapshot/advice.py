@@ -52,7 +52,7 @@ def _describe_remedy(note: Note, worker: Worker) -> str:
     if is_frozen(worker.status):
         return "To resume live updates, remove TARS_SETTINGS_FOLLOW from its environment and restart it"
     if not worker.is_online:  # No push can change its last status.
-        return "If it will not come back, run `tars-settings status --forget`"
+        return "To remove retired workers, run `tars-settings status --forget`"
     return ADVICE.get(note.kind, "").format(scope=note.scope)
 
 
