@@ -436,7 +436,8 @@ class Client:
             with self.signal.lock:
                 messages, self._outbox = self._outbox, []
             session.subscribe(self._handler, self._may_subscribe)
-            session.publish((*messages, *self._handler.pending_messages()))
+            session.publish(messages)  # First, because somebody is waiting for them and a status takes time to build.
+            session.publish(tuple(self._handler.pending_messages()))
 
     def _compute_state(self, has_peer_problems: bool) -> State:
         if not self.peer.is_connected:

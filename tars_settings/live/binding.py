@@ -181,9 +181,10 @@ class Binding(Generic[S]):
         log_rejections(snapshot.refused)
 
     def _remember_secrets(self, before: S, after: S) -> None:
-        for name, field in fields_of(self._model).items():
-            if name in vars(before) and not are_equal(vars(before)[name], vars(after).get(name)):
-                self._previous_secrets.extend(iter_field_secrets(field, vars(before)[name], name))
+        fields, new = fields_of(self._model), vars(after)
+        for name, old in vars(before).items():
+            if old is not new.get(name) and name in fields and not are_equal(old, new.get(name)):
+                self._previous_secrets.extend(iter_field_secrets(fields[name], old, name))
 
     def dry_run(self, assignments: Sequence[Assignment], current: Snapshot[S]) -> Snapshot[S]:
         """Return the snapshot that these assignments would produce, without applying it."""

@@ -180,6 +180,16 @@ class Journal(Struct, frozen=True, dict=True):
         return tuple(parse_epoch(text) for text, delta in self.deltas_by_text.items() if delta is None or MARK in text)
 
     @cached_property
+    def has_ttls(self) -> bool:
+        """Whether the journal contains a temporary value."""
+        return any(delta.for_s for delta in self.deltas)
+
+    @cached_property
+    def repeats_epochs(self) -> bool:
+        """Whether several deltas have the same epoch (J7)."""
+        return len({delta.epoch for delta in self.deltas}) < len(self.deltas)
+
+    @cached_property
     def changed_at(self) -> int:
         """The writer's timestamp of the latest push, or 0 if the journal is empty."""
         return max((delta.pushed_at for delta in self.deltas), default=0)

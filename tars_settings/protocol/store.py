@@ -1,6 +1,6 @@
 """A peer's in-memory copy of the trust document and the journals."""
 
-from collections.abc import Collection, Container, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
@@ -27,13 +27,15 @@ class JournalStore:
         """The journals on each topic that a listed writer may write to. Other topics are ignored."""
         self._removed: dict[str, tuple[Journal, ...]] = {}
         """The journals of removed writers. They apply again if a new root voids the removal (T2)."""
+        self._assignments: dict[str, tuple[object, list[Assignment]]] = {}
+        """The last assignments found in each scope, with the input that they were found in. Copies share this cache."""
         self.has_gaps = False
         """Whether a journal loaded from disk was corrupt."""
 
     def copy(self, more_scopes: Iterable[str] = ()) -> "JournalStore":
         """Return an independent copy, optionally with additional scopes."""
         store = JournalStore(self._fleet_key, self.topics, self.scopes.union(more_scopes))
-        store.trust, store.cipher = self.trust, self.cipher
+        store.trust, store.cipher, store._assignments = self.trust, self.cipher, self._assignments
         store._journals, store._removed = dict(self._journals), self._removed
         if store.scopes != self.scopes:
             store._update_topics()
@@ -175,14 +177,23 @@ class JournalStore:
                 keys.update(KeySet(a.key for a in in_effect if a.is_secret and not a.is_unset).overlapping(signed.keys))
         return keys
 
-    def assignments(self, scopes: Iterable[str], ended: Container[Period] | None = None) -> list[Assignment]:
+    def assignments(self, scopes: Iterable[str], ended: Collection[Period] | None = None) -> list[Assignment]:
         """Return the authorized assignments of these scopes, grouped by scope and oldest first within each.
 
         See `find_assignments` for *ended*.
         """
-        writers = self.trust.writers
-        used = [(scope, journals) for scope in scopes if (journals := self.journals(scope))]
-        return [a for scope, journals in used for a in find_assignments(scope, journals, writers, ended)]
+        return [assignment for scope in scopes for assignment in self._assignments_of(scope, ended)]
+
+    def _assignments_of(self, scope: str, ended: Collection[Period] | None) -> list[Assignment]:
+        if not (journals := self.journals(scope)):
+            return []
+        has_ttls = any(journal.has_ttls for journal in journals)
+        source = journals, self.trust.writers, frozenset(ended) if has_ttls and ended is not None else None
+        cached_source, assignments = self._assignments.get(scope, (None, []))
+        if cached_source != source:
+            assignments = find_assignments(scope, journals, self.trust.writers, ended)
+            self._assignments[scope] = source, assignments
+        return assignments
 
     def _add_trust(self, lines: Collection[Line]) -> frozenset[str]:
         trust = self.trust.with_lines([line for line in lines if not line.is_in(self.trust.lines)])

@@ -18,6 +18,8 @@ class Twins:
     def __init__(self, current: Iterable[Journal], past: Iterable[Journal] = ()) -> None:
         states = [[journal] for journal in sorted(past, key=attrgetter("last_epoch", "id"))]
         states.append(sorted(current, key=attrgetter("id")))
+        if len(states) == 1 and not _may_have_twins(states[0]):
+            states = []
         copies = defaultdict[tuple[str, int], list[tuple[int, Delta]]](list)
         for age, journals in enumerate(states):
             for journal in journals:
@@ -27,8 +29,14 @@ class Twins:
 
     def number(self, writer_id: str, delta: Delta) -> int:
         """Return the number of the push that a delta belongs to. It is 0 for a push without a twin."""
-        pushes = self._pushes.get((writer_id, delta.epoch), ())
-        return _find(pushes, delta) if len(pushes) > 1 else 0
+        pushes = self._pushes.get((writer_id, delta.epoch))
+        return _find(pushes, delta) if pushes and len(pushes) > 1 else 0
+
+
+def _may_have_twins(journals: Sequence[Journal]) -> bool:
+    """Return whether a writer has several journals, or a journal has several deltas with one epoch."""
+    writers = {journal.writer_id for journal in journals}
+    return len(writers) < len(journals) or any(journal.repeats_epochs for journal in journals)
 
 
 def is_part_of(part: Delta, push: Delta) -> bool:

@@ -1,6 +1,6 @@
 """Where workers on older versions cannot follow the rules for dict entries (PROTOCOL rule K2)."""
 
-from collections.abc import Container, Iterator
+from collections.abc import Collection, Iterator
 from functools import reduce
 from typing import Any
 
@@ -28,7 +28,7 @@ def may_differ(worker: Worker) -> bool:
 class OldVersions:
     """Predicts which values the workers on older versions compute differently from the same journals."""
 
-    def __init__(self, store: JournalStore, ended: Container[Period]) -> None:
+    def __init__(self, store: JournalStore, ended: Collection[Period]) -> None:
         self._store = store
         self._ended = ended
         self._keys: dict[object, list[str]] = {}

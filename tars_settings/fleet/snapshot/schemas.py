@@ -89,7 +89,7 @@ class ScopeSchema:
 
         A setting that no worker has described yet is classified by its name.
         """
-        unknown = {key for key in keys if has_secret_name(key) and not self._known_keys.overlaps(key)}
+        unknown = {key for key in keys if not self._known_keys.overlaps(key) and has_secret_name(key)}
         return KeySet(keys).overlapping(self._get_secret_keys(self._service) | unknown)
 
     @cached_property
