@@ -50,9 +50,9 @@ class PreviewAnswer(Struct, frozen=True):
     unchanged: Sequence[str] = ()
     """The keys of the push that have no difference."""
     summary: str = ""
-    """How many workers would get every change."""
+    """How many workers would get the full change."""
     is_complete: bool = False
-    """Whether the scope has workers, and all of them would get every change."""
+    """Whether the scope has workers, and all of them would get the full change."""
     caveats: Sequence[CaveatAnswer] = ()
     command: Command | None = None
     error: str = ""

@@ -38,7 +38,7 @@ def test_the_pictures_fit_into_the_documentation(address: str, open_page: OpenPa
     page.get_by_label("vad_threshold", exact=True).fill("0.65")
     page.get_by_label("Reason").fill("The dishwasher is running")
     expire_in(page, "1 hour")
-    expect(page.get_by_role("form")).to_contain_text("would get every change")
+    expect(page.get_by_role("form")).to_contain_text("would get the full change")
     pictures = Path(os.environ.get("PICTURES", tmp_path))
     page.screenshot(path=pictures / "page.png")
 

@@ -36,12 +36,12 @@ def test_the_panel_shows_the_diff_and_who_keeps_another_value(page: Page, ben: F
         ]
     )
     impact = page.get_by_label("Affected workers")
-    expect(impact).to_contain_text("1 of 3 workers would get every change")
+    expect(impact).to_contain_text("1 of 3 workers would get the full change")
     expect(impact).to_contain_text('kitchen: microphone.device (stays "<b>usb</b>") overridden by a worker override')
     expect(impact).to_contain_text("studio: language overridden by the environment")
     expect(page.get_by_role("form").locator("img, b")).to_have_count(0)
     ben.push("stt-worker@kitchen", unset=["microphone.device"])
-    expect(impact).to_contain_text("2 of 3 workers would get every change")
+    expect(impact).to_contain_text("2 of 3 workers would get the full change")
 
 
 def test_the_review_the_result_and_the_rollback_show_the_same_diff(page: Page) -> None:

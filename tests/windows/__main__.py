@@ -1,6 +1,6 @@
 """Run tests with Python for Windows, under Wine: `python -m tests.windows [arguments of pytest]`.
 
-docs/run/deploy.rst names the programs that this needs. Python for Windows and Wine's files are kept in `.tox/wine`,
+docs/contributing.rst names the programs that this needs. Python for Windows and Wine's files are kept in `.tox/wine`,
 so later runs start sooner.
 """
 
@@ -34,7 +34,7 @@ def install() -> None:
     """Install Python for Windows, and the newest dependencies of the project and its tests."""
     missing = [program for program in ("wine", "x86_64-w64-mingw32-ld", "micromamba") if not shutil.which(program)]
     if missing:
-        sys.exit(f"{' and '.join(missing)} cannot be found. docs/run/deploy.rst says how to install the programs")
+        sys.exit(f"{' and '.join(missing)} cannot be found. docs/contributing.rst says how to install the programs")
     if not (PYTHON / "bcryptprimitives.dll").exists():
         shutil.rmtree(PYTHON, ignore_errors=True)
         conda = ["micromamba", "create", "-y", "-q", "-p", PYTHON, "--platform", "win-64", "-c", "conda-forge"]

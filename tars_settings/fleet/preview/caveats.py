@@ -43,11 +43,11 @@ class CaveatText(NamedTuple):
 
 
 def summarize_impact(impact: Impact) -> str:
-    """Return how many workers would get every change, as a phrase."""
+    """Return how many workers would get the full change, as a phrase."""
     if not impact.workers:
         return "no known workers"
     states = f" ({impact.online:,} online, {impact.offline:,} offline)" if impact.offline else ""
-    return f"{impact.online + impact.offline:,} of {plural(impact.workers, 'worker')} would get every change{states}"
+    return f"{impact.online + impact.offline:,} of {plural(impact.workers, 'worker')} would get the full change{states}"
 
 
 def describe_caveats(impact: Impact, formatter: Formatter) -> Iterator[CaveatText]:

@@ -114,9 +114,9 @@ def test_no_dry_run_publishes_anything(
 def test_the_preview_of_an_abort_shows_every_stage(ann: Person, lives: list[Any]) -> None:
     *lines, summary = ann.type("rollback", "api@canary", "--dry-run").splitlines()
     assert lines == [
-        "api@canary  1 of 1 worker would get every change",
+        "api@canary  1 of 1 worker would get the full change",
         "  - rate: 5 (temporary) → 100 (default)",
-        "api@berlin  1 of 1 worker would get every change",
+        "api@berlin  1 of 1 worker would get the full change",
         "  - rate: 5 (temporary) → 100 (default)",
         "",
     ]

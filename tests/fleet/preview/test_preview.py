@@ -87,7 +87,7 @@ def test_a_dry_run_shows_each_change_and_its_source(
     for other in earlier:
         ann.type(*other.split())
     before, history = live.current, ann.read("history", "app")
-    assert dry_run(ann, *command.split()) == ["app 1 of 1 worker would get every change", *lines]
+    assert dry_run(ann, *command.split()) == ["app 1 of 1 worker would get the full change", *lines]
     assert "sesame" not in json.dumps(ann.read(*command.split(), "--dry-run"))
     assert (live.current, ann.read("history", "app")) == (before, history)
 
@@ -119,7 +119,7 @@ def test_a_dry_run_says_who_keeps_another_value(ann: Person, join: Join, workers
     command = "push", "app", "level=2", "voice=joe", "database.pool=6", "limits.a=4"
     wait_until(lambda: "frozen" in ann.type(*command, "--dry-run"))
     assert [line for line in dry_run(ann, *command) if not line.startswith("+")] == [
-        "app 2 of 8 workers would get every change (1 online, 1 offline)",
+        "app 2 of 8 workers would get the full change (1 online, 1 offline)",
         "! app@ice: frozen by TARS_SETTINGS_FOLLOW",
         "! app@old: no setting voice",
         "! 2 workers: level (stays 8) overridden by app@east (app@east-1, app@east-2)",
@@ -173,10 +173,10 @@ def test_apply_takes_the_other_scopes_of_the_files_into_account(ann: Person, joi
     join("one", App)
     (file := tmp_path / "fleet.yaml").write_text("app: {level: 2}\napp@one: {level: 3}")
     assert ann.type("apply", file, "--dry-run", exit_code=4).splitlines() == [
-        "app  0 of 1 worker would get every change",
+        "app  0 of 1 worker would get the full change",
         "  + level: 1 (default) → 2",
         "  ! app@one: level (stays 3) overridden by a worker override",
-        "app@one  1 of 1 worker would get every change",
+        "app@one  1 of 1 worker would get the full change",
         "  + level: 1 (default) → 3",
         "",
         "2 settings to change in 2 scopes. Nothing was pushed.",
@@ -197,7 +197,7 @@ def test_the_preview_of_a_large_fleet_is_short(ann: Person, join: Join, tars_fle
         )
         tars_fleet.broker.retained[topic] = cipher.encrypt(topic, encode_status(status))
     assert dry_run(ann, "push", "app", "level=2") == [
-        "app 1,501 of 3,001 workers would get every change",
+        "app 1,501 of 3,001 workers would get the full change",
         "+ level: 1 (default) → 2",
         "! 1,500 workers: level overridden by group or worker overrides (app@w0, app@w1, app@w10 and 1497 more)",
         "! 3,000 workers: local overrides are not reported (app@w0, app@w1, app@w10 and 2997 more)",
