@@ -32,6 +32,7 @@ from tars_settings.cli.views.settings import (
     format_overrides,
     format_set_by,
     format_setting,
+    override_warnings,
     rejection_warnings,
     style_setting,
     unreported_warnings,
@@ -198,7 +199,8 @@ def get(service: str, key: str, reveal: bool) -> Result:
         settings = masked_settings(snapshot, service, key, in_use=in_use, reveal=reveal)
     # A worker's response settles what it holds, except for a secret, which it never reveals.
     unconfirmed = [s for s in settings if s.info.key not in in_use or in_use[s.info.key].value != s.value]
-    notes = [*value_warnings(snapshot, service, unconfirmed), *default_warnings(snapshot, service, unconfirmed)]
+    notes = [*value_warnings(snapshot, service, unconfirmed), *override_warnings(snapshot, service, unconfirmed)]
+    notes += default_warnings(unconfirmed)
     notes += rejection_warnings(service, [s for s in settings if s not in unconfirmed])
     notes += disconnected_warnings(snapshot, service, settings)
     for setting in settings:

@@ -142,12 +142,17 @@ def value_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setti
     yield from rejection_warnings(scope, settings)
 
 
-def default_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:
+def override_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:
+    """Yield warnings that name the groups and workers whose own pushed values override these settings."""
+    overrides = snapshot.overrides(scope)
+    for subject, is_pushed in (("default", False), ("pushed value", True)):
+        keys = KeySet(s.info.key for s in settings if not s.source and bool(s.assignment) is is_pushed)
+        if scopes := list(dict.fromkeys(value.scope for value in overrides if keys.overlaps(value.key))):
+            yield f"The {subject} is overridden for {list_names(scopes, MAX_NAMES)}."
+
+
+def default_warnings(settings: Sequence[Setting]) -> Iterator[str]:
     """Yield the reasons why it is not known whether any worker uses the defaults among these settings."""
-    defaults = KeySet(s.info.key for s in settings if not (s.assignment or s.source))
-    scopes = list(dict.fromkeys(value.scope for value in snapshot.overrides(scope) if defaults.overlaps(value.key)))
-    if scopes:
-        yield f"The default is overridden for {list_names(scopes, MAX_NAMES)}."
     if any(not (s.assignment or s.source or s.workers or s.required) for s in settings):
         yield "This is the default. No worker is online to report whether it has a local value."
     yield from unreported_warnings(settings)

@@ -116,6 +116,18 @@ def test_get_prints_the_value_alone(ann: Person, join: Join) -> None:
     assert ann.read("get", "stt-worker", "audio") == {"audio.gain": 3, "audio.device": "usb mic"}
 
 
+@pytest.mark.in_memory
+@pytest.mark.parametrize("scope", ["stt-worker@kitchen", "stt-worker@berlin"])
+def test_get_warns_that_a_narrower_scope_overrides_the_pushed_value(ann: Person, join: Join, scope: str) -> None:
+    kitchen = join("kitchen", TARS_SETTINGS_GROUPS="berlin")
+    ann.type("push", "stt-worker", "vad_threshold=0.6", "silence_s=2")
+    ann.type("push", scope, "vad_threshold=0.7")
+    assert kitchen.current.vad_threshold == 0.7
+    assert ann.type("get", "stt-worker", "vad_threshold") == f"0.6\nThe pushed value is overridden for {scope}.\n"
+    assert ann.type("get", "stt-worker", "silence_s") == "2\n"
+    assert ann.type("get", "stt-worker@kitchen", "vad_threshold") == "0.7\n"
+
+
 def test_explain_names_every_scope_and_the_workers_that_differ(ann: Person, join: Join) -> None:
     join("kitchen")
     join("hall", STT_VAD_THRESHOLD="0.3")
