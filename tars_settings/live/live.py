@@ -58,8 +58,8 @@ class Live(Generic[S]):
     def start(self) -> Self:
         """Load the settings from local sources and the local cache, and start receiving live updates.
 
-        Does not wait for the network, unless the previous process crashed in the last few minutes. In that case a
-        pushed value may be the cause and the broker may hold the fix, so this blocks for up to 5 seconds.
+        Does not wait for the network, unless the previous process started less than ten minutes ago and crashed. In
+        that case a pushed value may be the cause and the broker may hold the fix, so this blocks for up to 5 seconds.
 
         Raises:
             ConfigurationError: a `TARS_SETTINGS_*` environment variable or a key file is unusable.
@@ -94,9 +94,11 @@ class Live(Generic[S]):
     def close(self) -> None:
         """Leave the fleet. `current` keeps its last value, and `watch` iterators stop.
 
-        A call made while an exception is being handled counts as a crash: see `start`.
+        A call counts as a crash if it is made while an exception is being handled, or from an `atexit` handler after
+        an uncaught exception: see `start`.
         """
-        self._close(sys.exception())
+        uncaught = None if threading.main_thread().is_alive() else getattr(sys, "last_value", None)
+        self._close(sys.exception() or uncaught)
 
     def _close(self, error: BaseException | None) -> None:
         is_success = error is None or (isinstance(error, SystemExit) and not error.code)

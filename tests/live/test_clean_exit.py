@@ -139,3 +139,15 @@ def test_an_exited_worker_with_an_override_has_not_applied_the_push(operator: Fl
         start(IN_BLOCK + "pass")
         result = operator.push("api", {"rate": 2, "size": 2})
     assert (result.applied, [it.worker for it in result.stronger]) == ((), ["api@pi-3", "api@pi-3~2"])
+
+
+@pytest.mark.parametrize(
+    ("code", "is_crash"), [("raise ValueError", True), ("raise KeyboardInterrupt", False), ("pass", False)]
+)
+def test_a_crash_is_remembered_although_atexit_closes_the_worker(operator: Fleet, code: str, is_crash: bool) -> None:
+    operator.push("api", {"rate": 2}, force=True)
+    program = PROGRAM + "live = join(Api).start()\natexit.register(live.close)\nassert live.wait_until_ready(30)\n"
+    subprocess.run([sys.executable, "-c", program + code], check=False)
+    operator.push("api", {"rate": 3}, force=True, timeout_s=0)
+    with join(Api) as live:
+        assert live._worker.must_catch_up_first is is_crash
