@@ -1,5 +1,6 @@
 """Pre-flight validation queries one worker of each kind, and reports what it could not validate."""
 
+import dataclasses
 import os
 import subprocess
 import sys
@@ -10,7 +11,7 @@ from unittest.mock import patch
 import pytest
 from msgspec.structs import replace
 
-from tars_settings import Fleet, PushError
+from tars_settings import Fleet, PushError, Signer
 from tars_settings.fleet.push import preflight
 from tars_settings.fleet.push.result import WorkerKey
 from tars_settings.fleet.snapshot import notes
@@ -243,3 +244,17 @@ def test_a_worker_that_missed_another_query_is_still_queried(
     for reason in "no response", "no response to an earlier query":
         assert fleet.check(ATTIC, {"model": "large"}) == (WorkerKey(ATTIC, "", reason),)
     assert asked == [("attic", 0.1)]
+
+
+@pytest.mark.parametrize("has_key", [False, True])
+def test_check_says_that_it_queried_nobody_for_an_operator_without_permission(
+    fleet: Fleet, join: Join, asked: Asked, has_key: bool
+) -> None:
+    join("attic", ModelSettings), join("kitchen", ModelSettings)
+    wait_for(fleet, 2)
+    signer = Signer(bytes(32))
+    fleet.keys.add("ben", signer.public_key, ["tts-worker"])
+    with Fleet(dataclasses.replace(fleet.config, writer_key=signer if has_key else None)) as reader:
+        assert [it.worker for it in reader.check(SERVICE, {"model": "huge"})] == [ATTIC]
+        assert reader.check(SERVICE, {"model": "huge"}, ask=False) == ()
+    assert asked == []

@@ -37,6 +37,13 @@ def preflight(
     return _Preflight(observer, signer, scope, values, tuple(unset)).run()
 
 
+def skip_preflight(snapshot: FleetSnapshot, scope: str, values: Mapping[str, Any]) -> tuple[WorkerKey, ...]:
+    """Return what is not validated for an operator who may not make a push: one worker per set of settings classes."""
+    online = {it.status.schemas: it for it in reversed(snapshot.report(scope).find_workers(values)) if it.is_online}
+    reason = "not queried, because this requires a writer key that may make the push"
+    return tuple(WorkerKey(worker.name, "", reason) for worker in sorted(online.values()))
+
+
 class _Preflight:
     """The pre-flight validation of one push.
 
