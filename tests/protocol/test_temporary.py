@@ -1,7 +1,7 @@
 from pathlib import Path
 from random import Random
 
-from tars_settings.fleet.history.log import list_pushes
+from tars_settings.fleet.history.log import group_pushes, list_assignments
 from tars_settings.protocol.events import Connected, Now, SettingsChanged, TimerElapsed
 from tars_settings.protocol.gossip.peer import Peer
 from tars_settings.protocol.journal import Delta
@@ -63,4 +63,5 @@ def test_two_pushes_of_one_second_with_one_key_stay_two_pushes() -> None:
     pushes = Delta(7, START_UNIX_S, values={"a": 1}, for_s=8), Delta(7, START_UNIX_S, values={"b": 2}, for_s=600)
     topic = TOPICS.journal(SERVICE, OPS.key_id)
     store = new_store(message(topic, [sign_deltas(OPS, push) for push in pushes]))
-    assert sorted((push.for_s, push.values) for push in list_pushes(store, SERVICE)) == [(8, {"a": 1}), (600, {"b": 2})]
+    pushes = group_pushes(list_assignments(store, SERVICE, ()), {})
+    assert sorted((push.for_s, push.values) for push in pushes) == [(8, {"a": 1}), (600, {"b": 2})]

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tars_settings.fleet.history.log import list_pushes
+from tars_settings.fleet.history.log import group_pushes, list_assignments
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.writing.revisions import MAX_MERGED, current_revision, unseen_epochs
 from tests.simulator.fleet import COLLEAGUE, OPS, Fleet
@@ -49,7 +49,7 @@ def test_two_concurrent_pushes_do_not_both_succeed(second: Signer, clock_error_s
         swap.delta.values["a"] == fleet.workers[0].settings["a"] for swap in fleet.swaps if swap.rivals.overwritten
     )
     if all(others):
-        history = list_pushes(ann.peer.store, SERVICE)[:2]
+        history = group_pushes(list_assignments(ann.peer.store, SERVICE, ()), {})[:2]
         assert {entry.values["a"]: entry.by.split()[0] for entry in history} == {"ann": ann.name, "ben": ben.name}
         assert history[0].values["a"] == fleet.workers[0].settings["a"]
 

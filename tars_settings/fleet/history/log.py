@@ -109,13 +109,6 @@ def rename(assignments: Iterable[Assignment], names: Mapping[str, str]) -> list[
     return [replace(a, key=names[a.key]) if a.key in names else a for a in assignments]
 
 
-def list_pushes(
-    store: JournalStore, scope: str, past: Iterable[Journal] = (), names: Mapping[str, str] | None = None
-) -> list[PastPush]:
-    """Return the known pushes to a scope, newest first. *past* are journals that the store no longer has."""
-    return group_pushes(rename(list_assignments(store, scope, past), names or {}), {})
-
-
 def group_pushes(assignments: Iterable[Assignment], removals: Mapping[str, Removal]) -> list[PastPush]:
     """Return the pushes of a scope, newest first, given their assignments, oldest first.
 
