@@ -33,7 +33,7 @@ ROOT_STEPS = (
     "Until then, an attacker with the old key can deceive new hosts. Version 0.1.0 ignores the variable.",
     "Then make a new backup: new hosts reject older backups.",
 )
-UNSIGNED_NOTE = "The root key is not on this host, so workers encrypt with the old key until you restart them."
+UNSIGNED_NOTE = "Without the root key on this host, workers and operators use the old key until you update them."
 MISSING_WORKERS = "These workers have not been online since the broker lost their status"
 MAX_NAMES = 20
 
