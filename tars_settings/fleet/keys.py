@@ -138,8 +138,8 @@ class Keys:
         them over (J6). Timestamps in the pushes are ignored, because the attacker controls them.
 
         The result includes temporary values. An item with `is_unset` means that an earlier value applies again, because
-        the writer had unset or cancelled it. A canary stage that the writer had ended does not return: this operator
-        cancels it again first, if its own writer key permits that.
+        the writer had unset or cancelled it. A canary stage that the writer had ended does not resume: `revoke` first
+        cancels it again, provided that this operator's writer key has permission.
         """
         self._require_fresh_server()
         writer, plan = self._get_other_writer(name), self._plan_revocation(name, since)
@@ -178,7 +178,7 @@ class Keys:
 
     @property
     def root_id(self) -> str:
-        """The comma-separated IDs of all root keys after the first.
+        """The comma-separated IDs of all root keys except the original one.
 
         An attacker who holds an earlier root key cannot mislead members that know these IDs (T7).
         """
@@ -218,8 +218,8 @@ class Keys:
     def finish_read_rotation(self) -> FleetKey:
         """Re-encrypt all signed messages with the new read key, and return the fleet key that encrypts with it.
 
-        The result still includes the old read key, so that members can read their local caches. If the root key is on
-        this host to sign the change, members with the transitional key switch automatically (T8). Older versions switch
+        The result still includes the old read key, so that members can read their local caches. If this host has the
+        root key to sign the change, members with the transitional key switch automatically (T8). Older versions switch
         when they restart with the returned key.
         """
         next_key = self._load_next_fleet_key()

@@ -70,7 +70,7 @@ class Shortcuts:
         return self.snapshot().sort_scopes(scopes, scope)
 
     def overrides(self, scope: str) -> list[Assignment]:
-        """Return the values in other scopes that override this one, lowest precedence first."""
+        """Return the values from the scopes that take precedence over *scope*, lowest precedence first."""
         return self.snapshot().overrides(scope)
 
     def inherited(self, scope: str) -> dict[str, Any]:
@@ -110,7 +110,7 @@ class Shortcuts:
         return self.snapshot().find_keys(scope, names)
 
     def find_ambiguous(self, scope: str, keys: Iterable[str]) -> list[str]:
-        """Return one sentence per key that means different settings in two classes of one application."""
+        """Return a warning for each key that refers to different settings in two classes of one application."""
         return self.snapshot().find_ambiguous(scope, keys)
 
 

@@ -51,10 +51,10 @@ def fetch(model: type[S], timeout_s: float = 5.0, *, arguments: Mapping[str, Any
 
     Use it in place of `Settings()`, and pass the result to `join` for live updates. A script needs only `fetch`.
 
-    Blocks for up to *timeout_s*. A host with cached values stops waiting when the connection fails, or after a second
-    per server without one. Without a response, this logs a warning and uses the cache, or else the defaults.
+    Blocks for up to *timeout_s*. A host with cached values gives up sooner if connecting fails or takes more than a
+    second per server. If the broker does not respond, `fetch` logs a warning and uses the cache, or else the defaults.
 
-    Temporary overrides are included, and logged: they expire only if the object is passed to `join`.
+    Temporary overrides are included and logged. They expire in the returned object only if you pass it to `join`.
 
     Args:
         model: The settings class.

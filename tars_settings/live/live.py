@@ -94,8 +94,8 @@ class Live(Generic[S]):
     def close(self) -> None:
         """Leave the fleet. `current` keeps its last value, and `watch` iterators stop.
 
-        A call counts as a crash if it is made while an exception is being handled, or from an `atexit` handler after
-        an uncaught exception: see `start`.
+        The next `start` assumes a crash if you call `close` while handling an exception, or from an `atexit` handler
+        after an uncaught exception.
         """
         uncaught = None if threading.main_thread().is_alive() else getattr(sys, "last_value", None)
         self._close(sys.exception() or uncaught)

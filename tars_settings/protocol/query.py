@@ -73,7 +73,7 @@ class Answer(Struct, frozen=True, omit_defaults=True):
     refused: tuple[Refusal, ...] = ()
     """The changes that the worker would reject, with the reasons."""
     hidden: tuple[str, ...] = ()
-    """The keys at, above or below a change that the worker's environment overrides. Their values were not validated."""
+    """Changed keys, or their parents or children, that the worker's environment overrides. They were not validated."""
     local: tuple[LocalInput, ...] | None = None
     """All local values, if the query has `variables`. None if they do not fit, and before version 0.5.0."""
 

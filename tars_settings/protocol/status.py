@@ -49,7 +49,7 @@ class Shadow(Struct, frozen=True):
 
 
 class LocalKeys(Struct, frozen=True, omit_defaults=True):
-    """The settings that one of a worker's own sources sets (H8). It contains no values and no names of dict entries."""
+    """The settings supplied by one of a worker's local sources (H8). Values and names of dict entries are omitted."""
 
     source: Text
     """The kind of source, as in `Origin.source`: `environment` or `dotenv file`, for example."""
@@ -58,7 +58,7 @@ class LocalKeys(Struct, frozen=True, omit_defaults=True):
     overridable: bool = False
     """Whether a push takes precedence over these values."""
     indirect: bool = False
-    """Whether the source sets only other fields of the same nested model, so that these have their class's defaults."""
+    """Whether the source sets only sibling fields in a nested model, which leaves `keys` at that model's defaults."""
 
 
 class Status(Struct, frozen=True, omit_defaults=True):

@@ -41,8 +41,8 @@ class InMemoryFleet(Fleet):
     Use it as `with InMemoryFleet() as fleet:`. While it is open, the `TARS_SETTINGS_*` environment variables point to
     it, so `join`, `fetch` and `Fleet` use it. Closing it also closes all settings that joined it.
 
-    By default, pushes to a scope get the revisions 1, 2, 3, however slow the test is. With *manual_clock*, time stands
-    still except for `advance`, and revisions follow the production rule on that clock.
+    By default, pushes to a scope get the revisions 1, 2, 3, however slow the test is. With *manual_clock*, time moves
+    only when you call `advance`, and revisions are derived from that clock as in production.
     """
 
     def __init__(self, *, manual_clock: bool = False) -> None:

@@ -103,7 +103,7 @@ class WorkerAnswer(Struct, frozen=True):
 
 
 class WorkersAnswer(Struct, frozen=True):
-    """A limited number of the workers that match a search, with unhealthy workers listed first."""
+    """The workers that match a search, up to `limit`, with unhealthy workers first."""
 
     total: int
     """The total number of matching workers."""

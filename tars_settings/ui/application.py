@@ -46,7 +46,7 @@ def create_app(
         fleet: The fleet to manage. The first request opens it if necessary. The UI reports an unreachable broker.
         get_user: Returns the authenticated user's name, which is recorded in the history. To deny a request, return
             an empty value or raise HTTPException, as in a FastAPI dependency. Called for each request and once a minute
-            during a stream. Also called with the other HTTP method, GET or POST, to determine the user's permissions.
+            during a stream. To determine the user's permissions, it is also called with GET and POST swapped.
         reveal_secrets: Whether users can view secrets and strings from the workers' environments. They can overwrite
             secrets either way.
         frame_ancestors: The sites that may embed the UI in a frame, such as `https://home.lan`.

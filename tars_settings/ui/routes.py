@@ -142,15 +142,15 @@ class Routes:
         values: Annotated[Mapping[str, Any], VALUES] = {},
         texts: Annotated[Mapping[str, str | None], TEXTS] = {},
         unset: Unset = (),
-        reason: Annotated[str, Meta(description="The reason, for the command")] = "",
+        reason: Annotated[str, Meta(description="Used only in the CLI command")] = "",
         for_s: Annotated[Count, Meta(description="The TTL in seconds. 0 makes the change permanent")] = 0,
-        expect_epoch: Annotated[Count | None, Meta(description="The expected revision, for the command")] = None,
+        expect_epoch: Annotated[Count | None, Meta(description="Used only in the CLI command")] = None,
         seen_epoch: Annotated[Count | None, Meta(description="Ignored")] = None,  # noqa: ARG002
-        force: Annotated[bool, Meta(description="Whether the command skips validation")] = False,
+        force: Annotated[bool, Meta(description="Whether the CLI command skips validation")] = False,
         canary: Annotated[Sequence[str], Meta(description="The groups of a rollout, in order")] = (),
         bake_s: Annotated[Count, Meta(description="The bake time of a rollout, in seconds")] = DEFAULT_BAKE_S,
     ) -> PreviewAnswer:
-        """Preview the body of a `push` or `rollout`: its diff, the workers that it affects, and the CLI command.
+        """Preview a `push` or `rollout` request: return its diff, the affected workers and the equivalent CLI command.
 
         Nothing is pushed or validated. If the application does not reveal secrets, every secret in the request counts
         as changed. The format of the response is not stable across versions.

@@ -47,7 +47,7 @@ MIN_INTERVAL_S = 0.1
 
 @command(
     "history",
-    details="Includes every push that affects the workers of SERVICE: to its groups, its workers and _all. "
+    details="The history of SERVICE includes pushes to its groups, to its workers and to _all. "
     "--json lists only the pushes to SERVICE itself, or all pushes if SERVICE is omitted.",
     example="tars-settings history stt-worker --since 3d",
 )

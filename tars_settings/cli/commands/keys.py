@@ -69,7 +69,7 @@ def new() -> Result:
     "grants",
     metavar="SERVICE",
     nargs=-1,
-    help="The services or SERVICE.KEY settings that the operator may change. [default: all]",
+    help="The services, or single settings (SERVICE.KEY), that the operator may change. [default: all]",
 )
 def add(name: str, public_key: str, grants: Sequence[str]) -> Result:
     """Authorise a writer key, and warn about grants that match no known service or key."""

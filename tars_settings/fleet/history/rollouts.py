@@ -34,7 +34,10 @@ class Stage(Struct, frozen=True):
 
     scope: str
     state: StageState
-    """`pending`, `done`, `skipped` if the rollout ended before it, or the state of a rollout that got no further."""
+    """`pending`, `done` or `skipped` (the rollout ended before this stage).
+
+    Unless the rollout has completed, the last stage that it reached has the same state as the rollout.
+    """
     epoch: int = 0
     """The revision that started the stage, or 0 if there is none."""
     started_at: int = 0

@@ -50,14 +50,14 @@ class PushResult(Struct, frozen=True):
     conflicts: tuple[str, ...] = ()
     """Writers that pushed to the same scope concurrently. Check which values took effect."""
     is_final: bool = False
-    """Whether the previous values did not fit in the message.
+    """Whether the previous values were too large to include in the push.
 
     If so, the push cannot be rolled back, and a worker that rejects a value falls back to its default.
     """
     unknown: tuple[WorkerKey, ...] = ()
     """Workers whose settings classes do not define a key.
 
-    For a push to `_all`, this is empty unless it applies to every worker that has acknowledged.
+    For a push to `_all`, this is empty unless every worker that has acknowledged lacks one of the keys.
     """
     is_unchanged: bool = False
     """Whether the push repeated the latest one. If so, nothing was published, and this is that push's result."""
@@ -74,16 +74,16 @@ class PushResult(Struct, frozen=True):
     frozen: tuple[str, ...] = ()
     """The workers in `offline` that run with `TARS_SETTINGS_FOLLOW=no`, and so receive no live updates."""
     overwritten: tuple[Assignment, ...] = ()
-    """Values of concurrent pushes that this push superseded, although it had `expect_epoch` or `seen_epoch`.
+    """Concurrently pushed values that this push superseded despite `expect_epoch` or `seen_epoch`.
 
     The values of this push are in effect, but the other operator may have been told that its push succeeded.
     """
     unvalidated: tuple[WorkerKey, ...] = ()
     """Workers on which pre-flight validation was incomplete, each with the reason. Empty with `force`.
 
-    They timed out or were not queried, and each stands for its kind. If `key` is set, they override that key and no
-    worker with the same settings classes validated its new value. A worker that would reject a value without its group
-    or worker override is listed too.
+    A listed worker timed out or was not queried, and represents all workers of its kind (see `Fleet.check`). If `key`
+    is set, the worker overrides that key, and no worker with the same settings classes validated the new value. A
+    worker is also listed if it would reject a value once its group or worker override is removed.
     """
 
     @property

@@ -68,10 +68,10 @@ class RolloutMethods(Operator):
         seen_epoch: int | None = None,
         force: bool = False,
     ) -> tuple[str, ...]:
-        """Run the checks with which `roll_out` starts, without pushing or querying workers. Return any warnings.
+        """Run the initial checks of `roll_out`, but do not push or query any worker. Return any warnings.
 
-        Raises PushError if a value is invalid or already in effect, if a group is unknown, offline or cannot test one
-        of the keys, or if this operator lacks a permission. A failed `seen_epoch` check raises ConflictError.
+        Raises PushError if a value is invalid or already in effect, if a group is unknown, is offline or cannot test
+        one of the keys, or if this operator lacks a permission. A failed `seen_epoch` check raises ConflictError.
         """
         plan = Plan(service, Changes(values, reason=reason), parse_groups(service, canary), bake_s, force)
         return Runner(self, plan).check(seen_epoch)

@@ -162,7 +162,7 @@ class FleetSnapshot:
     def last_epoch(self, scope: str) -> int:
         """Return the latest revision of a scope, for use as `seen_epoch`, or 0 if nothing was pushed to it.
 
-        A concurrent push, or one that arrives late from another site, raises it above the highest one in the history.
+        After a concurrent push, or a late one from another site, the result can exceed every revision in the history.
         """
         return self.pushes.last_epoch(scope)
 
