@@ -57,6 +57,7 @@ Key = Annotated[str, Meta(description="The key of a setting, such as `audio.gain
 VALUES = Meta(description="New values by key")
 TEXTS = Meta(description="New values as strings to parse, such as `10m`")
 Unset = Annotated[Sequence[str], Meta(description="Keys to reset to their inherited value or default")]
+UndoneEpoch = Annotated[Count, Meta(description="The revision to roll back")]
 SeenEpoch = Annotated[
     Count | None,
     Meta(description="The latest revision that the client has seen. Fail if a later push changed any of these keys"),
@@ -132,7 +133,7 @@ class Routes:
         describe = partial(describe_page, self._fleet, scope, search, words, push, before, pushes, **options)
         return stream_state(self._fleet, describe)
 
-    def plan(self, scope: ScopeName, epoch: Count) -> RollbackPlan:
+    def plan(self, scope: ScopeName, epoch: UndoneEpoch) -> RollbackPlan:
         """Preview a rollback: return its changes, with values as strings, and the `seen_epoch` to send with it."""
         return describe_rollback(self._fleet.snapshot(scope), scope, epoch)
 
@@ -207,7 +208,7 @@ class Routes:
         options |= {"expect_epoch": expect_epoch, "seen_epoch": seen_epoch}
         return describe_result(self._fleet.push(scope, changes.values, **options))
 
-    def undo(self, scope: ScopeName, epoch: Count, seen_epoch: SeenEpoch = None, **options: Any) -> PushAnswer:
+    def undo(self, scope: ScopeName, epoch: UndoneEpoch, seen_epoch: SeenEpoch = None, **options: Any) -> PushAnswer:
         """Roll back a push and return the workers' acknowledgements."""
         return describe_result(self._fleet.roll_back(scope, epoch, seen_epoch=seen_epoch, **options))
 
