@@ -272,11 +272,17 @@ class FleetSnapshot:
         """Return the keys of a service that have a secret type or that a push has signed as secret.
 
         One source is enough to make a key secret: schemas differ between versions, and any fleet member can forge one.
+        A value in `_all` is secret for every service if it is secret for one whose schema this snapshot contains.
         """
         if service not in self._secrets:
             schemas = self.reports.schemas(service)
             described = {info.key for schema in schemas for info in parse_setting_infos(schema) if info.secret}
-            self._secrets[service] = described | self.pushes.store.secret_keys(service)
+            secret = described | self.pushes.store.secret_keys(service)
+            shared = [a.key for a in effective(self.pushes.assignments([ALL])) if not a.is_unset]
+            if shared and service != ALL:
+                inherited = KeySet(shared).overlapping(self._get_secret_keys(ALL))
+                secret.update(inherited, self.current_names(service, inherited).values())
+            self._secrets[service] = secret
         return self._secrets[service]
 
     def schema(self, service: str) -> Schema:

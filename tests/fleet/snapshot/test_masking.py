@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any, Literal
 from unittest.mock import patch
 
+import msgspec
 import pytest
 from pydantic import BaseModel, Field, SecretStr, field_validator
 
@@ -13,6 +14,7 @@ from tars_settings import Fleet, Settings
 from tars_settings.fleet.fleet import ask_worker
 from tars_settings.ui.answers import list_settings
 from tests.support.command_line import Person
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.in_memory
 
@@ -185,3 +187,37 @@ def test_secrets_are_shown_on_request(ann: Person, join: Join, command: str) -> 
     ann.type("push", "stt-worker", "api_key=sesame")
     key = ["api_key"] if command in ("get", "explain") else []
     assert "sesame" in ann.type(command, "stt-worker", *key, "--reveal")
+
+
+class SignSettings(Settings, service="sign"):
+    code: str = ""
+    lock: int = 1
+
+
+class RenamedSignSettings(Settings, service="sign"):
+    digits: str = Field(default="", validation_alias="code")
+
+
+@pytest.mark.parametrize(("model", "key"), [(SignSettings, "code"), (RenamedSignSettings, "digits")])
+def test_a_value_in_all_is_masked_for_every_service_once_one_declares_it_secret(
+    ann: Person, join: Join, model: type[Settings], key: str
+) -> None:
+    ann.run("push", "_all", "code=sesame", "--force")
+    live = join("shop", model)
+    wait_until(lambda: getattr(live.current, key) == "sesame")
+    assert "sesame" in ann.type("get", "sign", key)
+    join("hall", DoorSettings)
+    with patch.dict(os.environ, ann.environment), Fleet() as fleet:
+        assert fleet.values("sign") == {key: "sesame"}
+        shown = msgspec.json.encode(list_settings(fleet.snapshot("sign"), "sign", {}))
+    assert b"sesame" not in shown
+
+
+def test_the_secret_of_another_service_does_not_mask_a_value_that_is_not_shared(ann: Person, join: Join) -> None:
+    join("shop", SignSettings)
+    join("hall", DoorSettings)
+    ann.type("push", "_all", "lock=2", "code=sesame")
+    ann.type("unset", "_all", "code")
+    ann.type("push", "sign", "code=open")
+    with patch.dict(os.environ, ann.environment), Fleet() as fleet:
+        assert fleet.mask("sign", fleet.values("sign")) == {"code": "open", "lock": 2}
