@@ -19,7 +19,7 @@ from tars_settings.settings.fields import Field, input_at, path_to, require_fiel
 from tars_settings.settings.local_files import LocalFiles
 from tars_settings.settings.model import FleetSettingsSource, Settings
 from tars_settings.settings.provenance import ASSIGNMENT, DOTENV, ENVIRONMENT, SECRETS_DIR, SOURCE_NAMES, Provenance
-from tars_settings.settings.redact import Redactor, is_from_secret_source, mask_setting, to_json_data
+from tars_settings.settings.redact import Redactor, has_nested_secret, is_from_secret_source, mask_setting, to_json_data
 from tars_settings.settings.state.assigned import assigned_paths
 from tars_settings.text import author
 
@@ -125,6 +125,10 @@ def build_explanation(settings: Settings, key: str, redactor: Redactor) -> Expla
 def _mask(path: Sequence[Field], key: str, value: Any, sources: Sequence[str], redactor: Redactor) -> Any:
     """Return a value with its secrets masked, given the *sources* that may have contributed to it."""
     if any(is_from_secret_source(path[-1], source) for source in sources):
+        return MASK
+    # A nested class reads its own directory for whatever the sources omit, which looks like a default from outside.
+    has_secret = value is not None and has_nested_secret(path, redactor.nested_secrets)
+    if has_secret and (_DEFAULT in sources or isinstance(to_json_data(value), dict | list)):
         return MASK
     masked = mask_setting(path, key, value)
     if FLEET in sources:  # If pushed strings were scanned, an operator could push guesses and see which gets masked.

@@ -47,10 +47,10 @@ class LocalFilesSource:
         variables = {name.removeprefix("\ufeff"): value for name, value in dotenv.env_vars.items()}
         self._files = LocalFiles(
             variables if dotenv.case_sensitive else {name.upper(): value for name, value in variables.items()},
-            _to_paths(dotenv.env_file),
+            to_paths(dotenv.env_file),
             getattr(dotenv, "env_file_depth", None) or 0,  # Older versions of pydantic-settings lack this option.
             dotenv.env_file_encoding or "utf-8",
-            _to_paths(secrets.secrets_dir),
+            to_paths(secrets.secrets_dir),
         )
 
     def __call__(self) -> dict[str, Any]:
@@ -87,6 +87,6 @@ class _RecordingHook:
         return customise_sources
 
 
-def _to_paths(value: Any) -> tuple[Path, ...]:
+def to_paths(value: Any) -> tuple[Path, ...]:
     """Return an option that accepts None, one path or several as a tuple."""
     return tuple(Path(path).expanduser() for path in ([value] if isinstance(value, str | os.PathLike) else value or ()))

@@ -18,6 +18,7 @@ from tars_settings.protocol.names import is_name
 from tars_settings.settings.constructor import STEP, Call, capture_arguments
 from tars_settings.settings.fields import declare_restart, fields_of, settings_classes_in
 from tars_settings.settings.local_files import LOCAL_FILES, LocalFiles, LocalFilesSource, record_local_files
+from tars_settings.settings.nested_secrets import read_nested_secrets
 from tars_settings.settings.provenance import LocalValues, Provenance, local_values_of
 from tars_settings.settings.redact import Redactor
 from tars_settings.settings.state.object_tree import detached
@@ -83,7 +84,8 @@ class _SourceValues(BaseModel):
             # Drop the source's reference to this same dict: the cycle would keep it in memory.
             by_source[FleetSettingsSource.__name__] = {}
             above = _with_nested_settings(type(self), above)
-        local = LocalValues(_without_our_variables(type(self), values), above, by_source, files)
+        nested = tuple(read_nested_secrets(type(self)))
+        local = LocalValues(_without_our_variables(type(self), values), above, by_source, files, nested_secrets=nested)
         object.__setattr__(self, "__provenance__", Provenance(local))
 
 

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tars_settings.settings.constructor import Call
 from tars_settings.settings.local_files import LocalFiles
+from tars_settings.settings.nested_secrets import NestedSecrets
 
 if TYPE_CHECKING:
     from tars_settings.protocol.merge import Assignment
@@ -47,6 +48,8 @@ class LocalValues:
     """The arguments for the class's own `__init__`. None if there is none to run."""
     assigned: Mapping[tuple[str, ...], Assigned] = field(default_factory=dict, repr=False)
     """What the application has assigned to a joined object, by path."""
+    nested_secrets: tuple[NestedSecrets, ...] = field(default=(), repr=False)
+    """What the secrets directories of nested classes contained. It is only for masking, and is not part of `values`."""
 
 
 @dataclass(frozen=True)

@@ -8,11 +8,12 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Self, get_args
 
 from pydantic import BaseModel, ValidationError
-from pydantic_core import InitErrorDetails, PydanticCustomError, to_jsonable_python
+from pydantic_core import InitErrorDetails, PydanticCustomError, PydanticUndefined, to_jsonable_python
 from pydantic_core.core_schema import ErrorType
 
 from tars_settings.mask import MASK, has_secret_name, mask_passwords, mask_value
-from tars_settings.settings.fields import Field, all_types_in, fields_of, is_secret, path_to, types_in
+from tars_settings.settings.fields import Field, all_types_in, fields_of, input_at, is_secret, path_to, types_in
+from tars_settings.settings.nested_secrets import NestedSecrets, read_nested_secrets
 from tars_settings.settings.provenance import SECRETS_DIR, SOURCE_NAMES, LocalValues, local_values_of
 
 if TYPE_CHECKING:
@@ -53,6 +54,10 @@ class Redactor:
         # An older version of the class may declare a secret as a plain `str`.
         signed = (a.value for a in self._assignments if a.is_secret and isinstance(a.value, str))
         secrets = {*iter_secrets(model, values), *signed, *previous_secrets, *iter_source_secrets(model, local)}
+        # Unlike the outer class, a nested class reads its files again on validation, and they may have changed since.
+        current = tuple(read_nested_secrets(model))
+        secrets.update(_iter_nested_secrets(current))
+        self.nested_secrets = (*current, *(local.nested_secrets if local else ()))
         forms = {form for text in secrets for form in (text, text.strip(), repr(text)[1:-1]) if form}
         # A short secret is masked only where it is a whole word. Otherwise `a` would be masked in every word.
         patterns = [re.escape(text) if len(text) > 3 else rf"(?<!\w){re.escape(text)}(?!\w)" for text in forms]
@@ -195,6 +200,22 @@ def iter_source_secrets(model: type[BaseModel], local: LocalValues | None) -> It
     for class_name, values in local.by_source.items() if local else ():
         if (source := SOURCE_NAMES.get(class_name, class_name)) in _SECRET_SOURCES:
             yield from _iter_secrets_from(source, model, values)
+    yield from _iter_nested_secrets(local.nested_secrets if local else ())
+
+
+def _iter_nested_secrets(nested: Iterable[NestedSecrets]) -> Iterator[str]:
+    return (text for model, values in nested for text in _iter_secrets_from(SECRETS_DIR, model, values))
+
+
+def has_nested_secret(path: Sequence[Field], nested: Iterable[NestedSecrets]) -> bool:
+    """Return whether a nested class reads a setting, or a part of it, from the class's own secrets directory."""
+    for it in nested:
+        if it.model in all_types_in(path[-1].annotation) and any(_iter_nested_secrets([it])):
+            return True
+        below = (path[depth:] for depth, field in enumerate(path[:-1], 1) if it.model in types_in(field.annotation))
+        if any(input_at(it.values, [field.inputs for field in rest]) is not PydanticUndefined for rest in below):
+            return is_from_secret_source(path[-1], SECRETS_DIR)
+    return False
 
 
 def _iter_secrets_from(source: str, annotation: Any, value: Any) -> Iterator[str]:

@@ -17,6 +17,8 @@ from pydantic_settings import ForceDecode, NoDecode
 from tars_settings.limits import MAX_SCHEMA_BYTES, MAX_SCHEMA_PARTS
 from tars_settings.schema.model import EnvOptions, Schema, mask_defaults
 from tars_settings.settings.fields import Field, is_secret, needs_restart, path_to, variables
+from tars_settings.settings.nested_secrets import read_nested_secrets
+from tars_settings.settings.redact import has_nested_secret
 from tars_settings.settings.validation.fingerprints import digests
 
 _log = logging.getLogger("tars_settings")
@@ -118,6 +120,7 @@ class _Builder:
     def __init__(self, model: type[BaseModel], omitted: Collection[str]) -> None:
         schema = model.model_json_schema(by_alias=False, schema_generator=_Generator)
         self._model = model
+        self._nested_secrets = tuple(read_nested_secrets(model))
         self._omitted = {name: _EMPTY[name] for name in omitted}
         self._definitions = schema.get("$defs", {})
         self._parts_left = MAX_SCHEMA_PARTS
@@ -190,6 +193,8 @@ class _Builder:
         # The default of a nested model can differ from the defaults of its fields.
         default = defaults[name] if isinstance(defaults, dict) and name in defaults else raw.get("default", UNSET)
         schema = self._build(raw, key, default, seen, restart=restart)
+        if path and default is not None and has_nested_secret(path, self._nested_secrets):
+            default = UNSET
         all_variables = tuple(variables(self._model, key))
         return structs.replace(
             schema,
