@@ -85,13 +85,12 @@ class _Cause(NamedTuple):
     value: str = ""
     """The masked value of a `Deviation`, as JSON so that it is hashable."""
     is_held: bool = True
-    """For `stronger`, whether the worker is known to hold the overriding scope's value."""
+    """For `stronger`, whether the worker is known to use the overriding scope's current value."""
 
 
 def find_impact(outcome: Outcome, push: Sequence[Assignment]) -> Impact:
     """Return the impact of *push*, whose assignments are in `outcome.after` but not in `outcome.before`."""
-    after, scope = outcome.after, outcome.scope
-    predictor, workers = _Predictor(outcome, push), outcome.before.workers(scope)
+    predictor, workers = _Predictor(outcome, push), outcome.before.workers(outcome.scope)
     affected, receiving = defaultdict[_Cause, list[str]](list), list[Worker]()
     for worker in workers:
         causes = predictor.predict(worker)
@@ -100,10 +99,10 @@ def find_impact(outcome: Outcome, push: Sequence[Assignment]) -> Impact:
         if not any(cause.kind in KEEPING_KINDS for cause in causes):
             receiving.append(worker)
     online = sum(worker.is_online for worker in receiving)
-    return Impact(len(workers), online, len(receiving) - online, tuple(_to_caveats(after, scope, affected)))
+    return Impact(len(workers), online, len(receiving) - online, tuple(_to_caveats(outcome, affected)))
 
 
-def _to_caveats(after: FleetSnapshot, scope: str, affected: Mapping[_Cause, Sequence[str]]) -> Iterator[Caveat]:
+def _to_caveats(outcome: Outcome, affected: Mapping[_Cause, Sequence[str]]) -> Iterator[Caveat]:
     by_key = defaultdict[_Cause, list[_Cause]](list)
     for cause in sorted(affected, key=lambda it: (*KEEPING_KINDS, it.kind).index(it.kind)):
         by_key[cause._replace(source="", value="", is_held=True)].append(cause)
@@ -112,13 +111,22 @@ def _to_caveats(after: FleetSnapshot, scope: str, affected: Mapping[_Cause, Sequ
         if kind in ("stronger", "retried", "other_new", "other_old") and len(origins) > MAX_OVERRIDING_SCOPES:
             yield Caveat(kind, tuple(sorted({name for cause in causes for name in affected[cause]})), key)
             continue
-        name = after.current_names(scope, [key]).get(key, key) if kind == "stronger" else key
         for cause in causes:
-            is_known = kind == "stronger" and cause.is_held
-            value = look_up(merge(after.assignments(cause.source)), name) if is_known else UNSET
-            masked = value if value is UNSET else after.mask(cause.source, {name: value})[name]
-            shown = json.loads(cause.value) if cause.value else masked
+            kept = _kept_value(outcome, cause.source, key) if kind == "stronger" and cause.is_held else UNSET
+            shown = json.loads(cause.value) if cause.value else kept
             yield Caveat(kind, tuple(affected[cause]), key, cause.source, shown)
+
+
+def _kept_value(outcome: Outcome, source: str, key: str) -> Any:
+    """Return the masked value of an overriding scope, or UNSET unless workers have it both before and after the push.
+
+    The same operation can change that scope too, and a dict is only a part of what workers merge.
+    """
+    name = outcome.after.current_names(outcome.scope, [key]).get(key, key)
+    old, new = (look_up(merge(it.assignments(source)), name) for it in (outcome.before, outcome.after))
+    if new is UNSET or isinstance(new, dict) or not is_same(old, new):
+        return UNSET
+    return outcome.after.mask(source, {name: new})[name]
 
 
 class _Predictor:
@@ -149,20 +157,21 @@ class _Predictor:
             restart=status.restart,
             local=status.local,
         )
-        return self._causes(scopes, relevant)
+        return self._causes(scopes, relevant, is_up_to_date=self._before.is_up_to_date(worker))
 
-    def _find_causes(self, scopes: tuple[str, ...], status: Status) -> list[_Cause]:
+    def _find_causes(self, scopes: tuple[str, ...], status: Status, *, is_up_to_date: bool) -> list[_Cause]:
         schemas = self._report.schemas_of(status.schemas)
         names = find_keys(schemas, self._keys)
         causes = [_Cause("offline" if status.state == "offline" else "unreported")] if status.local is None else []
         unknown = {key for key in self._keys if schemas and not _find(schemas, names[key])}
         causes += [_Cause("unknown", key) for key in self._values if key in unknown]
+
+        def is_held(key: str, source: str) -> bool:
+            return is_up_to_date and _holds_pushed(names.get(key, key), source, status, schemas)
+
         if len(contested := scopes[scopes.index(self._scope) :]) > 1:
             stronger = self._overriding_scopes(contested, status.refused, self._keys - unknown)
-            causes += [
-                _Cause("stronger", key, by, is_held=_holds_pushed(names.get(key, key), status, schemas))
-                for key, by in stronger.items()
-            ]
+            causes += [_Cause("stronger", key, by, is_held=is_held(key, by)) for key, by in stronger.items()]
             if status.refused:  # A worker validates its rejected values again with each push.
                 retried = self._overriding_scopes(contested, (), self._keys - unknown - stronger.keys())
                 causes += [_Cause("retried", key, by) for key, by in retried.items()]
@@ -190,7 +199,9 @@ class _Predictor:
                     if is_changed or KeySet(status.restart).overlaps(setting):
                         causes.append(_Cause("restart", setting))
         keeping = {*unknown, *(cause.key for cause in causes if cause.kind in KEEPING_KINDS)}
-        causes += self._deviations(scopes, status, KeySet(names.get(key, key) for key in keeping), causes.copy())
+        explained = KeySet(names.get(key, key) for key in keeping)
+        deviations = self._deviations(scopes, status, explained, causes.copy())
+        causes += [it if is_held(it.key, it.source) else it._replace(value="") for it in deviations]
         return list(dict.fromkeys(causes))
 
     def _deviations(
@@ -212,12 +223,15 @@ def _find(schemas: Iterable[Schema], key: str) -> list[Schema]:
     return [part for schema in schemas for part in schema.find(key)]
 
 
-def _holds_pushed(key: str, status: Status, schemas: Sequence[Schema]) -> bool:
-    """Return whether a worker's report shows that nothing keeps it from using the pushed value of a key."""
+def _holds_pushed(key: str, source: str, status: Status, schemas: Sequence[Schema]) -> bool:
+    """Return whether a worker's report shows that nothing keeps it from using the value of a key in scope *source*."""
     if status.state == "offline" or status.local is None or any(part.local for part in _find(schemas, key)):
         return False
+    if any(it.scope == source and not it.key for it in status.refused):  # The rejected push may have set the key.
+        return False
+    refused = find_keys(schemas, (it.key for it in status.refused if it.key)).values()
     local = (other for it in status.local if not it.overridable or it.source == ASSIGNMENT for other in it.keys)
-    return not KeySet([*local, *status.hidden, *status.restart, *(it.key for it in status.refused)]).overlaps(key)
+    return not KeySet([*local, *status.hidden, *status.restart, *refused]).overlaps(key)
 
 
 def _leaves(key: str, value: Any) -> Iterator[tuple[str, Any]]:

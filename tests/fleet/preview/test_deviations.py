@@ -2,14 +2,19 @@
 
 import json
 from collections.abc import Callable
+from threading import Event
 from typing import Any
 
 import pytest
+from msgspec import UNSET
 from pydantic import BaseModel, Secret, SecretStr, model_validator
 
-from tars_settings import Settings
+from tars_settings import Fleet, Settings
+from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.preview.plan import preview_push
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import look_up
+from tars_settings.testing import InMemoryFleet
 from tests.fleet.preview.test_preview import dry_run
 from tests.support.command_line import Person
 
@@ -235,3 +240,54 @@ def test_a_rejected_canary_group_is_named(ann: Person, join: Join, group: str, m
     join("w3", Api, **GROUPS)
     ann.run("push", "api@berlin", "rate=5")
     assert message in " ".join(str(ann.run("push", "api", "rate=6", "--first", group)).split())
+
+
+def stated_values(fleet: InMemoryFleet, scope: str, values: dict[str, Any]) -> list[tuple[str, Any]]:
+    return [(it.kind, it.value) for it in preview_push(fleet.snapshot(), scope, Changes(values)).impact.caveats]
+
+
+@pytest.mark.parametrize(("scope", "kind"), [("api", "stronger"), ("api@revb", "other_old")])
+def test_a_value_is_stated_only_after_the_worker_has_acknowledged_it(
+    tars_fleet: InMemoryFleet, scope: str, kind: str
+) -> None:
+    is_validating, may_continue = Event(), Event()
+
+    class Slow(Api):
+        @model_validator(mode="after")
+        def _block(self) -> "Slow":
+            if self.rate == 8:
+                is_validating.set()
+                may_continue.wait(60)
+            return self
+
+    live = tars_fleet.join(Slow, groups=["berlin", "revb"])
+    tars_fleet.push("api@berlin", {"rate": 7})
+    with Fleet() as fleet:
+        try:
+            fleet.push("api@berlin", {"rate": 8}, force=True, timeout_s=0)
+            assert is_validating.wait(60)
+            tars_fleet.refresh()
+            assert (live.current.rate, stated_values(tars_fleet, scope, {"rate": 6})) == (7, [(kind, UNSET)])
+        finally:
+            may_continue.set()
+    tars_fleet.settle()
+    assert (live.current.rate, stated_values(tars_fleet, scope, {"rate": 6})) == (8, [(kind, 8)])
+
+
+@pytest.mark.parametrize(
+    ("pushes", "key", "held", "stated"),
+    [
+        ([{"rate": 7}, {"rate": 2000}], "rate", 7, UNSET),
+        ([{"rate": 7}, {"rate": "many"}], "rate", 7, UNSET),
+        ([{"rate": 7}, {"limit": "many"}], "rate", 7, 7),
+        ([{"quotas.b": 2}], "quotas", {"a": 1, "b": 2}, UNSET),
+    ],
+)
+def test_a_rejected_or_partial_override_is_not_stated(
+    tars_fleet: InMemoryFleet, pushes: list[dict[str, Any]], key: str, held: Any, stated: Any
+) -> None:
+    live = tars_fleet.join(Api, groups=["berlin"])
+    for values in pushes:
+        tars_fleet.push("api@berlin", values, force=True)
+    assert getattr(live.current, key) == held
+    assert stated_values(tars_fleet, "api", {key: 6 if key == "rate" else {"a": 1, "b": 3}}) == [("stronger", stated)]

@@ -175,7 +175,7 @@ def test_apply_takes_the_other_scopes_of_the_files_into_account(ann: Person, joi
     assert ann.type("apply", file, "--dry-run", exit_code=4).splitlines() == [
         "app  0 of 1 worker would get the full change",
         "  + level: 1 (default) → 2",
-        "  ! app@one: level (stays 3) overridden by a worker override",
+        "  ! app@one: level overridden by a worker override",
         "app@one  1 of 1 worker would get the full change",
         "  + level: 1 (default) → 3",
         "",
