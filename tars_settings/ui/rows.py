@@ -30,8 +30,6 @@ class Editor(Struct, frozen=True):
     """For `toggles`, the allowed items as JSON."""
     holds_strings: bool = False
     """For `entries`, whether input such as `5` is a string."""
-    masked_text: str = ""
-    """For `entries`, the dict as JSON if some entries are masked. A push omits the entries that are still masked."""
 
 
 class Row(Struct, frozen=True, omit_defaults=True):
@@ -45,6 +43,8 @@ class Row(Struct, frozen=True, omit_defaults=True):
     """The reason for the push that set the value, formatted for display."""
     source: str = ""
     """`SettingAnswer.source`, formatted for display."""
+    masked_text: str = ""
+    """For a dict with secrets, the masked dict as JSON. A push omits the entries that are still masked."""
 
 
 def describe_rows(schema: Schema, settings: Iterable[SettingAnswer], chips: Iterable[Chip]) -> dict[str, Row]:
@@ -59,6 +59,7 @@ def describe_rows(schema: Schema, settings: Iterable[SettingAnswer], chips: Iter
             sum(chip.count for chip in by_key[setting.info.key][MAX_CHIPS:]),
             format_reason(setting.assignment.reason) if setting.assignment else "",
             format_source(setting.source),
+            _to_json(setting.value) if setting.info.secret and isinstance(setting.value, dict) else "",
         )
         for setting in settings
     }
@@ -95,7 +96,7 @@ def _choose_editor(parts: Sequence[Schema], setting: SettingAnswer) -> Editor | 
         entries = _options(it.additional_properties for it in options if isinstance(it.additional_properties, Schema))
         if not any(entry.type in _CONTAINERS for entry in entries):
             holds_strings = bool(entries) and all(entry.type == "string" for entry in entries)
-            return Editor("entries", (), holds_strings, _to_json(value) if setting.info.secret else "")
+            return Editor("entries", (), holds_strings)
     if setting.info.secret:
         return None
     items = _options([options[0].items]) if len(options) == 1 and options[0].items else []

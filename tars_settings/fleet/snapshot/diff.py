@@ -97,7 +97,8 @@ class _Edits:
         self.unset += [_entry_key(key, name) for name in removed]
         for name, item in changed.items():
             entry = _entry_key(key, name)
-            self.add(entry, before.get(name) if self._borrowed(entry) else None, item)
+            is_partial = self._borrowed(entry) or MASK in str(item)  # Neither may be pushed with the rest of the entry.
+            self.add(entry, before.get(name) if is_partial else None, item)
 
     def _borrowed(self, key: str) -> dict[str, Assignment]:
         """Return the temporary and inherited values at or below a key, which an edit must not copy."""

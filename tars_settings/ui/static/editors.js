@@ -4,7 +4,7 @@ import { PLAIN, textArea } from "./controls.js";
 import { button, focusAfter, h, quote } from "./dom.js";
 import { fromInput, isString, joinDict, splitDict, splitList, toInput } from "./json.js";
 import { isOpen } from "./lists.js";
-import { currentText, here, model, revealed } from "./model.js";
+import { currentText, dictText, here, model, revealed } from "./model.js";
 
 /** The placeholder for a secret. Mirrors `mask.py`. */
 const MASK = "**********";
@@ -53,7 +53,7 @@ const groupProps = ({ id, "aria-label": label, "aria-describedby": description }
 function entries(setting, editor, text, edit, props) {
   const { key, secret } = setting.info;
   // Revealed values are only displayed. In the edit they would count as changed, and be pushed again.
-  const original = splitDict(secret ? editor.masked_text : currentText(setting)) ?? new Map();
+  const original = splitDict(secret ? dictText(setting) : currentText(setting)) ?? new Map();
   const current = secret && !here().edits[key] ? original : splitDict(text);
   if (!current) return null;
   const plain = splitDict(revealed(setting));

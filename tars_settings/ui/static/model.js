@@ -125,21 +125,21 @@ export async function search(name, value) {
   if (selection[name] === value) refresh();
 }
 
-/** Return a token that changes with the setting's value. A secret is masked, so its revision stands in for the value. */
-const versionOf = ({ info, text, assignment }) =>
-  JSON.stringify([info.key, info.secret ? [assignment?.scope, assignment?.epoch] : text]);
+/** Return a token that changes with the setting's value. A secret is masked, so its revision counts too. */
+const versionOf = ({ info, text, value, assignment }) =>
+  JSON.stringify([info.key, info.secret ? [assignment?.scope, assignment?.epoch, value] : text]);
 
 /**
  * Return a dict as JSON with its secrets masked, or null if the setting has no such text.
  * @param {SettingAnswer} setting
  */
-function dictText({ info, text, value }) {
+export function dictText({ info, text, value }) {
   if (!value || typeof value !== "object" || Array.isArray(value)) return null;
-  return (info.secret ? model.state.rows[info.key]?.editor?.masked_text : text) || null;
+  return (info.secret ? model.state.rows[info.key]?.masked_text : text) || null;
 }
 
 /** Return the properties that tie an edit to the setting's current value. */
-const originOf = (setting) => ({ version: versionOf(setting), base: dictText(setting) });
+const originOf = (setting) => ({ version: versionOf(setting), base: dictText(setting), revealedBase: undefined });
 
 /**
  * Return whether another operator has changed a setting since the user started editing it.
@@ -165,9 +165,11 @@ export function edit(setting, text) {
   const { edits } = here();
   const { key } = setting.info;
   const { error, version = versionOf(setting), base = dictText(setting) } = edits[key] ?? {};
+  const revealedBase = edits[key]?.revealedBase ?? model.secrets[version];
+  const isSecret = setting.info.secret || revealedBase !== undefined;
   here().discarded = null;
   if (text === currentText(setting)) delete edits[key];
-  else check(key, (edits[key] = { text, meaning: text, error, version, base, isSecret: setting.info.secret }));
+  else check(key, (edits[key] = { text, meaning: text, error, version, base, revealedBase, isSecret }));
   model.update();
 }
 
@@ -239,7 +241,9 @@ export function keepEdit(setting) {
   const { key } = setting.info;
   const mine = edits[key];
   const theirs = dictText(setting);
-  const merged = mine.isReset ? null : rebaseDict(mine.base, mine.text, theirs);
+  // Mask the revealed secrets that the user did not change, or they would overwrite the other operator's.
+  const text = rebaseDict(mine.revealedBase, mine.text, mine.base) ?? mine.text;
+  const merged = mine.isReset ? null : rebaseDict(mine.base, text, theirs);
   Object.assign(edits[key], originOf(setting));
   if (merged === null) model.update();
   else if (merged === theirs) discard(setting);

@@ -11,7 +11,8 @@ const create = () => ({
    *
    * Each has the input `text` (null for a null value), the server's normalised `meaning` or its `error`, `isReset`, and
    * the `version` of the value that was edited. `can_force` means that the error comes from the workers and can be
-   * overridden. `can_store` means that the server has found no secret. For a dict, `base` is the JSON that was edited.
+   * overridden. `can_store` means that the server has found no secret. For a dict, `base` is the JSON that was edited,
+   * with its secrets masked, and `revealedBase` is the unmasked JSON if the user has revealed it.
    */
   edits: { __proto__: null }, // No prototype, because `constructor` is a valid key.
   /** The reason and TTL of the next push. If `isCanary`, it is a rollout to the `canary` scopes, with a `bake` time. */
