@@ -51,7 +51,8 @@ def edit(service: str, reason: str) -> Iterator[Result]:
         seen_epoch = snapshot.last_epoch(service)
         settings = masked_settings(snapshot, service, in_use=ask_worker(fleet, service))
         shown = {setting.info.key: setting.value for setting in settings}
-        quoted = {key: _quote(value) for key, value in shown.items()}
+        # A dict always goes through `parse_edits`, which does not copy its temporary and inherited entries.
+        quoted = {key: _quote(value) for key, value in shown.items() if not isinstance(value, dict)}
         text = _render(settings, service)
         before = dict(_parse_lines(text))
         with _temporary_file(text) as file:

@@ -120,6 +120,29 @@ def test_edit_changes_only_the_entries_that_a_person_changed(
         assert live.current.model_dump() == DictSettings().model_dump() | expected
 
 
+@pytest.mark.parametrize("for_s", [0, 600], ids=["permanent", "temporary"])
+def test_uncommenting_a_dict_does_not_copy_an_inherited_entry(
+    tars_fleet: InMemoryFleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, for_s: int
+) -> None:
+    live = tars_fleet.join(DictSettings)
+    tars_fleet.push("_all", {"quotas.guests": 99}, for_s=for_s)
+    monkeypatch.setenv("VISUAL", shlex.join(["sed", "-i", "s/^# quotas/quotas/"]))
+    Person("ann", tmp_path).type("edit", "app")
+    assert live.current.quotas == {"guests": 99, "staff": 9}
+    tars_fleet.push("_all", unset=["quotas.guests"])
+    assert live.current.quotas == {"guests": 5, "staff": 9}
+
+
+def test_uncommenting_a_default_dict_sets_it(
+    tars_fleet: InMemoryFleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    live = tars_fleet.join(DictSettings)
+    monkeypatch.setenv("VISUAL", shlex.join(["sed", "-i", "s/^# quotas/quotas/"]))
+    Person("ann", tmp_path).type("edit", "app")
+    tars_fleet.push("_all", {"quotas.guests": 99})
+    assert live.current.quotas == {"guests": 5, "staff": 9}
+
+
 @pytest.mark.parametrize(
     ("typed", "message"),
     [
