@@ -36,7 +36,7 @@ from tars_settings.ui.overview.cohorts import by_service, count_by_service, find
 from tars_settings.ui.overview.problems import Problems, list_problems
 from tars_settings.ui.overview.state import MAX_RECENT_CHANGES, OVERVIEW, Overview, describe_overview
 from tars_settings.ui.review import fingerprint
-from tars_settings.ui.rows import Row, describe_rows, find_syntax_error
+from tars_settings.ui.rows import Row, describe_rows
 
 MAX_WORKERS = 100
 """The maximum number of workers listed. The rest can be found by searching."""
@@ -223,15 +223,12 @@ def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str
     values = snapshot.parse(scope, {key: text})
     in_use = ask_worker(fleet, scope, [key]) if MASK in (text or "") else {}  # A masked entry may be the worker's own.
     shown = {setting.info.key: setting.value for setting in masked_settings(snapshot, scope, key, in_use=in_use)}
-    parts = snapshot.schema(scope).find(key)
-    if values[key] not in (None, []) and (syntax_error := find_syntax_error(parts, shown.get(key), text or "")):
-        return {"error": syntax_error, "can_force": False}
     try:
         changed, removed = parse_edits(snapshot, scope, {key: text}, shown)
         fleet.check_grants(scope, [*changed, *removed])
         fleet.check(scope, changed, removed, ask=False)
     except (ConfigurationError, PushError) as error:
-        text = error.message.removeprefix(f"{key} ").removeprefix(f"{key}.")
+        text = error.message.removeprefix(f"{key} ").removeprefix(f"{key}.").removeprefix(f"{key}: ")
         return {"error": text, "can_force": isinstance(error, ObjectionError)}
     can_store = all(snapshot.mask(scope, it) == it for it in (values, changed))
     return {"error": "", "meaning": write_text(snapshot.schema(scope), key, values[key]), "can_store": can_store}

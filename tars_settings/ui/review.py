@@ -133,7 +133,8 @@ def _randomize(real: Any, masked: Any) -> Any:
         return {name: _randomize(real[name], inner) for name, inner in masked.items()}
     if isinstance(masked, list | tuple):
         return [_randomize(*pair) for pair in zip(real, masked, strict=True)]
-    return masked.replace(MASK, f"x{secrets.token_hex(16)}")
+    random = masked.replace(MASK, f"x{secrets.token_hex(16)}")
+    return [random] if isinstance(real, list | dict) else random  # A setting that requires JSON still gets JSON.
 
 
 def fingerprint(snapshot: FleetSnapshot, scope: str) -> str:

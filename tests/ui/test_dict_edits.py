@@ -4,6 +4,7 @@ import json
 from typing import Any
 
 import pytest
+from pydantic import SecretStr
 from starlette.testclient import TestClient
 
 from tars_settings import Settings
@@ -18,6 +19,8 @@ class App(Settings, service="app"):
     limits: dict[str, int] = {"a": 1, "b": 2}
     headers: dict[str, str] = {"x": "1"}
     rooms: dict[str, dict[str, int]] = {}
+    extra: Any = {"a": [1]}
+    logins: dict[str, SecretStr] = {}
 
 
 @pytest.fixture
@@ -105,3 +108,18 @@ def test_the_preview_shows_pinned_defaults(tars_fleet: InMemoryFleet, live: Any)
     diff = post(tars_fleet, "preview", "app", "limits", {"a": 1}).json()["diff"]
     lines = [(line["sign"], line["label"], "".join(piece["text"] for piece in line["pieces"])) for line in diff]
     assert lines == [("-", "limits.b", "2 (default)"), ("~", "limits.a", "1 (default) → 1")]
+
+
+@pytest.mark.parametrize("route", ["preview", "push", "rollout"])
+def test_broken_json_does_not_replace_an_untyped_dict(tars_fleet: InMemoryFleet, live: Any, route: str) -> None:
+    body = {"scope": "app", "texts": {"extra": '{"a": [1}'}, "force": True}
+    body |= {"canary": ["porto"]} if route == "rollout" else {}
+    response = TestClient(create_app(tars_fleet, lambda _: "ann")).post(f"/api/{route}", json=body)
+    assert live.current.extra == {"a": [1]}
+    assert response.json()["error"] == "extra: invalid JSON at line 1, column 9: expecting ',' delimiter"
+
+
+def test_a_secret_dict_has_a_preview_if_secrets_are_not_revealed(tars_fleet: InMemoryFleet, live: Any) -> None:
+    client = TestClient(create_app(tars_fleet, lambda _: "ann", reveal_secrets=False))
+    preview = client.post("/api/preview", json={"scope": "app", "texts": {"logins": '{"ann": "sesame"}'}}).json()
+    assert (preview["error"], [line["label"] for line in preview["diff"]]) == ("", ["logins"])

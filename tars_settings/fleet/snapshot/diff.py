@@ -14,6 +14,7 @@ from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment, build_origins, look_up, merge, origins_at, put
 from tars_settings.protocol.names import KeySet, keys_above, names_in, quote_name, service_of
 from tars_settings.schema.encoding import encode_value
+from tars_settings.schema.json_input import find_syntax_error
 
 
 def diff_values(assignments: Iterable[Assignment], wanted: Mapping[str, Any]) -> dict[str, Any]:
@@ -55,12 +56,15 @@ def parse_edits(
     """Convert edited strings into the values to push and the keys to unset.
 
     For a dict, only the changed entries are returned, because the rest may be defaults or belong to other pushes.
-    *shown* are the masked values that the user started from. Raises PushError if an entry cannot be removed, or only by
-    copying a temporary or inherited value into the scope.
+    *shown* are the masked values that the user started from. Raises PushError if a string that is meant as JSON is
+    invalid, or if an entry cannot be removed, or only by copying a temporary or inherited value into the scope.
     """
     edits = _Edits(snapshot, scope)
     decoded = {key: _decode(shown.get(key), text) for key, text in texts.items()}
     for key, value in snapshot.parse(scope, decoded).items():
+        parts = snapshot.schema(scope).find(key)
+        if value not in (None, []) and (error := find_syntax_error(parts, shown.get(key), texts[key] or "")):
+            raise PushError(f"{key}: {error}")
         edits.add(key, shown.get(key), value)
     return edits.values, edits.unset
 

@@ -133,6 +133,18 @@ def test_uncommenting_a_dict_does_not_copy_an_inherited_entry(
     assert live.current.quotas == {"guests": 5, "staff": 9}
 
 
+def test_broken_json_does_not_replace_an_untyped_dict(
+    tars_fleet: InMemoryFleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    live = tars_fleet.join(DictSettings)
+    tars_fleet.push("app", {"options": {"a": 1}})
+    monkeypatch.setenv("VISUAL", shlex.join(["sed", "-i", 's/"a": 1}/"a": 2/']))
+    output = Person("ann", tmp_path).type("edit", "app", exit_code=1)
+    rmtree(Path(output.splitlines()[-1].removeprefix("Your edits are saved in ")).parent)
+    assert "options: invalid JSON" in output
+    assert live.current.options == {"a": 1}
+
+
 def test_uncommenting_a_default_dict_sets_it(
     tars_fleet: InMemoryFleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

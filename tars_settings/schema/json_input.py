@@ -1,0 +1,51 @@
+"""Decides whether an edited string is meant as JSON, and locates its syntax errors."""
+
+import json
+import re
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from tars_settings.schema.model import Schema
+
+CONTAINERS = ("array", "object")
+
+
+def find_syntax_error(parts: Sequence[Schema], current: Any, text: str) -> str:
+    """Return the position and cause of the error in input that is meant as JSON, or else an empty string.
+
+    *parts* are the setting's schemas and *current* is its value. The message never quotes the input.
+    """
+    options = non_null_options(parts)
+    if has_text_parser(parts) or any(option.type == "string" for option in options):
+        return ""
+    can_be_container = isinstance(current, list | dict) or any(option.type in CONTAINERS for option in options)
+    if not (needs_json(options) or (can_be_container and text.lstrip().startswith(("[", "{")))):
+        return ""
+    try:
+        json.loads(text)
+    except json.JSONDecodeError as error:
+        cause = re.sub("( starting)? at$", "", error.msg)
+        return f"invalid JSON at line {error.lineno}, column {error.colno}: {cause[0].lower()}{cause[1:]}"
+    except (ValueError, RecursionError):
+        return "invalid JSON: a number is too long, or the nesting is too deep"
+    return ""
+
+
+def non_null_options(parts: Iterable[Schema]) -> list[Schema]:
+    """Return the types that the schemas allow, other than null."""
+    return [option for part in parts for option in part.options if option.type != "null"]
+
+
+def has_text_parser(parts: Sequence[Schema]) -> bool:
+    """Return whether the class parses the raw string itself, in which case JSON may not be its syntax."""
+    return any(part.parser == "text" for part in (*parts, *non_null_options(parts)))
+
+
+def needs_json(options: Sequence[Schema]) -> bool:
+    """Return whether every value of a type is a dict or a nested list, for which there is no shorthand."""
+
+    def is_nested(option: Schema) -> bool:
+        items = non_null_options([option.items] if option.items else [])
+        return option.type == "object" or (bool(items) and all(item.type in CONTAINERS for item in items))
+
+    return bool(options) and all(map(is_nested, options))
