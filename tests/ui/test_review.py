@@ -159,6 +159,31 @@ def test_a_canary_rollout_starts_from_the_panel(page: Page, ben: Fleet, workers:
     ben.abort_rollout("stt-worker")
 
 
+def test_edits_cannot_be_pushed_before_their_preview_arrives(page: Page, workers: dict[str, WorkerProcess]) -> None:
+    control(page, "vad_threshold").fill("0.61")
+    expect(push_button(page)).to_be_enabled()
+    held: list[Route] = []
+    page.route("**/api/preview", lambda route: held.append(route), times=1)
+    control(page, "vad_threshold").fill("0.62")
+    assert push_button(page).is_disabled()
+    wait_until(lambda: page.evaluate("true") and held)
+    held[0].continue_()
+    expect(push_button(page)).to_be_enabled()
+    page.get_by_label("Reason").fill("noise")
+    page.keyboard.press("Enter")
+    wait_until(lambda: workers["kitchen"].state.settings["vad_threshold"] == 0.62)
+
+
+def test_a_fleet_that_keeps_changing_does_not_block_a_push(page: Page) -> None:
+    page.evaluate("""async () => {
+      const { model } = await import("./model.js");
+      setInterval(() => { model.state.fingerprint = String(Math.random()); model.update(); }, 50);
+    }""")
+    control(page, "vad_threshold").fill("0.63")
+    push(page)
+    expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
+
+
 @pytest.mark.parametrize(("width", "scheme"), [(390, "light"), (390, "dark"), (1280, "light"), (1280, "dark")])
 def test_the_panel_is_accessible(open_page: OpenPage, address: str, ben: Fleet, width: int, scheme: str) -> None:
     axe = pytest.importorskip("axe_playwright_python.sync_playwright").Axe()

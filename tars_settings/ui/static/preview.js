@@ -5,36 +5,41 @@ import { h, paragraphs } from "./dom.js";
 import { linkWorkers } from "./links.js";
 import { here, model, PAUSE_MS, pause, persist } from "./model.js";
 
-/**
- * The latest request, and the latest response together with the request that it belongs to.
- * @type {{wanted: string, answered: string, subject: string, answer: Partial<PreviewAnswer>}}
- */
-const latest = { wanted: "", answered: "", subject: "", answer: null };
+/** The latest response, and what it was requested for. */
+const latest = { request: "", change: "", fingerprint: "", answer: /** @type {Partial<PreviewAnswer>} */ (null) };
+/** What the pending request is for, or null. */
+let loading = null;
 
 /**
  * Return the latest preview and whether it is current, and request a new one if it is not.
  *
- * `isCurrent` covers the diff and the workers. The command also depends on the reason and the stages, so it has its own
- * flag, and typing a reason does not blank the diff.
+ * `isLoaded` means that the preview is of these edits, and `isCurrent` that the fleet has not changed since either. The
+ * command also depends on the reason and the stages, so it has its own flag, and typing a reason does not blank the diff.
  */
 export function getPreview(body) {
   const { scope, texts, unset, for_s: forS, canary } = body;
   const { fingerprint } = model.state;
-  const wanted = JSON.stringify([fingerprint, body]);
-  const subject = JSON.stringify([fingerprint, scope, texts, unset, forS, Boolean(canary?.length)]);
-  if (wanted !== latest.wanted) load(body, wanted, subject);
-  return { answer: latest.answer, isCurrent: subject === latest.subject, isCommandCurrent: wanted === latest.answered };
+  const request = JSON.stringify(body);
+  const change = JSON.stringify([scope, texts, unset, forS, Boolean(canary?.length)]);
+  const isLoaded = change === latest.change;
+  const isCurrent = isLoaded && fingerprint === latest.fingerprint;
+  const isCommandCurrent = isCurrent && request === latest.request;
+  // A change in the fleet does not cancel a request. Otherwise, a restarting worker could starve the preview.
+  if (loading ? loading.request !== request : !isCommandCurrent) load(body, { request, change, fingerprint });
+  return { answer: latest.answer, isLoaded, isCurrent, isCommandCurrent };
 }
 
-async function load(body, wanted, subject) {
-  latest.wanted = wanted;
+async function load(body, wanted) {
+  loading = wanted;
   const { edits } = here();
-  const isWanted = () => latest.wanted === wanted && Object.keys(edits).length > 0;
+  const isWanted = () => loading === wanted && Object.keys(edits).length > 0;
   await pause(PAUSE_MS);
   const answer = await persist("api/preview", body, isWanted);
-  if (latest.wanted !== wanted) return;
-  Object.assign(latest, answer ? { answered: wanted, subject, answer } : { wanted: "" });
-  if (answer) model.update();
+  if (loading !== wanted) return;
+  loading = null;
+  if (!answer) return;
+  Object.assign(latest, wanted, { answer });
+  model.update();
 }
 
 /**

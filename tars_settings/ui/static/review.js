@@ -20,7 +20,7 @@ export function pushForm(state) {
   const body = toBody(state, edited);
   const preview = state.can_write ? getPreview(body) : null;
   const problems = edited.filter((setting) => problemOf(setting, edits[setting.info.key]));
-  const isBlocked = !state.can_write || body.canary?.length === 0 || Boolean(body.canary && body.unset.length);
+  const isBlocked = !preview?.isLoaded || body.canary?.length === 0 || Boolean(body.canary && body.unset.length);
   const push = (force) => focusAfter("result", () => (body.canary ? startRollout : pushEdits)({ ...body, force }));
   const onsubmit = (event) => {
     event.preventDefault();
