@@ -2,7 +2,8 @@
 
 import pytest
 
-from tars_settings.text import list_names, printable
+from tars_settings.schema.parsing import parse_duration
+from tars_settings.text import format_exact_duration, list_names, printable
 
 
 @pytest.mark.parametrize(
@@ -30,3 +31,8 @@ def test_characters_that_could_disturb_a_terminal_are_shown_as_codes(text: str, 
 @pytest.mark.parametrize(("limit", "expected"), [(1, "a and 2 more"), (2, "a, b and 1 more"), (3, "a, b, c")])
 def test_a_long_list_of_names_ends_with_the_number_of_the_others(limit: int, expected: str) -> None:
     assert list_names(["a", "b", "c"], limit) == expected
+
+
+@pytest.mark.parametrize("seconds", [0, 59, 90, 3600, 3601, 90_061])
+def test_an_exact_duration_parses_back_to_its_seconds(seconds: int) -> None:
+    assert parse_duration(format_exact_duration(seconds)) == seconds

@@ -12,9 +12,7 @@ from tars_settings.fleet.snapshot.diff import is_same
 from tars_settings.fleet.snapshot.masking import masked_keys
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import is_at_or_above
-from tars_settings.text import to_text
-
-_UNITS = {"d": 86_400, "h": 3600, "m": 60, "s": 1}
+from tars_settings.text import format_exact_duration, to_text
 
 
 class Command(Struct, frozen=True):
@@ -38,7 +36,7 @@ def write_command(
     """Return the command for a push, or for a rollout if there are *canary* groups. It prompts for secrets."""
     values = {key: value for key, value in changes.values.items() if value is not None}
     secret = sorted(masked_keys(snapshot, scope, values))
-    options = ["--for", _format_duration(changes.for_s)] if changes.for_s else []
+    options = ["--for", format_exact_duration(changes.for_s)] if changes.for_s else []
     if changes.reason:
         options.append(f"--reason{'=' if changes.reason.startswith('-') else ' '}{shlex.quote(changes.reason)}")
     if force:
@@ -48,7 +46,7 @@ def write_command(
         for key, value in changes.values.items()
     ]
     if canary:
-        push += ["--canary", shlex.quote(",".join(canary)), "--bake", _format_duration(bake_s)]
+        push += ["--canary", shlex.quote(",".join(canary)), "--bake", format_exact_duration(bake_s)]
     commands = [["push", shlex.quote(scope), *push]] if changes.values else []
     if expect_epoch is not None and commands:
         commands[0] += ["--expect-revision", str(expect_epoch)]
@@ -85,7 +83,3 @@ def _format_secret(key: str, secret: Sequence[str]) -> str:
 def _variable(key: str, secret: Sequence[str]) -> str:
     """Return the shell variable for a secret that has no prompt, because the CLI reads `a@b` as `KEY@FILE`."""
     return f"SECRET_{secret.index(key) + 1}" if "@" in key else ""
-
-
-def _format_duration(seconds: int) -> str:
-    return next(f"{seconds // size}{unit}" for unit, size in _UNITS.items() if seconds % size == 0)

@@ -22,7 +22,7 @@ from tars_settings.cli.terminal.wrapping import escape, wrap
 from tars_settings.cli.usage import UsageError
 from tars_settings.errors import StorageError
 from tars_settings.limits import LATEST_UNIX_S
-from tars_settings.text import plural, printable
+from tars_settings.text import format_exact_duration, plural, printable
 
 EXIT_DIFFERENT = 4
 """The exit code when `apply --dry-run` finds drift, or `check` finds a value that would be lost."""
@@ -117,9 +117,7 @@ def format_time(unix_s: float) -> str:
 def format_duration(seconds: float) -> str:
     """Format a duration such as `1h30m`. Seconds are omitted from one hour up."""
     seconds = round(seconds)
-    days, hours, minutes = seconds // 86400, seconds // 3600 % 24, seconds // 60 % 60
-    parts = {"d": days, "h": hours, "m": minutes, "s": 0 if seconds >= 3600 else seconds % 60}
-    return "".join(f"{number}{unit}" for unit, number in parts.items() if number) or "0s"
+    return format_exact_duration(seconds - seconds % 60 if seconds >= 3600 else seconds)
 
 
 def is_interactive() -> bool:
