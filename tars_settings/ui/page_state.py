@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from tars_settings.errors import ConfigurationError, ObjectionError, PushError
 from tars_settings.fleet.credentials import without_credentials
 from tars_settings.fleet.fleet import Fleet, ask_worker
+from tars_settings.fleet.history.rollouts import ACTIVE_STATES
 from tars_settings.fleet.snapshot.diff import parse_edits
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
@@ -239,7 +240,7 @@ def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment, rollout
     shown = mask_value(snapshot.mask(scope, {key: assignment.value})[key], assignment.is_secret)
     text = write_text(snapshot.schema(service_of(scope)), key, shown)
     origin = assignment.epoch, assignment.writer, assignment.by, assignment.at
-    active = (it.rollout for it in rollouts if it.rollout and it.rollout.state in ("running", "stalled"))
+    active = (it.rollout for it in rollouts if it.rollout and it.rollout.state in ACTIVE_STATES)
     is_canary = any((stage.scope, stage.epoch) == (scope, assignment.epoch) for it in active for stage in it.stages)
     return Temporary(scope, key, text, *origin, assignment.for_s, is_canary)
 

@@ -22,6 +22,7 @@ GRACE_S = 30
 """The time that a rollout needs between two stages, apart from waiting for acknowledgements."""
 
 RolloutState = Literal["running", "stalled", "completed", "aborted", "expired"]
+ACTIVE_STATES: tuple[RolloutState, ...] = ("running", "stalled")
 StageState = Literal["pending", "running", "stalled", "done", "aborted", "expired", "skipped"]
 _Verdict = tuple[RolloutState, str]
 """A state and its outcome."""
@@ -82,7 +83,7 @@ class Rollout(Struct, frozen=True):
     @property
     def is_active(self) -> bool:
         """Whether the rollout is running or stalled."""
-        return self.state in ("running", "stalled")
+        return self.state in ACTIVE_STATES
 
 
 @dataclass
@@ -227,7 +228,7 @@ class RolloutReader:
                 own = "pending" if state == "running" else "skipped"
             start = record.starts.get(index)
             times = (start.epoch, start.at, self._bake_end(plan, start)) if start else (0, 0, 0)
-            is_counted = self.count_ended or state in ("running", "stalled")
+            is_counted = self.count_ended or state in ACTIVE_STATES
             yield Stage(scope, own, *times, *(self.count_workers(scope, start) if is_counted else (None, 0)))
 
 
