@@ -1,6 +1,7 @@
 """The page in the application of the documentation: a real server, two people with a login, and programs."""
 
 import asyncio
+import gc
 import json
 import mimetypes
 import os
@@ -233,9 +234,12 @@ def test_abandoning_the_progress_of_a_push_does_not_wait_for_the_push() -> None:
         may_end.wait(20)
         has_ended.set()
 
-    lines = streams._push_progress(push)
-    next(lines)
-    lines.close()
+    async def read_one_line() -> None:
+        await anext(aiter(streams.stream_push(push).body_iterator))
+
+    with ThreadPoolExecutor(1) as thread:  # Playwright may be running an event loop in this one.
+        thread.submit(asyncio.run, read_one_line()).result()
+    gc.collect()
     assert not has_ended.is_set()
     may_end.set()
     assert has_ended.wait(60)
