@@ -259,6 +259,15 @@ def test_a_draft_is_stored_only_if_the_server_finds_no_secret(page: Page) -> Non
     assert "open-sesame" not in page.evaluate("writes.join()")
 
 
+@pytest.mark.parametrize("text", ['{"mqtt://ann:sesame@host": 1}', '{"a": "mqtt://ann:sesame@host", "a": 1}'])
+def test_a_password_outside_the_parsed_values_is_not_stored(page: Page, text: str) -> None:
+    page.get_by_label("JSON, traits").click()
+    control(page, "traits").fill(text)
+    page.evaluate("async () => { window.here = (await import('./model.js')).here; }")
+    page.wait_for_function("() => 'can_store' in here().edits.traits")
+    assert "sesame" not in page.evaluate("JSON.stringify({ ...sessionStorage })")
+
+
 def test_keep_mine_keeps_the_entries_of_another_operator(page: Page, fleet: InMemoryFleet, workers: Any) -> None:
     fleet.push("stt-worker", {"headers": {"x": "1", "gone": "1"}, "extra": {"a": {"b": 1}}})
     expect(control(page, "headers.x")).to_have_value("1")

@@ -28,7 +28,12 @@ export function loadDrafts(fleet) {
   setDrafts(JSON.parse(last)[fleet]);
 }
 
-/** Return whether an edit is known to contain no secret. For typed input, that takes the server's verdict. */
+/**
+ * Return whether an edit is known to contain no secret. For typed input, that takes the server's verdict.
+ *
+ * The server judges the parsed value, but the raw text is stored. Parsing can hide a password, for example in a
+ * dict key or a repeated entry, so the text is checked too.
+ */
 const canStore = (edit) => (edit.isReset || edit.can_store) && !edit.isSecret && !hasPassword(edit.text);
 
 /** Save the push options for a fleet, and the pending edits that are known to contain no secret. */
