@@ -1,6 +1,6 @@
 """The response types of the HTTP API, and the functions that build them from a snapshot. Secrets are masked."""
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from operator import attrgetter
 from typing import Any
@@ -142,16 +142,6 @@ class PushAnswer(PushResult, frozen=True):
     answers: tuple[NoteGroup, ...] = ()
     """The reasons why workers did not apply every value."""
     warnings: tuple[str, ...] = ()
-
-
-def list_services(snapshot: FleetSnapshot, workers: Iterable[WorkerAnswer]) -> list[ServiceAnswer]:
-    """Return all services with their worker counts. *workers* are all workers of the fleet."""
-    online, offline, problems = Counter[str](), Counter[str](), Counter[str]()
-    for worker in workers:
-        service = service_of(worker.name)
-        (offline if worker.state == "offline" else online)[service] += 1
-        problems[service] += bool(worker.problems)
-    return [ServiceAnswer(name, online[name], offline[name], problems[name]) for name in snapshot.services()]
 
 
 def list_workers(snapshot: FleetSnapshot, scope: str) -> list[WorkerAnswer]:

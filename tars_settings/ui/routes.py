@@ -32,12 +32,12 @@ from tars_settings.ui.answers import (
     SettingsAnswer,
     WorkersAnswer,
     describe_result,
-    list_services,
     list_settings,
     list_workers,
     search_workers,
 )
 from tars_settings.ui.command import write_command
+from tars_settings.ui.overview.cohorts import by_service, count_by_service, find_cohorts
 from tars_settings.ui.page_state import MAX_WORKERS, check_text, describe_page
 from tars_settings.ui.review import (
     PreviewAnswer,
@@ -79,7 +79,7 @@ class Routes:
     def services(self) -> list[ServiceAnswer]:
         """List all services with their numbers of online, offline and unhealthy workers."""
         snapshot = self._fleet.snapshot()
-        return list_services(snapshot, list_workers(snapshot, ALL))
+        return count_by_service(by_service(snapshot, find_cohorts(snapshot)))
 
     def settings(self, scope: ScopeName = ALL) -> SettingsAnswer:
         """List the settings of a scope, with secrets masked."""
