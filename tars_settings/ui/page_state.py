@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from tars_settings.errors import ConfigurationError, ObjectionError, PushError
 from tars_settings.fleet.credentials import without_credentials
 from tars_settings.fleet.fleet import Fleet, ask_worker
+from tars_settings.fleet.history.rollouts import ACTIVE_STATES
 from tars_settings.fleet.snapshot.diff import parse_edits
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
@@ -36,7 +37,7 @@ from tars_settings.ui.overview.cohorts import by_service, count_by_service, find
 from tars_settings.ui.overview.problems import Problems, list_problems
 from tars_settings.ui.overview.state import MAX_RECENT_CHANGES, OVERVIEW, Overview, describe_overview
 from tars_settings.ui.review import fingerprint
-from tars_settings.ui.rows import Row, describe_rows, find_syntax_error
+from tars_settings.ui.rows import Row, describe_rows
 
 MAX_WORKERS = 100
 """The maximum number of workers listed. The rest can be found by searching."""
@@ -223,15 +224,12 @@ def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str
     values = snapshot.parse(scope, {key: text})
     in_use = ask_worker(fleet, scope, [key]) if MASK in (text or "") else {}  # A masked entry may be the worker's own.
     shown = {setting.info.key: setting.value for setting in masked_settings(snapshot, scope, key, in_use=in_use)}
-    parts = snapshot.schema(scope).find(key)
-    if values[key] not in (None, []) and (syntax_error := find_syntax_error(parts, shown.get(key), text or "")):
-        return {"error": syntax_error, "can_force": False}
     try:
         changed, removed = parse_edits(snapshot, scope, {key: text}, shown)
         fleet.check_grants(scope, [*changed, *removed])
         fleet.check(scope, changed, removed, ask=False)
     except (ConfigurationError, PushError) as error:
-        text = error.message.removeprefix(f"{key} ").removeprefix(f"{key}.")
+        text = error.message.removeprefix(f"{key} ").removeprefix(f"{key}.").removeprefix(f"{key}: ")
         return {"error": text, "can_force": isinstance(error, ObjectionError)}
     can_store = all(snapshot.mask(scope, it) == it for it in (values, changed))
     return {"error": "", "meaning": write_text(snapshot.schema(scope), key, values[key]), "can_store": can_store}
@@ -242,7 +240,7 @@ def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment, rollout
     shown = mask_value(snapshot.mask(scope, {key: assignment.value})[key], assignment.is_secret)
     text = write_text(snapshot.schema(service_of(scope)), key, shown)
     origin = assignment.epoch, assignment.writer, assignment.by, assignment.at
-    active = (it.rollout for it in rollouts if it.rollout and it.rollout.state in ("running", "stalled"))
+    active = (it.rollout for it in rollouts if it.rollout and it.rollout.state in ACTIVE_STATES)
     is_canary = any((stage.scope, stage.epoch) == (scope, assignment.epoch) for it in active for stage in it.stages)
     return Temporary(scope, key, text, *origin, assignment.for_s, is_canary)
 

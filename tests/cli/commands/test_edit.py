@@ -120,6 +120,41 @@ def test_edit_changes_only_the_entries_that_a_person_changed(
         assert live.current.model_dump() == DictSettings().model_dump() | expected
 
 
+@pytest.mark.parametrize("for_s", [0, 600], ids=["permanent", "temporary"])
+def test_uncommenting_a_dict_does_not_copy_an_inherited_entry(
+    tars_fleet: InMemoryFleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, for_s: int
+) -> None:
+    live = tars_fleet.join(DictSettings)
+    tars_fleet.push("_all", {"quotas.guests": 99}, for_s=for_s)
+    monkeypatch.setenv("VISUAL", shlex.join(["sed", "-i", "s/^# quotas/quotas/"]))
+    Person("ann", tmp_path).type("edit", "app")
+    assert live.current.quotas == {"guests": 99, "staff": 9}
+    tars_fleet.push("_all", unset=["quotas.guests"])
+    assert live.current.quotas == {"guests": 5, "staff": 9}
+
+
+def test_broken_json_does_not_replace_an_untyped_dict(
+    tars_fleet: InMemoryFleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    live = tars_fleet.join(DictSettings)
+    tars_fleet.push("app", {"options": {"a": 1}})
+    monkeypatch.setenv("VISUAL", shlex.join(["sed", "-i", 's/"a": 1}/"a": 2/']))
+    output = Person("ann", tmp_path).type("edit", "app", exit_code=1)
+    rmtree(Path(output.splitlines()[-1].removeprefix("Your edits are saved in ")).parent)
+    assert "options: invalid JSON" in output
+    assert live.current.options == {"a": 1}
+
+
+def test_uncommenting_a_default_dict_sets_it(
+    tars_fleet: InMemoryFleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    live = tars_fleet.join(DictSettings)
+    monkeypatch.setenv("VISUAL", shlex.join(["sed", "-i", "s/^# quotas/quotas/"]))
+    Person("ann", tmp_path).type("edit", "app")
+    tars_fleet.push("_all", {"quotas.guests": 99})
+    assert live.current.quotas == {"guests": 5, "staff": 9}
+
+
 @pytest.mark.parametrize(
     ("typed", "message"),
     [
