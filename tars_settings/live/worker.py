@@ -2,7 +2,6 @@
 
 import logging
 import math
-import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace as replace_fields
 from itertools import chain, groupby, zip_longest
@@ -227,9 +226,6 @@ class LocalWorker(ClientHandler):
             except Exception as error:  # The other bindings must still be updated.
                 log_error(f"a class of {self.service} keeps its old settings: please report this error", [binding])
                 self._update_problem = f"keeps old settings after an unexpected {type(error).__name__}: {SEE_LOG}"
-        # Yield the CPU, so that workers that wait for it apply the push before this one reports it. `os.sched_yield`
-        # is missing on Windows, and holds the GIL in older Python versions.
-        time.sleep(0)
 
     def save(self) -> None:
         """Save the applied assignments as the last-known-good values."""
