@@ -368,7 +368,7 @@ class FleetMachine(RuleBasedStateMachine):
                 held = look_up(state.tree, key)
                 assert value is UNSET or not holds(state, key, value) or overlaps(key, *flatten(host.environment))
                 if isinstance(held, int) and held in self.pushed:
-                    assert remark.message.startswith(f"{held},"), "the worker holds another value"
+                    assert remark.message.startswith(f"{held},"), f"the worker holds {held}, not {remark.message}"
 
     def _live_values(self):
         return {value for scope in self.scopes.values() for value in scope.live_values(self.now)}

@@ -119,8 +119,10 @@ class Scope:
         outside = to_tree(entry for entry in permanent if entry not in inside)
         entries = [*(Entry(root, look_up(outside, root), is_restored=True) for root in roots), *inside]
         self.pushes.append(Push(revision, entries, self.log, is_rollback=True))
-        kept = [entry for entry in self.log if not is_under(entry.key, *roots)]
-        self.log = [*kept, *(entry for entry in log if is_under(entry.key, *roots)), *entries]
+        # The earlier entries keep their order, which decides what an unset among them has removed.
+        earlier = [entry for entry in log if is_under(entry.key, *roots) or entry in self.log]
+        later = [entry for entry in self.log if not (is_under(entry.key, *roots) or entry in log)]
+        self.log = [*earlier, *later, *entries]
 
     def tree(self, now):
         return to_tree(effective(self.log, now))
