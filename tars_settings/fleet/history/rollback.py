@@ -133,7 +133,7 @@ def _first_repetition(pushes: Sequence[PastPush]) -> PastPush:
     """Return the latest push, or the first of a run of identical pushes: a repeated command counts once."""
 
     def content(push: PastPush) -> bytes:
-        return msgspec.json.encode((push.writer, push.by, push.values, push.unset, push.for_s))
+        return msgspec.json.encode((push.writer, push.by, push.values, push.unset, push.for_s, bool(push.rollback)))
 
     last = content(pushes[0])
     # Repeating a temporary push restarts its TTL, so it counts as a separate push.

@@ -21,7 +21,7 @@ CAVEATS: dict[Kind, str] = {
     "other_new": "{keys} taken from {source} instead",
     "other_old": "{keys} currently taken from {source}",
     "local_old": "{keys} currently taken from {source}",
-    "retried": "{keys} overridden by {source} if its rejected value becomes valid",
+    "retried": "{keys} may be overridden by {source}, where a change was rejected",
     "model_default": "{keys} reset to the nested model's own default, because {source} sets another of its fields",
     "hidden": "{keys} overridden by {source}",
     "local": "{keys} taken from {source} instead",

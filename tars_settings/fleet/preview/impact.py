@@ -50,7 +50,7 @@ class Caveat(Struct, frozen=True, omit_defaults=True):
     - `local`: without the pushed value, they use a value from a local source.
     - `model_default`: they use the default of a nested model's class, because a local source sets another field.
     - `merged`: a local source sets entries of the same dict, and workers do not report which.
-    - `retried`: they reject an override, which takes precedence if this push makes it valid.
+    - `retried`: an override may take precedence, depending on whether this push makes a rejected change to it valid.
     - `other_old`: they get the new value, but another of their scopes gives them a different value now.
     - `local_old`: the push replaces a value from a local source, or one that the application has assigned.
     - `offline`: they get the push when they reconnect, and do not report their classes or local settings until then.
@@ -171,10 +171,13 @@ class _Predictor:
 
         if len(contested := scopes[scopes.index(self._scope) :]) > 1:
             stronger = self._overriding_scopes(contested, status.refused, self._keys - unknown)
-            causes += [_Cause("stronger", key, by, is_held=is_held(key, by)) for key, by in stronger.items()]
-            if status.refused:  # A worker validates its rejected values again with each push.
-                retried = self._overriding_scopes(contested, (), self._keys - unknown - stronger.keys())
-                causes += [_Cause("retried", key, by) for key, by in retried.items()]
+            # A worker validates its rejected changes again with each push. They can add an override or remove one.
+            retried = self._overriding_scopes(contested, (), self._keys - unknown) if status.refused else stronger
+            for key, by in (retried | stronger).items():
+                is_certain = key in stronger and key in retried
+                causes.append(
+                    _Cause("stronger", key, by, is_held=is_held(key, by)) if is_certain else _Cause("retried", key, by)
+                )
 
         @cache
         def pushed_values(snapshot: FleetSnapshot) -> dict[str, Any]:

@@ -76,9 +76,11 @@ def add_shadowing(
         return infer_shadows(snapshot, result.scope, keys, scopes, refused)
 
     @cache
-    def describe(shadow: Shadow) -> str:
+    def describe(shadow: Shadow, refused: tuple[Refusal, ...]) -> str:
+        # The worker has accepted a part of this push, which can be an object around a rejected key.
+        rejected = {it.key for it in refused if (it.scope, it.epoch) == (shadow.by, shadow.epoch)}
         push = [
-            assignment for assignment in snapshot.pushes.assignments([shadow.by]) if assignment.epoch == shadow.epoch
+            a for a in snapshot.pushes.assignments([shadow.by]) if a.epoch == shadow.epoch and a.key not in rejected
         ]
         aliases = snapshot.report(service_of(result.scope)).find_aliases([shadow.key, *(a.key for a in push)])
         key = aliases.get(shadow.key, shadow.key)
@@ -96,7 +98,7 @@ def add_shadowing(
 
     workers = {w.name: w for w in (*departed, *snapshot.workers(result.scope)) if w.belongs_to(result.scope)}
     stronger = tuple(
-        WorkerKey(worker.name, shadow.key, describe(shadow))
+        WorkerKey(worker.name, shadow.key, describe(shadow, worker.status.refused))
         for worker in (workers[name] for name in result.applied if name in workers)
         for shadow in shadows(worker)
         if shadow.scope == result.scope and shadow.key in keys and shadow.by in worker.scopes

@@ -121,7 +121,7 @@ class FleetSnapshot:
         """Return the settings that the scope's classes define, plus any unknown keys that have a value."""
         service = service_of(scope)
         schemas = {name: self.report(name).schemas for name in (self.services() if service == ALL else [service])}
-        assignments = self._assignments(self.scopes_above(scope))
+        assignments = self._under_both_names(self._assignments(self.scopes_above(scope)), service)
         current = effective(assignments)
         settings = build_settings(service, self.report(service).settings, current, schemas)
         # A worker can also reject an expiry or a cancellation, and then keeps the temporary value.
@@ -139,6 +139,11 @@ class FleetSnapshot:
     def _assignments(self, scopes: Collection[str]) -> list[Assignment]:
         """Return the unexpired assignments of the scopes, with renamed settings under their current names."""
         return self.with_current_names(self.pushes.assignments(scopes), [ALL, *scopes][-1])
+
+    def _under_both_names(self, assignments: Sequence[Assignment], service: str) -> list[Assignment]:
+        """Repeat each assignment under the new name of its setting, if only some workers have renamed it so far."""
+        names = {} if service == ALL else self.report(service).find_aliases({a.key for a in assignments})
+        return [it for a in assignments for it in ([a, *rename([a], names)] if a.key in names else [a])]
 
     def current_names(self, scope: str, keys: Iterable[str]) -> dict[str, str]:
         """Return the current name of each of *keys* that the service's workers have renamed."""
@@ -280,8 +285,10 @@ class FleetSnapshot:
             secret = described | self.pushes.store.secret_keys(service)
             shared = [a.key for a in effective(self.pushes.assignments([ALL])) if not a.is_unset]
             if shared and service != ALL:
-                inherited = KeySet(shared).overlapping(self._get_secret_keys(ALL))
-                secret.update(inherited, self.current_names(service, inherited).values())
+                secret.update(KeySet(shared).overlapping(self._get_secret_keys(ALL)))
+            if secret and service != ALL:  # A renamed setting still gets the value that was pushed to its old name.
+                report = self.report(service)
+                secret.update(report.current_names(secret).values(), report.find_aliases(secret).values())
             self._secrets[service] = secret
         return self._secrets[service]
 

@@ -107,7 +107,7 @@ MODEL_DEFAULT = "reset to the nested model's own default, because the environmen
             ["api@revb rate=2000 --force"],
             "push api rate=5 limit=3000",
             0,
-            "rate overridden by api@revb if its rejected value becomes valid",
+            "rate may be overridden by api@revb, where a change was rejected",
             ("rate", 100, 2000),
         ),
         (

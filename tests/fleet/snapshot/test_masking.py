@@ -221,3 +221,19 @@ def test_the_secret_of_another_service_does_not_mask_a_value_that_is_not_shared(
     ann.type("push", "sign", "code=open")
     with patch.dict(os.environ, ann.environment), Fleet() as fleet:
         assert fleet.mask("sign", fleet.values("sign")) == {"code": "open", "lock": 2}
+
+
+class SecretSignSettings(Settings, service="sign"):
+    code: SecretStr = SecretStr("")
+
+
+def test_a_secret_stays_masked_during_and_after_a_rename(ann: Person, join: Join) -> None:
+    old = join("hall", SecretSignSettings)
+    ann.type("push", "sign", "code=sesame")
+    new = join("shop", RenamedSignSettings)
+    wait_until(lambda: new.current.digits == "sesame")
+    assert ann.read("get", "sign", "digits", "--reveal") == "sesame"
+    assert "sesame" not in ann.type("list", "sign")
+    old.close()
+    ann.type("status", "sign", "--forget")
+    assert "sesame" not in ann.type("list", "sign")
