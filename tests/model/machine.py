@@ -335,7 +335,8 @@ class FleetMachine(RuleBasedStateMachine):
                 assert overlaps(key, *flatten(host.environment), *own), f"{host.name} contradicts {caveat}"
         for difference in preview.differences:
             key = key_of_part(difference)
-            if not any(it.kind != "restart" and overlaps(to_key(it.key), to_key(key)) for it in caveats):
+            excepted = [to_key(old_names.get(it.key, it.key)) for it in caveats if it.kind != "restart"]
+            if not overlaps(to_key(old_names.get(key, key)), *excepted):
                 assert holds_number(before, key, difference.old), f"{host.name} had another value than {difference}"
                 assert holds_number(after, key, difference.new), f"{host.name} has another value than {difference}"
 
