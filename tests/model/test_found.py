@@ -19,7 +19,7 @@ class App(Settings, service="app"):
 
 
 class Renamed(Settings, service="app"):
-    gate: int = Field(50, validation_alias="threshold")
+    gate: int = Field(50, lt=100, validation_alias="threshold")
 
 
 class Limited(Settings, service="app"):
@@ -55,6 +55,9 @@ def test_a_setting_is_listed_under_both_names_while_a_rename_is_deployed(fleet):
     assert listed() == (old.current.threshold, new.current.gate) == (1, 2)
     fleet.push("app", {"threshold": 3})
     assert listed() == (old.current.threshold, new.current.gate) == (3, 3)
+    fleet.push("app", {"threshold": 500}, force=True)
+    assert (old.current.threshold, new.current.gate) == (500, 3)
+    assert [setting.info.key for setting in fleet.settings("app") if setting.refused] == ["gate"]
 
 
 def test_a_push_names_the_overriding_value_that_the_worker_has_accepted(fleet):

@@ -105,6 +105,12 @@ class _SettingIndex:
         return [*self._below.get(key, ()), *above]
 
 
+def _names_on(status: Status, keys: Sequence[str], report: ScopeSchema) -> dict[str, str]:
+    """Return the names that a worker's own classes have for pushed keys. Other workers may not have renamed them."""
+    aliases = report.find_aliases(keys).items()
+    return report.current_names(keys) | {old: new for old, new in aliases if report.defines(status.schemas, new)}
+
+
 def _local_sources(status: Status, rejected: set[str], index: _SettingIndex, report: ScopeSchema) -> dict[str, str]:
     """Return the settings whose value a worker takes from a source of its own, each with that source if reported."""
     sources: dict[str, str] = {}
@@ -114,7 +120,7 @@ def _local_sources(status: Status, rejected: set[str], index: _SettingIndex, rep
             is_replaced = setting.assignment and key not in rejected and not isinstance(setting.value, dict)
             if not (group.overridable and is_replaced):
                 sources.setdefault(key, group.source)
-    names = report.current_names(status.hidden)
+    names = _names_on(status, status.hidden, report)
     for key in status.hidden:
         for setting in index.find(names.get(key, key)):
             if setting.assignment or status.local is None:
@@ -128,7 +134,7 @@ def _rejected_keys(
     """Yield the settings whose value, or whose reset to the default, comes from a push that a worker rejects."""
     if not status.refused:
         return
-    names = report.current_names(refusal.key for refusal in status.refused if refusal.key)
+    names = _names_on(status, [refusal.key for refusal in status.refused if refusal.key], report)
     refusals = [replace(refusal, key=names.get(refusal.key, refusal.key)) for refusal in status.refused]
     for position, assignment in enumerate(current):
         if any(refusal.covers(assignment.scope, assignment.epoch, assignment.key) for refusal in refusals):
