@@ -298,8 +298,8 @@ def test_a_value_of_its_own_is_no_problem(page: Page, ben: Fleet) -> None:
 
 
 def test_a_reset_for_a_time_says_when_the_value_returns(page: Page, ben: Fleet) -> None:
-    ben.push("stt-worker", {"microphone.gain": 3})
-    expect(control(page, "microphone.gain")).to_have_value("3")
+    ben.push("stt-worker", {"microphone.gain": 3.25})  # A unique value, so the next line waits for this push.
+    expect(control(page, "microphone.gain")).to_have_value("3.25")
     row(page, "microphone.gain").get_by_role("button", name="Reset").click()
     expire_in(page, "10 minutes")
     page.get_by_text("CLI command").click()
@@ -309,7 +309,7 @@ def test_a_reset_for_a_time_says_when_the_value_returns(page: Page, ben: Fleet) 
     reset = "temporarily reset microphone.gain. The previous value is restored in 10 minutes."
     expect(page.locator(".trials")).to_contain_text(reset)
     page.get_by_role("button", name="Stop microphone.gain of stt-worker").click()
-    expect(control(page, "microphone.gain")).to_have_value("3")
+    expect(control(page, "microphone.gain")).to_have_value("3.25")
     expect(page.locator(".trials")).to_be_empty()
 
 
