@@ -205,6 +205,7 @@ sys.meta_path.insert(0, MemoryCard())
 live = join(WebSettings).start()
 is_importing.wait()
 if child := os.fork():
+    sys.stdin.read()  # The child can exit before this process has sent its response, which `os._exit` would discard.
     os._exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
 assert live.wait_until_ready(20)
 if not fork.MAX_WORK_S:
@@ -217,18 +218,20 @@ os._exit(0)
 
 def test_a_process_forks_when_a_validator_has_imported_all_of_a_module(operator: Fleet) -> None:
     operator.push("web", {"volume": 6}, force=True)
-    subprocess.run([sys.executable, "-c", SLOW_IMPORT, "30"], check=True)
+    subprocess.run([sys.executable, "-c", SLOW_IMPORT, "30"], stdin=subprocess.DEVNULL, check=True)
 
 
 def test_a_process_forks_when_a_question_is_answered(operator: Fleet) -> None:
-    with subprocess.Popen([sys.executable, "-c", SLOW_IMPORT, "30"]) as process:
+    with subprocess.Popen([sys.executable, "-c", SLOW_IMPORT, "30"], stdin=subprocess.PIPE) as process:
         wait_for_worker(operator, "web")
-        operator.check("web", {"volume": 6})
-        assert process.wait(30) == 0
+        assert operator.check("web", {"volume": 6}) == (), "the worker has responded"
+        process.communicate(timeout=30)
+    assert process.returncode == 0
 
 
 def test_a_child_answers_questions_although_its_parent_has_not_answered_one(operator: Fleet) -> None:
-    with subprocess.Popen([sys.executable, "-c", SLOW_IMPORT, "0"], start_new_session=True) as process:
+    command = [sys.executable, "-c", SLOW_IMPORT, "0"]
+    with subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True) as process:
         try:
             wait_for_worker(operator, "web")
             operator.check("web", {"volume": 6})
