@@ -456,8 +456,11 @@ class Client:
     def hold(self, timeout_s: float) -> None:
         """Wait for the threads to exit, then hold the lock until `resume` or `restart`."""
         end_s = time.monotonic() + timeout_s
-        for thread in filter(None, (self._thread, self._handler.helper)):
-            join_before_fork(thread, end_s, lambda: self._session is not None and not self.peer.is_connected)
+        if self._thread:
+            join_before_fork(self._thread, end_s, lambda: self._session is not None and not self.peer.is_connected)
+        # Look up the helper only now, because the client's thread may have started one in its last step.
+        if helper := self._handler.helper:
+            join_before_fork(helper, end_s, is_connecting=lambda: False)
         self.signal.lock.acquire()
 
     def resume(self) -> None:

@@ -17,8 +17,10 @@ from tars_settings.connection import client
 from tests.support.brokers import Mosquitto, Scheme
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.processes import fork
+from tests.support.runtimes import change_runtime
 from tests.support.waiting import wait_for_worker, wait_until
 
+ROOT = Path(__file__).parents[2]
 LOST = "the connection was lost"
 
 
@@ -238,6 +240,100 @@ def test_a_child_answers_questions_although_its_parent_has_not_answered_one(oper
             wait_until(lambda: "web@pi-3~2" in operator.ask(operator.workers("web")))
         finally:
             os.killpg(process.pid, signal.SIGKILL)
+
+
+BLOCKED_VALIDATOR = """
+import os, sys, threading
+from pydantic import field_validator
+from tars_settings import Settings, join
+from tars_settings.connection import fork
+from tars_settings.live.responder import Responder
+from tars_settings.protocol.events import Disconnected
+from tests.support.waiting import wait_until
+
+is_validating, has_validated = threading.Event(), threading.Event()
+awaited_threads, join_thread = set(), threading.Thread.join
+
+def record_join(thread, timeout=None):
+    awaited_threads.add(thread)
+    join_thread(thread, timeout)
+
+def block_until_awaited():
+    wait_until(lambda: threading.current_thread() in awaited_threads)
+
+class WebSettings(Settings, service="web"):
+    volume: int = 5
+
+    @field_validator("volume")
+    @classmethod
+    def check(cls, volume):
+        if volume == 6:
+            is_validating.set()
+            block_until_awaited()
+            has_validated.set()
+        return volume
+
+def fork_and_report():
+    if os.fork() == 0:
+        print("validated" if has_validated.is_set() else "forked inside the validator", flush=True)
+        os._exit(0)
+    os.wait()
+    sys.stdin.read()
+
+threading.Thread.join = record_join
+"""
+QUERY_IN_LAST_STEP = """
+has_query, answer = threading.Event(), Responder.answer
+
+def answer_once_the_fork_waits(responder, *arguments):
+    if responder.pending:
+        has_query.set()
+        block_until_awaited()
+    answer(responder, *arguments)
+
+Responder.answer = answer_once_the_fork_waits
+with join(WebSettings):
+    assert has_query.wait(30)
+    fork_and_report()
+"""
+RECONNECTING = """
+fork.TIMEOUT_S = 0
+with join(WebSettings) as live:
+    assert is_validating.wait(30)
+    print("validating", flush=True)
+    input()
+    client = live._worker.client
+    first_transport = client.transport
+    client.send(Disconnected("the network is down"))
+    wait_until(lambda: client.transport not in (None, first_transport))
+    fork_and_report()
+"""
+
+
+def start_with_blocked_validator(program: str) -> subprocess.Popen[str]:
+    """Start a worker whose validator accepts a volume of 6 only once another thread waits for it."""
+    command = [sys.executable, "-c", BLOCKED_VALIDATOR + program]
+    return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=ROOT)
+
+
+def test_a_fork_waits_for_a_query_that_arrives_just_before_it(operator: Fleet) -> None:
+    with start_with_blocked_validator(QUERY_IN_LAST_STEP) as process:
+        wait_for_worker(operator, "web")
+        unvalidated = operator.check("web", {"volume": 6})
+        assert process.communicate(timeout=30)[0] == "validated\n"
+    assert unvalidated == ()
+
+
+def test_a_fork_waits_for_a_query_although_the_worker_is_reconnecting(fleet: BrokerFleet, operator: Fleet) -> None:
+    with start_with_blocked_validator(RECONNECTING) as process:
+        wait_for_worker(operator, "web")
+        change_runtime(operator, query_timeout_s=0.0, preflight_timeout_s=0.0)  # No response comes before the fork.
+        operator.check("web", {"volume": 6})
+        assert process.stdout.readline() == "validating\n"
+        fleet.broker.pause()
+        output, _ = process.communicate("the broker hangs\n", timeout=30)
+        fleet.broker.resume()
+    assert output == "validated\n"
 
 
 SCRIPT = """
