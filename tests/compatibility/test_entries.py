@@ -19,6 +19,9 @@ each_release_before_entries = pytest.mark.parametrize(
 on_first_release_with_entries = pytest.mark.parametrize(
     ("old", "fleet"), [(FOLDERS[3].name, FOLDERS[3])], indirect=True, ids=["0.4.0"]
 )
+each_release_with_entries = pytest.mark.parametrize(
+    ("old", "fleet"), [(folder.name, folder) for folder in FOLDERS[3:]], indirect=True, ids=["0.4.0", "0.5.0"]
+)
 
 
 @pytest.fixture
@@ -85,8 +88,8 @@ def test_an_earlier_operator_who_overwrites_an_entry_is_named(
     fleet.ann.type("status", "shop")
 
 
-@on_first_release_with_entries
-def test_a_dict_replaces_entries_on_0_4_0_too(
+@each_release_with_entries
+def test_a_dict_replaces_entries_on_earlier_releases_too(
     old: OldRelease, fleet: ReleasedFleet, old_worker: OldWorker, new_worker: Live[ShopSettings]
 ) -> None:
     for operator, change, quotas in [

@@ -1,4 +1,4 @@
-"""Released operators ignore the final status of a worker that exits cleanly."""
+"""Operators before 0.5.0 ignore the final status of a worker that exits cleanly. Later ones read it."""
 
 import json
 import subprocess
@@ -13,7 +13,7 @@ from tests.support.runtimes import change_runtime
 from tests.support.waiting import wait_until
 
 
-@pytest.mark.parametrize("old", [*(folder.name for folder in FOLDERS[:3]), "839e3d8"], indirect=True)
+@pytest.mark.parametrize("old", [folder.name for folder in FOLDERS[:4]], indirect=True)
 def test_an_old_operator_sees_a_worker_that_exited_cleanly_as_offline(
     old: OldRelease, fleet: ReleasedFleet, new_worker: Live[SttSettings]
 ) -> None:
@@ -28,3 +28,15 @@ def test_an_old_operator_sees_a_worker_that_exited_cleanly_as_offline(
         workers = json.loads(status.communicate(timeout=30)[0])["workers"]
     assert [w["state"] for w in workers if w["worker"] == "stt-worker@cellar"] == ["offline"]
     assert not any(worker.get("problems") for worker in workers)
+
+
+@pytest.mark.parametrize("old", [folder.name for folder in FOLDERS[4:]], indirect=True)
+def test_an_operator_since_0_5_0_sees_that_a_worker_applied_a_push_before_it_exited(
+    old: OldRelease, fleet: ReleasedFleet, new_worker: Live[SttSettings]
+) -> None:
+    change_runtime(new_worker, first_report_delay_s=3600)
+    with old.start(fleet.ben, "push", "stt-worker", "language=en", "--json", stdout=subprocess.PIPE) as push:
+        wait_until(lambda: new_worker.current.language == "en")
+        new_worker.close()
+        result = json.loads(push.communicate(timeout=30)[0].splitlines()[-1])
+    assert (result["applied"], result["left"]) == (["stt-worker@cellar"], [])

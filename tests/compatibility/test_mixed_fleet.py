@@ -76,6 +76,8 @@ class Next(SttSettings, service="stt-worker"):
     (tmp_path / "next_stt.py").write_text(program)
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.delitem(sys.modules, "next_stt", raising=False)
+    # The kitchen is offline. If it ran 0.5.0 or later, `check` would report that it cannot verify its local values.
+    fleet.ann.type("status", "--forget")
     fleet.ann.type("push", "stt-worker", "language=it")
     fleet.ann.type("check", "next_stt:Next")
     fleet.ann.type("push", "stt-worker", "language=en")

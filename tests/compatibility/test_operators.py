@@ -79,7 +79,7 @@ def test_operators_of_both_releases_can_push_a_decimal_to_workers_of_both(old: O
     assert not is_ambiguous(parse_schema(old_schema.encode()).find("price"), Decimal("2.50"))
 
 
-@pytest.mark.parametrize("old", ["3abfe96", "839e3d8"], indirect=True)
+@pytest.mark.parametrize("old", ["3abfe96", "839e3d8", "adde6cc"], indirect=True)
 def test_an_operator_can_downgrade_and_keeps_one_log_of_all_pushes(
     old: OldRelease, broker: Mosquitto, tmp_path: Path
 ) -> None:

@@ -31,7 +31,7 @@ def test_old_releases_apply_the_fields_whatever_they_contain(
         assert latest["rollback"] is latest["rollout"] is None
 
 
-@pytest.mark.parametrize("old", ["839e3d8"], indirect=True)
+@pytest.mark.parametrize("old", ["839e3d8", "adde6cc"], indirect=True)
 def test_a_rollout_by_an_old_release_is_one_object(
     old: OldRelease, fleet: ReleasedFleet, old_worker: OldWorker
 ) -> None:

@@ -5,11 +5,14 @@ from unittest.mock import patch
 
 import pytest
 
-from tests.compatibility.released_fleet import ENTRIES_FOLDER, FOLDERS, ReleasedFleet, read_fleet
+from tars_settings import Fleet
+from tests.compatibility.released_fleet import ENTRIES_FOLDER, FOLDERS, ROLLOUT_FOLDER, ReleasedFleet, read_fleet
 from tests.compatibility.settings import SttSettings, SttSettingsWithQuotas
 from tests.support.command_line import Person
 
-each_fleet = pytest.mark.parametrize("fleet", [*FOLDERS, ENTRIES_FOLDER], indirect=True, ids=lambda folder: folder.name)
+each_fleet = pytest.mark.parametrize(
+    "fleet", [*FOLDERS, ENTRIES_FOLDER, ROLLOUT_FOLDER], indirect=True, ids=lambda folder: folder.name
+)
 
 
 @pytest.fixture
@@ -73,3 +76,24 @@ def test_an_operator_restores_an_empty_broker(fleet: ReleasedFleet, model: type[
     fleet.workers.join("attic", model)
     carol = Person("carol", fleet.directory, fleet.variables)
     assert fleet.expected | read_fleet(Person, carol) == fleet.expected
+
+
+@pytest.mark.parametrize("source", ["broker", "export", "operator"])
+@pytest.mark.parametrize("fleet", [ROLLOUT_FOLDER], indirect=True, ids=["0.5.0"])
+def test_a_stored_rollout_keeps_its_stages_and_its_outcome(fleet: ReleasedFleet, source: str) -> None:
+    carol = Person("carol", fleet.directory, fleet.variables)  # has never seen this fleet
+    if source == "export":
+        fleet.broker.restart(empty=True)
+        carol.read("import", fleet.directory / "export.jsonl")
+    elif source == "operator":
+        fleet.broker.restart(empty=True)
+        fleet.ann.read("list")
+    with patch.dict(os.environ, carol.environment), Fleet() as operator:
+        (rollout,) = operator.snapshot().rollouts()
+    # Only the `rollout` field has this ID. A rollout that is inferred from the reasons gets another one.
+    assert (rollout.id, rollout.state, rollout.by, rollout.reason) == ("45adedd7", "completed", "ann", "more staff")
+    assert (rollout.values, rollout.bake_s) == ({"quotas.staff": 25}, 2)
+    assert [(stage.scope, stage.state, stage.epoch) for stage in rollout.stages] == [
+        ("stt-worker@rev-b", "done", 17279412),
+        ("stt-worker", "done", 17279415),
+    ]
