@@ -20,6 +20,8 @@ from tests.simulator.world import TOPICS, Host, Task
 
 ROOT = Path(__file__).parents[2]
 BEFORE_ENTRIES = ("73ce17e", "bf01797", "3abfe96")
+BEFORE_REPLACED_ENTRIES = (*BEFORE_ENTRIES, "839e3d8")
+"""The releases in which a dict does not always replace its entries (K2)."""
 
 
 class Release:
@@ -39,7 +41,9 @@ class Release:
         sys.path.append(str(directory))
         self.commit = commit
         self.fleet = import_module(f"{name}.tests.simulator.fleet")
-        self.peer = import_module(f"{name}.tars_settings.protocol.peer")
+        has_gossip_package = (directory / name / "tars_settings/protocol/gossip").is_dir()  # Since 0.5.0.
+        peer_module = "gossip.peer" if has_gossip_package else "peer"
+        self.peer = import_module(f"{name}.tars_settings.protocol.{peer_module}")
         self.events = import_module(f"{name}.tars_settings.protocol.events")
         self._merge = import_module(f"{name}.tars_settings.protocol.merge").merge
 
@@ -72,7 +76,8 @@ class FormerPeer:
         for scope in scopes:
             own = self._assignments([scope])
             journals = self.former.store.journals(scope)
-            if any(b"_entry." in journal.line.text for journal in journals):
+            has_entries = any(b"_entry." in journal.line.text for journal in journals)
+            if has_entries and self.release.commit in BEFORE_REPLACED_ENTRIES:
                 store, reads = self.store, self.release.commit not in BEFORE_ENTRIES
                 # 0.1.0 identifies an expired value by its push. Later releases use a `Period`, as today's does.
                 ended = {Period(scope, a.at, a.for_s) for a in own if a.is_ended} | self.former._temporary.ended
@@ -164,5 +169,6 @@ class MixedFleet(Fleet):
         former, view = host.peer.release.fleet, FormerHost(host)
         fleet = object.__new__(former.Fleet)
         fleet.world, fleet.scopes = self.world, self.scopes
+        fleet.order, fleet.swaps = self.order, self.swaps  # Since 0.5.0, operators record their pushes there.
         fleet.operators = {view: type(former.OPS).parse(str(self.operators[host]))}
         return fleet, view

@@ -41,10 +41,10 @@ def _compact_early() -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def releases(tmp_path_factory: pytest.TempPathFactory) -> list[Release]:
-    """Versions 0.3.0 and 0.4.0."""
+    """Versions 0.3.0, 0.4.0 and 0.5.0."""
     directory: Path = tmp_path_factory.mktemp("releases")
     try:
-        return [Release(commit, directory) for commit in ("3abfe96", "839e3d8")]
+        return [Release(commit, directory) for commit in ("3abfe96", "839e3d8", "adde6cc")]
     except LookupError as error:
         pytest.skip(str(error))
 
@@ -100,7 +100,7 @@ def test_the_spelling_of_a_name_never_changes_a_value(history: list[Any]) -> Non
 
 @settings(deadline=None)
 @given(history=HISTORIES, field=st.sampled_from(["q", "Q"]))
-def test_older_versions_keep_the_same_journals_and_0_4_0_the_same_permanent_values(
+def test_older_versions_keep_the_same_journals_and_since_0_4_0_the_same_permanent_values(
     releases: list[Release], history: list[Any], field: str
 ) -> None:
     store, old_stores = new_store(), [old_store(release) for release in releases]
@@ -109,7 +109,8 @@ def test_older_versions_keep_the_same_journals_and_0_4_0_the_same_permanent_valu
         for old in old_stores:
             old.add(*published)
             assert old.journal_ids([SERVICE]) == store.journal_ids([SERVICE])
-        assert releases[1].merge(old_stores[1].assignments([SERVICE])) == merge(store.assignments([SERVICE]))
+        for release, old in zip(releases[1:], old_stores[1:], strict=True):
+            assert release.merge(old.assignments([SERVICE])) == merge(store.assignments([SERVICE]))
 
 
 def test_older_versions_keep_the_same_journal_of_a_writer_that_may_not_write_markers(releases: list[Release]) -> None:
