@@ -1,0 +1,24 @@
+"""The changelog agrees with the package about what is released."""
+
+import re
+
+from packaging.version import Version
+
+from tars_settings.version import VERSION
+from tests.docs.reader import DOCS
+
+CHANGELOG = (DOCS.parent / "CHANGELOG.rst").read_text(encoding="utf-8")
+HEADINGS = re.findall(r"^(.+)\n-{3,}$", CHANGELOG, re.MULTILINE)
+
+
+def test_the_changelog_starts_with_this_version() -> None:
+    assert HEADINGS[0] == VERSION
+
+
+def test_no_version_has_a_label_such_as_unreleased() -> None:
+    """Whatever lands on `main` is released."""
+    assert [heading for heading in HEADINGS if not re.fullmatch(r"\d+\.\d+\.\d+", heading)] == []
+
+
+def test_the_changelog_lists_each_version_once_and_the_newest_first() -> None:
+    assert sorted(set(HEADINGS), key=Version, reverse=True) == HEADINGS
