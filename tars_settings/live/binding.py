@@ -105,6 +105,11 @@ class Binding(Generic[S]):
         self._in_use: S | None = None
         """The settings from which the application read the restart-only keys."""
 
+    @property
+    def local(self) -> LocalValues:
+        """The values of the class's own sources."""
+        return self._local
+
     def set_source(self, source: Source) -> None:
         """Read the fleet's values from *source* instead of the local cache."""
         self._source = source

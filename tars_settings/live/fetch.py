@@ -7,15 +7,15 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from secrets import token_hex
-from typing import Any, TypeVar
+from typing import Any, Self, TypeVar
 
 from tars_settings.config import FleetConfig
 from tars_settings.connection.client import Client
 from tars_settings.connection.handler import ClientHandler
 from tars_settings.connection.probe import FreshnessGuard
-from tars_settings.connection.problems import INCOMPLETE_READ
 from tars_settings.connection.runtime import Runtime, resolve_runtime
 from tars_settings.errors import StorageError
+from tars_settings.live.required import FROZEN, explain_unread, may_need_pushed_value, note_unasked_broker
 from tars_settings.live.startup import has_stale_start, set_stale_start, unsaved_messages
 from tars_settings.live.worker import log_no_live_updates, new_client
 from tars_settings.protocol.merge import Assignment, effective
@@ -30,6 +30,7 @@ from tars_settings.settings.model import (
     require_fleet_source,
     service_name,
 )
+from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.stored_values import (
     encode_assignments,
     fill_gaps,
@@ -38,7 +39,7 @@ from tars_settings.settings.stored_values import (
     unfreeze,
 )
 from tars_settings.settings.testing_state import objects, overrides
-from tars_settings.settings.validation.snapshot import build_snapshot
+from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot
 from tars_settings.text import printable
 
 S = TypeVar("S", bound=Settings)
@@ -52,7 +53,8 @@ def fetch(model: type[S], timeout_s: float = 5.0, *, arguments: Mapping[str, Any
     Use it in place of `Settings()`, and pass the result to `join` for live updates. A script needs only `fetch`.
 
     Blocks for up to *timeout_s*. A host with cached values gives up sooner if connecting fails or takes more than a
-    second per server. If the broker does not respond, `fetch` logs a warning and uses the cache, or else the defaults.
+    second per server, unless the cache lacks a required value. If the broker does not respond, `fetch` logs a warning
+    and uses the cache, or else the defaults.
 
     Temporary overrides are included and logged. They expire in the returned object only if you pass it to `join`.
 
@@ -63,7 +65,7 @@ def fetch(model: type[S], timeout_s: float = 5.0, *, arguments: Mapping[str, Any
 
     Raises:
         ConfigurationError: a `TARS_SETTINGS_*` environment variable or a key file is unusable.
-        ValidationError: the local settings are invalid or incomplete.
+        ValidationError: the settings are invalid or incomplete. A note says if the broker could not be asked.
     """
     service, arguments = service_name(model), dict(arguments or {})
     call = Call((), arguments)
@@ -75,19 +77,23 @@ def fetch(model: type[S], timeout_s: float = 5.0, *, arguments: Mapping[str, Any
     config = config_of(model, local)
     if not config.follows_fleet:
         log_no_live_updates(model, config)
-        return model(**arguments)
+        try:
+            return model(**arguments)
+        except Exception as error:  # Validators can raise anything.
+            if config.has_fleet and may_need_pushed_value(error, local):
+                note_unasked_broker(error, FROZEN)
+            raise
     require_fleet_source(model, local)
     if _is_isolated_test(model, config):
         return model(**arguments)
     unfreeze(config, service)
     runtime = resolve_runtime(config.broker)
-    assignments, is_fresh = _read_fleet(config, service, runtime, timeout_s)
-    settings = model.__new__(model)
-    last_known_good = partial(load_last_known_good, config, service)
-    snapshot = build_snapshot(model, local, assignments, None, last_known_good, settings)
+    with _FleetRead(config, service, runtime, timeout_s) as read:
+        snapshot = _build_from_fleet(model, local, config, read)
+    settings = snapshot.settings
     log_rejections(snapshot.refused)
     _log_temporary(service, snapshot.assignments, runtime)
-    if is_fresh:
+    if read.obstacle is None:
         _save_last_known_good(config, service, snapshot.assignments, runtime)
     object.__setattr__(settings, "__arguments__", passed)
     objects[id(settings)] = settings
@@ -102,59 +108,99 @@ def _is_isolated_test(model: type[Settings], config: FleetConfig) -> bool:
     return ((is_collecting and "pytest" in sys.modules) or is_overridden) and not is_in_memory
 
 
-def _read_fleet(
-    config: FleetConfig, service: str, runtime: Runtime, timeout_s: float
-) -> tuple[Sequence[Assignment], bool]:
-    """Return the assignments in effect, and whether the broker has confirmed that they are the latest."""
-    client = new_client(config.require_fleet(), service, runtime)
-    # The replica is shared, so only a journal or a file of this service shows that it has been here before.
-    has_cache = bool(client.peer.store.journals(service)) or _has_last_known_good(config, service)
-    reader = ClientHandler()
-    reader.continues_after_fork = False  # Only this thread needs the result, and a forked child does not inherit it.
-    guard = FreshnessGuard(runtime, client.peer.store.topics, lambda: [service])
-    reader.accept_server = guard.check
-    client.start(reader)
-    try:
-        is_complete = _wait_for_values(client, guard, config, service, timeout_s, has_cache=has_cache)
-        reason = "; ".join(client.problems) or f"{client.server} is not responding: {INCOMPLETE_READ}"
-    finally:
-        if client.peer.is_connected:
-            client.close()
+class _FleetRead:
+    """One read of a service's values from the broker, which lasts for *timeout_s* at most."""
+
+    def __init__(self, config: FleetConfig, service: str, runtime: Runtime, timeout_s: float) -> None:
+        self._config = config
+        self._service = service
+        self._timeout_s = timeout_s
+        self._client = new_client(config.require_fleet(), service, runtime)
+        self._guard = FreshnessGuard(runtime, self._client.peer.store.topics, lambda: [service])
+        # The replica is shared, so only a journal or a file of this service shows that it has been here before.
+        self._has_cache = bool(self._client.peer.store.journals(service)) or _has_last_known_good(config, service)
+        self._end_s = time.monotonic() + timeout_s
+        self.obstacle: str | None = None
+        """Why the result of `assignments` may be stale. None if the broker has confirmed that it is the latest."""
+
+    def __enter__(self) -> Self:
+        reader = ClientHandler()
+        reader.continues_after_fork = False  # Only this thread needs the result, and a forked child does not get it.
+        reader.accept_server = self._guard.check
+        self._client.start(reader)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self._client.peer.is_connected:
+            self._client.close()
         else:  # `close` would wait for a thread that is blocked in `connect`.
-            client.end()
-            client.wake()
-    scopes = config.scopes_of(service)
-    with client.signal.lock:
-        store, assignments = client.peer.store, client.peer.assignments(scopes)
-    if is_fresh := is_complete and store.trust.document is not None:
-        guard.warn_if_unchecked()
-        _save_messages(client, config, service)
-    else:
-        _log.warning("the settings of %s may be stale: %s", service, reason)
-    if store.has_gaps:
-        return fill_gaps(assignments, store, scopes, load_last_known_good(config, service)), is_fresh
-    return assignments, is_fresh
+            self._client.end()
+            self._client.wake()
+        if self.obstacle:
+            _log.warning("the settings of %s may be stale: %s", self._service, self.obstacle)
+
+    def wait(self) -> None:
+        """Block until the client has caught up, or the time is up."""
+        self._client.signal.wait(lambda: self._client.peer.completed_catch_ups, self._end_s - time.monotonic())
+
+    def wait_unless_cached(self) -> None:
+        """Like `wait`, but a host with cached values gives up if connecting fails or is slow."""
+        if not self._has_cache:
+            self.wait()
+            return
+        client, connect_wait_s = self._client, self._client.runtime.cached_connect_wait_s
+        if self._timeout_s > connect_wait_s:
+            if _wait_per_server(client, self._has_response, connect_wait_s, self._end_s):
+                set_stale_start(self._config, self._service, is_stale=False)
+            elif not has_stale_start(self._config, self._service):
+                set_stale_start(self._config, self._service, is_stale=True)
+                return
+        client.signal.wait(
+            lambda: client.peer.completed_catch_ups or self._has_failed(), self._end_s - time.monotonic()
+        )
+
+    def _has_response(self) -> bool:
+        return self._client.peer.is_connected or self._guard.has_probed or self._has_failed()
+
+    def _has_failed(self) -> bool:
+        return bool(self._client.problems) and not self._client.peer.is_connected
+
+    def assignments(self) -> Sequence[Assignment]:
+        """Return the assignments in effect, and set `obstacle`. If they are the latest, save them in the replica."""
+        client, scopes = self._client, self._config.scopes_of(self._service)
+        with client.signal.lock:
+            store, assignments = client.peer.store, client.peer.assignments(scopes)
+            is_complete = bool(client.peer.completed_catch_ups) and not client.peer.is_truncated
+        if is_complete and store.trust.document is not None:
+            self.obstacle = None
+            self._guard.warn_if_unchecked()
+            _save_messages(client, self._config, self._service)
+        else:
+            self.obstacle = explain_unread(client)
+        if store.has_gaps:
+            return fill_gaps(assignments, store, scopes, load_last_known_good(self._config, self._service))
+        return assignments
 
 
-def _wait_for_values(
-    client: Client, guard: FreshnessGuard, config: FleetConfig, service: str, timeout_s: float, *, has_cache: bool
-) -> bool:
-    """Block until the client has caught up, or waiting is no longer worthwhile. Return whether it has caught up."""
-    peer, end_s = client.peer, time.monotonic() + timeout_s
-
-    def has_failed() -> bool:  # Without cached values, it is better to wait for the next attempt.
-        return has_cache and bool(client.problems) and not peer.is_connected
-
-    if has_cache and timeout_s > (connect_wait_s := client.runtime.cached_connect_wait_s):
-        if _wait_per_server(
-            client, lambda: peer.is_connected or guard.has_probed or has_failed(), connect_wait_s, end_s
-        ):
-            set_stale_start(config, service, is_stale=False)
-        elif not has_stale_start(config, service):
-            set_stale_start(config, service, is_stale=True)
-            return False
-    client.signal.wait(lambda: peer.completed_catch_ups or has_failed(), max(0.0, end_s - time.monotonic()))
-    return bool(peer.completed_catch_ups) and not peer.is_truncated
+def _build_from_fleet(model: type[S], local: LocalValues, config: FleetConfig, read: _FleetRead) -> Snapshot[S]:
+    """Return valid settings. If the cache may lack a value that they need, wait for the broker after all."""
+    last_known_good = partial(load_last_known_good, config, service_name(model))
+    read.wait_unless_cached()
+    assignments = read.assignments()
+    if read.obstacle:
+        try:
+            return build_snapshot(model, local, assignments, None, last_known_good, model.__new__(model))
+        except Exception as error:  # Validators can raise anything.
+            if not may_need_pushed_value(error, local):
+                raise
+        read.wait()
+        assignments = read.assignments()
+    try:
+        return build_snapshot(model, local, assignments, None, last_known_good, model.__new__(model))
+    except Exception as error:
+        if read.obstacle:
+            note_unasked_broker(error, read.obstacle)
+        raise
 
 
 def _wait_per_server(client: Client, condition: Callable[[], bool], wait_s: float, end_s: float) -> bool:

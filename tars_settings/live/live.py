@@ -4,6 +4,7 @@ import asyncio
 import logging
 import sys
 import threading
+import time
 from collections.abc import Callable
 from functools import partial
 from typing import Generic, Self, TypeVar, cast
@@ -14,6 +15,7 @@ from tars_settings.connection.notifier import Notifier
 from tars_settings.errors import NotReady
 from tars_settings.live.binding import SEE_LOG, Binding, log_error
 from tars_settings.live.in_place import require_mutable_settings
+from tars_settings.live.required import load_first_settings
 from tars_settings.live.startup import set_stale_start
 from tars_settings.live.watch import Change, Watch
 from tars_settings.live.worker import FrozenWorker, LocalWorker, join_worker, leave_worker, log_no_live_updates
@@ -27,7 +29,7 @@ S = TypeVar("S", bound=Settings)
 _log = logging.getLogger("tars_settings")
 
 MAX_STARTUP_WAIT_S = 5.0
-"""How long startup waits for the broker at most, if the previous process appears to have crashed."""
+"""How long startup waits for the broker at most: after a crash, or for a required value."""
 PROBLEM_REPORT_DELAY_S = 1.0
 """The window in which problem updates are batched into one report. A problem may contain a fast-changing number."""
 _NOT_STARTED = "the settings are not loaded yet: use `with join(...) as live:` or call start()"
@@ -58,16 +60,20 @@ class Live(Generic[S]):
     def start(self) -> Self:
         """Load the settings from local sources and the local cache, and start receiving live updates.
 
-        Does not wait for the network, unless the previous process started less than ten minutes ago and crashed. In
-        that case a pushed value may be the cause and the broker may hold the fix, so this blocks for up to 5 seconds.
+        Does not wait for the network, except in two cases, in which it blocks for up to 5 seconds:
+
+        - The settings are invalid or incomplete, and the broker may hold the value that they need.
+        - The previous process started less than ten minutes ago and crashed. A pushed value may be the cause, and the
+          broker may hold the fix.
 
         Raises:
             ConfigurationError: a `TARS_SETTINGS_*` environment variable or a key file is unusable.
-            ValidationError: the local settings are invalid or incomplete.
+            ValidationError: the settings are invalid or incomplete. A note says if the broker could not be asked.
         """
         if self._binding:
             raise RuntimeError("these settings were already started: call join() again")
         binding = Binding(self._model, self._replace_current, self._instance, self._config)
+        end_s = time.monotonic() + MAX_STARTUP_WAIT_S
         if binding.config.follows_fleet:
             self._worker = worker = join_worker(binding)
             self._notifier = worker.client.signal
@@ -80,7 +86,7 @@ class Live(Generic[S]):
                 frozen.client.start(frozen)
         self._binding = binding
         try:
-            binding.update(is_first=True)
+            load_first_settings(binding, self._worker, end_s)
         except BaseException:
             self.close()
             raise
