@@ -5,9 +5,12 @@ import logging
 import sys
 import threading
 import time
+import warnings
+import weakref
 from collections.abc import Callable
 from functools import partial
-from typing import Generic, Self, TypeVar, cast
+from types import FrameType
+from typing import Any, Generic, Self, TypeVar, cast
 
 from tars_settings.config import FleetConfig
 from tars_settings.connection.fork import recover_from_fork
@@ -34,6 +37,9 @@ PROBLEM_REPORT_DELAY_S = 1.0
 """The window in which problem updates are batched into one report. A problem may contain a fast-changing number."""
 _NOT_STARTED = "the settings are not loaded yet: use `with join(...) as live:` or call start()"
 
+_shown_warnings: dict[Any, Any] = {}
+"""The registry in which `warnings` records what it has shown, so that a call in a loop warns once."""
+
 
 class Live(Generic[S]):
     """A handle to the live settings of one class, returned by `join`.
@@ -56,6 +62,7 @@ class Live(Generic[S]):
         self._binding: Binding[S] | None = None
         self._worker: LocalWorker | None = None
         self._has_waited = False
+        self._drop_warning: weakref.finalize[..., Live[S]] | None = None
 
     def start(self) -> Self:
         """Load the settings from local sources and the local cache, and start receiving live updates.
@@ -70,6 +77,7 @@ class Live(Generic[S]):
             ConfigurationError: a `TARS_SETTINGS_*` environment variable or a key file is unusable.
             ValidationError: the settings are invalid or incomplete. A note says if the broker could not be asked.
         """
+        self._cancel_drop_warning()
         if self._binding:
             raise RuntimeError("these settings were already started: call join() again")
         binding = Binding(self._model, self._replace_current, self._instance, self._config)
@@ -107,6 +115,7 @@ class Live(Generic[S]):
         self._close(sys.exception() or uncaught)
 
     def _close(self, error: BaseException | None) -> None:
+        self._cancel_drop_warning()
         is_success = error is None or (isinstance(error, SystemExit) and not error.code)
         is_graceful = is_success or isinstance(error, KeyboardInterrupt)
         if self._worker and (is_graceful or isinstance(error, asyncio.CancelledError | GeneratorExit)):
@@ -117,6 +126,18 @@ class Live(Generic[S]):
             if self._worker:
                 # A crash elsewhere also cancels tasks, and runs `atexit` handlers after the main thread has stopped.
                 leave_worker(self._worker, self._binding, is_clean=is_graceful and threading.main_thread().is_alive())
+
+    def _warn_if_dropped(self, caller: FrameType) -> None:
+        """Warn at the *caller*'s current line if this handle is garbage collected before `start` or `close`."""
+        module = caller.f_globals.get("__name__", "<unknown>")
+        self._drop_warning = weakref.finalize(
+            self, _warn_never_started, self._model.__name__, caller.f_code.co_filename, caller.f_lineno, module
+        )
+        self._drop_warning.atexit = False
+
+    def _cancel_drop_warning(self) -> None:
+        if self._drop_warning:
+            self._drop_warning.detach()
 
     def __enter__(self) -> Self:
         return self.start()
@@ -240,8 +261,19 @@ class Live(Generic[S]):
         self._notifier.notify()
 
 
+def _warn_never_started(class_name: str, filename: str, line: int, module: str) -> None:
+    main_thread = threading.main_thread()
+    if threading.current_thread() is main_thread and not main_thread.is_alive():
+        return  # The interpreter is shutting down. A module can hold a handle that only some processes start.
+    message = f"join() was never started, so {class_name} receives no pushes: use `with join(...):` or call start()"
+    warnings.warn_explicit(message, RuntimeWarning, filename, line, module, _shown_warnings)
+
+
 def join(model: type[S] | S) -> Live[S]:
     """Return a `Live` handle for a settings class, or for an existing instance that your modules import.
+
+    Nothing connects until you start the handle, using `with`, `async with` or `start()`. A handle that is dropped
+    without being started or closed emits a RuntimeWarning.
 
     Example::
 
@@ -254,4 +286,6 @@ def join(model: type[S] | S) -> Live[S]:
 
     Raises TypeError if the instance is frozen.
     """
-    return Live(model)
+    live = Live(model)
+    live._warn_if_dropped(sys._getframe(1))
+    return live
