@@ -8,7 +8,6 @@ import time
 import warnings
 import weakref
 from collections.abc import Callable
-from functools import partial
 from types import FrameType
 from typing import Any, Generic, Self, TypeVar, cast
 
@@ -16,7 +15,8 @@ from tars_settings.config import FleetConfig
 from tars_settings.connection.fork import recover_from_fork
 from tars_settings.connection.notifier import Notifier
 from tars_settings.errors import NotReady
-from tars_settings.live.binding import SEE_LOG, Binding, log_error
+from tars_settings.live.binding import Binding
+from tars_settings.live.callback import Callback
 from tars_settings.live.in_place import require_mutable_settings
 from tars_settings.live.required import load_first_settings
 from tars_settings.live.startup import set_stale_start
@@ -185,8 +185,16 @@ class Live(Generic[S]):
         return Watch(self._notifier, lambda: None if binding.is_closed else self.current, keys)
 
     def on_change(self, callback: Callable[[Change[S]], object], *keys: str) -> None:
-        """Call *callback* in a dedicated thread after each change. Pass *keys* to watch only those settings."""
-        self._require_binding().start_thread(partial(self._start_callback, callback, self.watch(*keys)))
+        """Call *callback* after each change, one call at a time. Pass *keys* to watch only those settings.
+
+        The callback is called in a dedicated thread. If it returns a coroutine, as an `async def` function does, the
+        coroutine runs on the event loop that was running when you called `on_change`.
+
+        The worker reports a problem if a call raises, or if its coroutine cannot finish: there was no event loop, the
+        loop has stopped, the task was cancelled, or the process has forked. The next successful call clears it.
+        """
+        binding = self._require_binding()
+        binding.start_thread(Callback(callback, self.watch(*keys), binding, self._notifier, self.set_problem).start)
 
     def set_problem(self, subject: str, text: str | None) -> None:
         """Report a health problem to operators, such as `("microphone", "not connected")`. Pass None to clear it.
@@ -227,24 +235,6 @@ class Live(Generic[S]):
             if self._worker:
                 self._worker.client.wake()
         return is_ready
-
-    def _start_callback(self, callback: Callable[[Change[S]], object], watch: Watch[S]) -> None:
-        subject = f"callback {getattr(callback, '__qualname__', type(callback).__name__)}"
-
-        def run() -> None:
-            reported = None
-            for change in watch:
-                problem = None
-                try:
-                    callback(change)
-                except Exception as error:  # One failed call must not prevent later ones.
-                    log_error("a callback for changed settings failed", [self._binding] if self._binding else [])
-                    problem = f"failed with {type(error).__name__}, so new settings may have no effect: {SEE_LOG}"
-                if problem != reported:
-                    self.set_problem(subject, problem)
-                    reported = problem
-
-        threading.Thread(target=run, name="tars-settings-callback", daemon=True).start()
 
     def _require_binding(self) -> Binding[S]:
         """Return the binding. Raises RuntimeError before `start`."""

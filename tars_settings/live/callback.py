@@ -1,0 +1,172 @@
+"""Running an `on_change` callback, and reporting a problem if a change may not have reached the application.
+
+Each callback has a thread, which makes one call at a time. If a call returns a coroutine, the thread hands it to the
+event loop that was running when the callback was added, and waits for it to finish.
+"""
+
+import asyncio
+import inspect
+import logging
+import os
+import threading
+from collections.abc import Callable, Coroutine
+from enum import Enum
+from typing import Any, Generic, TypeVar
+
+from tars_settings.connection.notifier import Notifier
+from tars_settings.live.binding import SEE_LOG, Binding, log_error
+from tars_settings.live.watch import Change, Watch, find_running_loop
+from tars_settings.settings.model import Settings
+
+S = TypeVar("S", bound=Settings)
+
+POLL_S = 0.1
+"""How often a waiting thread checks the event loop, which gives no notice when it stops."""
+SHUTDOWN_GRACE_S = 1.0
+"""How long the settings may stay open after their event loop has ended. An application may close the loop first."""
+
+_log = logging.getLogger("tars_settings")
+
+
+class _Obstacle(Enum):
+    """Why a coroutine has not run to its end. Each value is the cause, followed by a hint."""
+
+    NO_LOOP = "no event loop was running when on_change was called. Call on_change from a coroutine"
+    FORKED = "its event loop belongs to the parent process. Call on_change after the fork"
+    STOPPED = "its event loop is not running. Call on_change on a loop that runs as long as the worker"
+    CANCELLED = "its task was cancelled. Restart the worker"
+
+
+class Callback(Generic[S]):
+    """A function that is called after each change. Create it in the thread that calls `on_change`."""
+
+    def __init__(
+        self,
+        function: Callable[[Change[S]], object],
+        watch: Watch[S],
+        binding: Binding[S],
+        notifier: Notifier,
+        set_problem: Callable[[str, str | None], None],
+    ) -> None:
+        self._function = function
+        self._watch = watch
+        self._binding = binding
+        self._notifier = notifier
+        self._set_problem = set_problem
+        self._subject = f"callback {getattr(function, '__qualname__', type(function).__name__)}"
+        self._loop = find_running_loop()
+        self._process_id = os.getpid()
+        self._problem: str | None = None
+
+    def start(self) -> None:
+        """Start the thread, which ends when the settings are closed. A forked child must call this again."""
+        self._problem = None  # A child does not inherit its parent's problems.
+        threading.Thread(target=self._run, name="tars-settings-callback", daemon=True).start()
+
+    def _run(self) -> None:
+        if self._loop is None and inspect.iscoroutinefunction(self._function):
+            # The first change replaces this text, so a canary rollout still sees a new problem.
+            self._warn(f"cannot run: {_Obstacle.NO_LOOP.value}")
+        for change in self._watch:
+            try:
+                obstacle = self._call(change)
+            except Exception as error:  # One failed call must not prevent later ones.
+                log_error("a callback for changed settings failed", [self._binding])
+                self._report(f"failed with {type(error).__name__}, so new settings may have no effect: {SEE_LOG}")
+                continue
+            if obstacle is None:
+                self._report(None)
+            elif not self._is_shutdown(obstacle):
+                self._report_obstacle(obstacle)
+
+    def _call(self, change: Change[S]) -> _Obstacle | None:
+        """Block until one call has finished, or return why it cannot. Raises what the callback raises."""
+        result = self._function(change)
+        if not isinstance(result, Coroutine):
+            return None
+        call = _AsyncCall(result)
+        try:
+            return self._run_on_loop(call)
+        finally:
+            call.withdraw()
+
+    def _run_on_loop(self, call: "_AsyncCall") -> _Obstacle | None:
+        if self._loop is None:
+            return _Obstacle.NO_LOOP
+        if os.getpid() != self._process_id:
+            return _Obstacle.FORKED
+        try:
+            self._loop.call_soon_threadsafe(call.start)
+        except RuntimeError:  # The loop is closed.
+            return _Obstacle.STOPPED
+        stopped_s = 0.0
+        while not call.wait(POLL_S):
+            if self._loop.is_running():
+                stopped_s = 0.0
+                continue
+            if self._loop.is_closed() or self._binding.is_closed:
+                break
+            stopped_s += POLL_S
+            if stopped_s >= SHUTDOWN_GRACE_S:
+                self._report_obstacle(_Obstacle.STOPPED)  # The call stays queued, because the loop may run again.
+        return call.outcome()
+
+    def _is_shutdown(self, obstacle: _Obstacle) -> bool:
+        """Return whether an obstacle is part of a shutdown. Blocks briefly to see whether the settings are closed."""
+        if obstacle in (_Obstacle.NO_LOOP, _Obstacle.FORKED):
+            return False
+        return self._notifier.wait(lambda: self._binding.is_closed, SHUTDOWN_GRACE_S)
+
+    def _report_obstacle(self, obstacle: _Obstacle) -> None:
+        self._warn(f"did not complete, so new settings may have no effect: {obstacle.value}")
+
+    def _warn(self, problem: str) -> None:
+        if problem != self._problem:
+            _log.warning("%s %s", self._subject, problem)
+        self._report(problem)
+
+    def _report(self, problem: str | None) -> None:
+        if problem != self._problem:
+            self._set_problem(self._subject, problem)
+            self._problem = problem
+
+
+class _AsyncCall:
+    """A coroutine that one thread waits for, while an event loop in another thread runs it."""
+
+    def __init__(self, coroutine: Coroutine[Any, Any, object]) -> None:
+        self._lock = threading.Lock()
+        self._unstarted: Coroutine[Any, Any, object] | None = coroutine
+        self._task: asyncio.Task[object] | None = None
+        self._is_done = threading.Event()
+
+    def start(self) -> None:
+        """Create the task, unless the call was withdrawn. Must be called on the event loop."""
+        with self._lock:
+            coroutine, self._unstarted = self._unstarted, None
+        if coroutine is not None:
+            self._task = asyncio.create_task(coroutine)
+            self._task.add_done_callback(lambda _: self._is_done.set())
+
+    def wait(self, timeout_s: float) -> bool:
+        """Block until the task is done, and return whether it is."""
+        self._is_done.wait(timeout_s)
+        return self._task is not None and self._task.done()  # A loop can stop before it runs the done callback.
+
+    def outcome(self) -> _Obstacle | None:
+        """Return None if the coroutine has returned, and otherwise why it has not. Raises what it has raised."""
+        if self._task is None or not self._task.done():
+            return _Obstacle.STOPPED
+        if self._task.cancelled():
+            return _Obstacle.CANCELLED
+        if isinstance(self._task.exception(), KeyboardInterrupt | SystemExit):
+            return _Obstacle.STOPPED  # asyncio stops the loop, and raises these in the loop's own thread.
+        self._task.result()
+        return None
+
+    def withdraw(self) -> None:
+        """Close the coroutine if it has no task yet, so that Python does not warn that it was never awaited."""
+        with self._lock:
+            coroutine, self._unstarted = self._unstarted, None
+        if coroutine is not None:
+            coroutine.close()
