@@ -76,11 +76,7 @@ def may_need_pushed_value(error: Exception, local: LocalValues) -> bool:
 
 
 def _is_local_mistake(entry: ErrorDetails, local: LocalValues) -> bool:
-    if entry["type"] == "extra_forbidden":
-        return True
-    if entry["type"] not in _SINGLE_VALUE_ERRORS:
-        return False
-    return _overrides_fleet(entry["loc"], local)
+    return entry["type"] in _SINGLE_VALUE_ERRORS and _overrides_fleet(entry["loc"], local)
 
 
 def _overrides_fleet(location: Sequence[int | str], local: LocalValues) -> bool:
