@@ -128,6 +128,7 @@ def test_live_settings_cannot_be_assigned(fleet: BrokerFleet) -> None:
         live.current.vad_threshold = 0.6
 
 
+@pytest.mark.filterwarnings("ignore:join.. was never started")
 def test_settings_that_were_not_started_yet_explain_how_to_start_them(fleet: BrokerFleet) -> None:
     with pytest.raises(AttributeError, match="with join"):
         join(SttSettings).current.vad_threshold  # noqa: B018
@@ -139,6 +140,7 @@ def test_settings_that_were_not_started_yet_explain_how_to_start_them(fleet: Bro
 
 
 @pytest.mark.parametrize("wait", [Live.watch, Live.wait_until_ready], ids=lambda function: function.__name__)
+@pytest.mark.filterwarnings("ignore:join.. was never started")
 def test_waiting_for_settings_that_were_not_started_yet_is_an_error(wait: Callable[[Live[Any]], object]) -> None:
     with pytest.raises(RuntimeError, match="with join"):
         wait(join(SttSettings))
