@@ -1,4 +1,4 @@
-"""The overview's animation of the README example. `tox -e pictures` regenerates it."""
+"""The overview's animation of the quickstart. `tox -e pictures` regenerates it."""
 
 import os
 from html import escape
@@ -40,12 +40,18 @@ def draw_terminal(y: int, title: str, lines: list[str]) -> str:
     return f'<svg y="{y}" width="760" height="{height}">\n{inside}\n</svg>'
 
 
+def read_transcripts(section: str) -> list[list[str]]:
+    """Return the lines of each console block in a section of the quickstart."""
+    blocks = read_blocks(DOCS / "quickstart.rst", section)
+    return [block.text.splitlines() for block in blocks if block.language == "console"]
+
+
 def draw_push() -> str:
-    """Draw what the README shows of a push: the terminals of the worker and of the operator."""
-    blocks = read_blocks(DOCS.parent / "README.rst", "Example")
-    start, push, change = (block.text.splitlines() for block in blocks if block.language == "console")
+    """Draw what the quickstart shows of a push: the terminals of the worker and of the operator."""
+    (start,) = read_transcripts("Start a worker")
+    push, change, *_ = read_transcripts("Change a setting")
     typed = len(push[0]) * CHARACTER
-    worker = [draw_line(line, number) for number, line in enumerate(start[1:], 1)]
+    worker = [draw_line(line, number) for number, line in enumerate(start, 1)]
     worker += [draw_line(line, len(worker) + number, "new") for number, line in enumerate(change, 1)]
     operator = [draw_line(push[0], 1), f'<rect class="cover" x="16" y="{12 + LINE}" width="{typed}" height="18"/>']
     operator += [draw_line(line, number, "new") for number, line in enumerate(push[1:], 2)]
@@ -54,7 +60,7 @@ def draw_push() -> str:
     return FRAME.format(height=height + 88, characters=len(push[0]), width=typed, terminals="\n".join(terminals))
 
 
-def test_the_moving_picture_shows_what_the_readme_says() -> None:
+def test_the_moving_picture_shows_what_the_quickstart_says() -> None:
     if directory := os.environ.get("PICTURES"):
         (Path(directory) / "push.svg").write_text(draw_push())
     assert (DOCS / "images" / "push.svg").read_text() == draw_push()
