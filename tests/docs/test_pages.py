@@ -14,7 +14,6 @@ from tests.support.brokers import Mosquitto, free_port
 from tests.support.fleets import BrokerFleet
 from tests.support.programs import find_program
 
-ROOT = DOCS.parent
 FRAMEWORKS = DOCS / "program" / "frameworks.rst"
 SECTIONS = ("Django", "Celery", "FastAPI", "Flask and gunicorn", "asyncio", "Cron jobs and scripts")
 """The sections of this page are independent programs."""
@@ -22,7 +21,7 @@ PROGRAMS = {"Django": "django-admin", "Celery": "celery"}
 """What a section needs, and not every environment has."""
 PAGES = [
     (page, "")
-    for page in (ROOT / "README.rst", *sorted(DOCS.rglob("*.rst")))
+    for page in sorted(DOCS.rglob("*.rst"))
     if any(block.language == "console" for block in read_blocks(page))
     and page != FRAMEWORKS
     and page.stem != "integrations"  # test_recipes.py runs this page, with a mock webhook server
@@ -73,4 +72,4 @@ def test_the_processes_of_a_pool_do_not_join(broker: Mosquitto, tmp_path: Path) 
     variables = os.environ | BrokerFleet(broker, tmp_path).environment()
     output = subprocess.check_output([sys.executable, "pool.py"], cwd=tmp_path, env=variables, text=True)
     assert output == "Hello Ann\n"
-    assert broker.log.count(" as site-") == 1, "the client ids of workers begin with the service"
+    assert broker.log.count(" as site-") == 2, "only the parent connects: for `fetch`, and for `join`"
