@@ -6,7 +6,6 @@ import threading
 import traceback
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
@@ -15,6 +14,7 @@ from pydantic import ValidationError
 from tars_settings.config import FleetConfig
 from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.live.in_place import update_instance, with_assigned
+from tars_settings.live.local_values import read_at_join, read_at_reload
 from tars_settings.live.restart import pending_restart
 from tars_settings.mask import mask_passwords
 from tars_settings.protocol.merge import Assignment
@@ -25,11 +25,10 @@ from tars_settings.settings.model import (
     Settings,
     config_of,
     log_rejections,
-    read_local_values,
     service_name,
     skipped_init,
 )
-from tars_settings.settings.provenance import LocalValues
+from tars_settings.settings.provenance import LocalValues, local_values_of
 from tars_settings.settings.redact import Redactor, iter_field_secrets, iter_source_secrets
 from tars_settings.settings.schema_builder import encode_schema
 from tars_settings.settings.state.assigned import overwritten_keys
@@ -82,11 +81,11 @@ class Binding(Generic[S]):
         self.environ = dict(os.environ)
         """The environment at startup, which a new release of the application would also get."""
         self._model = model
-        self._local = read_local_values(model, instance)
+        self._local = read_at_join(model, instance)
         if problem := skipped_init(model, self._local):
             _log.warning("%s", problem)
             self.problems = {_INIT_SUBJECT: problem}
-        self.config = config or config_of(model, self._local)
+        self.config = config or config_of(model, self._local, local_values_of(instance))
         self.runtime = resolve_runtime(self.config.broker)
         self._on_update = on_update
         self._lock = threading.Lock()
@@ -150,7 +149,7 @@ class Binding(Generic[S]):
             if self.is_closed or not self.snapshot:
                 return
             try:
-                local = replace(read_local_values(self._model, self.instance), assigned=self._local.assigned)
+                local = read_at_reload(self._model, self.instance, self._local)
                 self._build(local, self._latest_assignments())
             except Exception as error:  # Validators can raise anything.
                 lines = error.errors(include_url=False) if isinstance(error, ValidationError) else []

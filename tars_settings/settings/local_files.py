@@ -20,6 +20,13 @@ LOCAL_FILES = "<files>"
 _HOOK = "settings_customise_sources"
 
 
+def _working_directory() -> Path | None:
+    try:
+        return Path.cwd()
+    except OSError:
+        return None
+
+
 @dataclass(frozen=True)
 class LocalFiles:
     """The files that a settings object was loaded from, and the content of its dotenv files."""
@@ -30,13 +37,39 @@ class LocalFiles:
     env_file_depth: int = 0
     env_file_encoding: str = "utf-8"
     secrets_dirs: tuple[Path, ...] = ()
+    directory: Path | None = field(default_factory=_working_directory)
+    """The working directory when the files were read. None if it had been deleted."""
+    locations: Mapping[Path, Path] = field(default_factory=dict)
+    """The absolute path of each file and directory that existed."""
 
     def existing_env_files(self) -> Iterator[Path]:
         """Yield the dotenv files and named pipes that exist. Later ones take precedence."""
         for path in self.env_files:
-            parents = Path.cwd().parents[: self.env_file_depth] if self.env_file_depth > 0 else ()
-            candidates = [path, *(parent / path for parent in parents)]
-            yield from [found for found in candidates if os.path.exists(found) and not os.path.isdir(found)][:1]
+            if found := _find_env_file(self._relocate(path), self.env_file_depth):
+                yield found
+
+    def arguments(self) -> dict[str, Any]:
+        """Return the constructor arguments that read the same files again after the working directory has changed."""
+        arguments = {}
+        for name, paths in (("_env_file", self.env_files), ("_secrets_dir", self.secrets_dirs)):
+            relocated = [self._relocate(path) for path in paths]
+            if any(path.is_absolute() for path in relocated):
+                arguments[name] = relocated
+        return arguments
+
+    def _relocate(self, path: Path) -> Path:
+        """Return a path that still leads to the same file. If there was none, the new directory may have one."""
+        return path if _working_directory() == self.directory else self.locations.get(path, path)
+
+
+def _find_env_file(path: Path, depth: int) -> Path | None:
+    """Return a dotenv file, or its namesake up to *depth* directories above the working directory."""
+    directory = _working_directory()
+    parents = directory.parents[:depth] if directory and depth > 0 else ()
+    for candidate in (path, *(parent / path for parent in parents)):
+        if os.path.exists(candidate) and not os.path.isdir(candidate):
+            return candidate
+    return None
 
 
 class LocalFilesSource:
@@ -45,12 +78,21 @@ class LocalFilesSource:
     def __init__(self, dotenv: DotEnvSettingsSource, secrets: SecretsSettingsSource) -> None:
         # Some versions of python-dotenv leave a byte order mark in the first name.
         variables = {name.removeprefix("\ufeff"): value for name, value in dotenv.env_vars.items()}
+        env_files, secrets_dirs = to_paths(dotenv.env_file), to_paths(secrets.secrets_dir)
+        depth = getattr(dotenv, "env_file_depth", None) or 0  # Older versions of pydantic-settings lack this option.
+        locations = {path: path.absolute() for path in secrets_dirs if os.path.isdir(path)}
+        for path in env_files:
+            if found := _find_env_file(path, depth):
+                locations[path] = found.absolute()
+        if not dotenv.case_sensitive:
+            variables = {name.upper(): value for name, value in variables.items()}
         self._files = LocalFiles(
-            variables if dotenv.case_sensitive else {name.upper(): value for name, value in variables.items()},
-            to_paths(dotenv.env_file),
-            getattr(dotenv, "env_file_depth", None) or 0,  # Older versions of pydantic-settings lack this option.
-            dotenv.env_file_encoding or "utf-8",
-            to_paths(secrets.secrets_dir),
+            dotenv_variables=variables,
+            env_files=env_files,
+            env_file_depth=depth,
+            env_file_encoding=dotenv.env_file_encoding or "utf-8",
+            secrets_dirs=secrets_dirs,
+            locations=locations,
         )
 
     def __call__(self) -> dict[str, Any]:

@@ -202,26 +202,31 @@ def has_own_init(model: type[Settings]) -> bool:
     return model.__init__ is not Settings.__init__
 
 
-def read_local_values(model: type[Settings], settings: Settings | None = None) -> LocalValues:
+def read_local_values(
+    model: type[Settings], settings: Settings | None = None, earlier: LocalValues | None = None
+) -> LocalValues:
     """Read the environment variables and files for a class that joins a fleet, without validating them.
 
-    If *settings* is given, the arguments that it was created with are included.
+    If *settings* is given, the arguments that it was created with are included. Files with relative paths are looked
+    for where they were when the *earlier* values were read.
 
     Raises ConfigurationError if the class's sources do not include the fleet.
     """
-    local = read_sources(model, settings)
+    local = read_sources(model, settings, earlier)
     require_fleet_source(model, local)
     return local
 
 
-def read_sources(model: type[Settings], settings: Settings | None = None) -> LocalValues:
+def read_sources(
+    model: type[Settings], settings: Settings | None = None, earlier: LocalValues | None = None
+) -> LocalValues:
     """Like `read_local_values`, but also accept a class whose sources do not include the fleet."""
     arguments, call = getattr(settings, "__arguments__", {}), None
     if settings is not None and hasattr(settings, "__arguments__") and not hasattr(settings, "__copied__"):
         call = settings.__provenance__.local.call
     elif has_own_init(model) and (own := capture_arguments(model)) is not None:
         arguments, call = {**own, **arguments}, Call((), {})
-    return read_with_arguments(model, arguments, call)
+    return read_with_arguments(model, {**arguments, **(earlier.files.arguments() if earlier else {})}, call)
 
 
 def read_with_arguments(model: type[Settings], arguments: Mapping[str, Any], call: Call | None) -> LocalValues:
@@ -289,13 +294,17 @@ def _initialise(settings: Settings) -> Exception | None:
     return None
 
 
-def config_of(model: type[Settings], local: LocalValues) -> FleetConfig:
+def config_of(model: type[Settings], local: LocalValues, earlier: LocalValues | None = None) -> FleetConfig:
     """Return a class's fleet configuration, from the environment and the dotenv files of *local*.
+
+    A relative state directory is where it was when the *earlier* values were read, so that `join` finds what `fetch`
+    has saved.
 
     Raises ConfigurationError if the class declares no service, an environment variable is unusable, or the fleet key is
     for another service.
     """
-    config, service = resolve_config(local.files.dotenv_variables), service_name(model)
+    config = resolve_config(local.files.dotenv_variables, directory=earlier.files.directory if earlier else None)
+    service = service_name(model)
     if config.fleet_key and not config.fleet_key.keys_for(service):
         raise ConfigurationError(
             f"{PREFIX}FLEET_KEY reads only {config.fleet_key.service}, and {model.__name__} belongs to {service}: "

@@ -48,6 +48,8 @@ class LocalValues:
     """The arguments for the class's own `__init__`. None if there is none to run."""
     assigned: Mapping[tuple[str, ...], Assigned] = field(default_factory=dict, repr=False)
     """What the application has assigned to a joined object, by path."""
+    vanished: Mapping[str, Mapping[str, Any]] = field(default_factory=dict, repr=False)
+    """The parts of `by_source` that the sources no longer had at `join`."""
     nested_secrets: tuple[NestedSecrets, ...] = field(default=(), repr=False)
     """What the secrets directories of nested classes contained. It is only for masking, and is not part of `values`."""
 

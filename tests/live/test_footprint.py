@@ -13,7 +13,7 @@ from tars_settings.settings.validation.fingerprints import digests
 from tars_settings.settings.validation.statements import defined_names, outline
 from tests.support.fleets import BrokerFleet
 
-MAX_OWN_MODULES = 100
+MAX_OWN_MODULES = 110
 NOT_FOR_WORKERS = ("tars_settings.fleet", "tars_settings.cli", "tars_settings.ui", "rich", "yaml")
 WORKER = """
 import sys

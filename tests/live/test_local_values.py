@@ -1,0 +1,120 @@
+"""`join` and `reload` read the local sources again, and lose nothing that `fetch` had read."""
+
+import os
+from pathlib import Path
+
+import pytest
+from pydantic import AliasChoices, BaseModel, Field
+
+from tars_settings import Settings, explain, fetch, join
+from tests.support.waiting import wait_until
+
+
+class Db(BaseModel):
+    host: str = "localhost"
+    password: str = ""
+
+
+class Shop(Settings, service="shop", env_file=".env", env_prefix="SHOP_", env_nested_delimiter="__", extra="ignore"):
+    database: str = "sqlite://"
+    token: str | None = None
+    region: str = Field(default="", validation_alias=AliasChoices("REGION", "ZONE"))
+    db: Db = Db()
+
+
+@pytest.fixture(autouse=True)
+def directories(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("data").mkdir()
+    Path(".env").write_text("SHOP_DATABASE=postgres://db/shop\n")
+
+
+@pytest.mark.parametrize("duplicate", [lambda settings: settings, Shop.model_copy], ids=["original", "copy"])
+def test_join_keeps_values_whose_source_has_vanished(tars_fleet, monkeypatch, duplicate):
+    for name, value in {"SHOP_TOKEN": "abc", "SHOP_DB__PASSWORD": "sesame", "SHOP_DB__HOST": "db"}.items():
+        monkeypatch.setenv(name, value)
+    settings = duplicate(fetch(Shop))
+    before = settings.model_dump()
+    Path(".env").unlink()
+    monkeypatch.delenv("SHOP_TOKEN")
+    monkeypatch.delenv("SHOP_DB__PASSWORD")
+    with join(settings) as live:
+        assert settings.model_dump() == live.current.model_dump() == before
+        result = tars_fleet.push("shop", {"token": "pushed", "database": "pushed", "db.password": "pushed"})
+        assert {note.key for note in result.hidden} == {"token", "database", "db.password"}
+        assert settings.model_dump() == before
+        assert explain(settings, "token").winner.source == "environment"
+
+
+def test_join_takes_values_that_have_appeared_or_changed(tars_fleet, monkeypatch):
+    monkeypatch.setenv("REGION", "old")
+    settings = fetch(Shop)
+    Path(".env").unlink()
+    monkeypatch.delenv("REGION")
+    for name in ("SHOP_DATABASE", "SHOP_TOKEN", "ZONE"):
+        monkeypatch.setenv(name, "new")
+    with join(settings):
+        assert (settings.database, settings.token, settings.region) == ("new", "new", "new")
+
+
+def test_a_vanished_value_still_overrides_weaker_sources(tars_fleet, monkeypatch):
+    Path(".env").write_text("SHOP_TOKEN=file\nREGION=file\n")
+    monkeypatch.setenv("SHOP_TOKEN", "environment")
+    monkeypatch.setenv("ZONE", "environment")
+    settings = fetch(Shop)
+    before = settings.model_dump()
+    monkeypatch.delenv("SHOP_TOKEN")
+    monkeypatch.delenv("ZONE")
+    with join(settings):
+        assert settings.model_dump() == before
+        assert settings.token == "environment"
+
+
+@pytest.mark.parametrize("joins_instance", [False, True])
+def test_reload_reads_the_same_files_after_a_change_of_directory(tars_fleet, tmp_path, joins_instance):
+    class WithSecrets(Shop, secrets_dir="secrets"):
+        pass
+
+    Path("secrets").mkdir()
+    Path("secrets", "shop_token").write_text("old")
+    Path("data", ".env").write_text("SHOP_DATABASE=of another program\n")
+    target = fetch(WithSecrets) if joins_instance else WithSecrets
+    os.chdir("data" if joins_instance else ".")
+    with join(target) as live:
+        assert live.current.database == "postgres://db/shop"
+        os.chdir(tmp_path / "data")
+        (tmp_path / ".env").write_text("SHOP_DATABASE=new\n")
+        (tmp_path / "secrets" / "shop_token").write_text("new")
+        live.reload()
+        wait_until(lambda: (live.current.database, live.current.token) == ("new", "new"))
+        assert explain(live.current, "database").winner.place == f"SHOP_DATABASE in {tmp_path / '.env'}"
+
+
+def test_join_finds_a_file_that_only_the_new_directory_has(tars_fleet, tmp_path):
+    os.chdir("data")
+    settings = fetch(Shop)
+    os.chdir(tmp_path)
+    with join(settings):
+        assert settings.database == "postgres://db/shop"
+
+
+def test_reload_keeps_what_join_has_kept_but_not_a_line_that_is_deleted_later(tars_fleet, monkeypatch):
+    monkeypatch.setenv("SHOP_TOKEN", "abc")
+    settings = fetch(Shop)
+    monkeypatch.delenv("SHOP_TOKEN")
+    with join(settings) as live:
+        Path(".env").write_text("")
+        live.reload()
+        wait_until(lambda: settings.database == "sqlite://")
+        assert settings.token == "abc"
+
+
+def test_join_starts_from_the_cache_of_fetch_although_its_directory_is_relative(fleet, operator, monkeypatch):
+    operator.push("shop", {"token": "pushed"}, force=True)
+    monkeypatch.setenv("TARS_SETTINGS_STATE_DIR", "relative")
+    settings = fetch(Shop, 60)
+    os.chdir("data")
+    with join(settings) as live:
+        assert settings.token == "pushed"
+        assert live.wait_until_ready(60)
+    assert not os.listdir()
