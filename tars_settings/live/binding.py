@@ -34,6 +34,7 @@ from tars_settings.settings.schema_builder import encode_schema
 from tars_settings.settings.state.assigned import overwritten_keys
 from tars_settings.settings.state.object_tree import are_equal
 from tars_settings.settings.stored_values import encode_assignments, load_assignments, load_last_known_good
+from tars_settings.settings.validation.resolver import Purpose
 from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot, reject_changes
 
 if TYPE_CHECKING:
@@ -195,7 +196,7 @@ class Binding(Generic[S]):
         local = self._local
         if self.instance is not None:
             local, _ = with_assigned(local, current, self.instance, is_startup=False)
-        return build_snapshot(self._model, local, assignments, current)
+        return build_snapshot(self._model, local, assignments, current, purpose=Purpose.DRY_RUN)
 
     def close(self) -> None:
         """Stop updating the settings."""

@@ -1,33 +1,38 @@
 """Updating the application's own settings object in place: `join(settings)`.
 
 Only what a push changes is assigned, so references to nested models stay valid and the application's own state stays
-as it is. The object shares no model, dict, list or set with `live.current`.
+as it is. The object's fields share no model, dict, list or set with `live.current`.
 """
 
-from collections.abc import Callable, Set
+from collections.abc import Callable, Mapping, Set
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, TypeVar
 
-from pydantic import BaseModel, RootModel
+from pydantic import BaseModel
 
 from tars_settings.settings.model import Settings
 from tars_settings.settings.provenance import LocalValues, Provenance
 from tars_settings.settings.state.assigned import record_assigned
-from tars_settings.settings.state.carry_over import is_cache_stale
+from tars_settings.settings.state.caches import cached_property_names, is_cache_stale, is_lazy_state_stale
 from tars_settings.settings.state.object_tree import (
     MISSING,
     Path,
+    PathSet,
     are_equal,
-    are_same,
-    cached_names,
     children,
     detached,
+    detached_attribute,
     differences,
+    is_cached_property,
+    is_immutable,
+    is_owner,
+    is_private,
     leaves,
 )
 from tars_settings.settings.validation.attempt import Attempt
+from tars_settings.settings.validation.resolver import Purpose
 from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot
 
 S = TypeVar("S", bound=Settings)
@@ -116,7 +121,9 @@ def _rebuild(settings: S, local: LocalValues) -> Snapshot[S]:
     local = replace(provenance.local, values=detached(provenance.local.values), assigned={})
     object.__setattr__(copy, "__provenance__", provenance)
     with suppress(Exception):  # Validators can raise anything, for example because a file has gone.
-        return build_snapshot(type(settings), local, provenance.assignments, carry_over_from=copy)
+        return build_snapshot(
+            type(settings), local, provenance.assignments, carry_over_from=copy, purpose=Purpose.REPRODUCE
+        )
     return Snapshot(copy, provenance.assignments)
 
 
@@ -130,7 +137,7 @@ def _apply_changes(settings: S, seen: S, before: S, new: S, replaced: Set[Path])
         new: The new snapshot.
         replaced: Values that the application had assigned, and that a push has now replaced.
     """
-    update = _Update(differences(leaves(seen), leaves(new)), replaced)
+    update = _Update(seen, before, new, replaced)
     update.plan(settings, seen, before, new, ())
     update.commit()
     earlier = getattr(getattr(settings, "__provenance__", None), "before_join", None)
@@ -138,60 +145,103 @@ def _apply_changes(settings: S, seen: S, before: S, new: S, replaced: Set[Path])
     object.__setattr__(settings, "__provenance__", provenance)
 
 
+@dataclass
+class _ModelChange:
+    """What to change in one model of the application's object."""
+
+    path: Path
+    model: BaseModel
+    values: dict[str, Any]
+    """The new attributes. MISSING deletes one."""
+    fields_set: set[str]
+    fresh: Mapping[str, Any]
+    """The attributes of the model's counterpart in the new snapshot."""
+
+
 class _Update:
     """A planned change to an object and its nested models. Only `plan` runs the application's code."""
 
-    def __init__(self, different: Set[Path], replaced: Set[Path]) -> None:
-        self._different = {path[:depth] for path in different for depth in range(len(path) + 1)}
-        self._replaced = {path[:depth] for path in replaced for depth in range(len(path) + 1)}
-        self._models: list[tuple[Path, BaseModel, dict[str, Any], set[str]]] = []
-        self._changed: set[Path] = set()
+    def __init__(self, seen: Settings, before: Settings, new: Settings, replaced: Set[Path]) -> None:
+        new_leaves = leaves(new)
+        self._outdated = PathSet(differences(leaves(seen), new_leaves))
+        """Where the application's object differs from the new snapshot."""
+        self._updated = PathSet(differences(leaves(before), new_leaves) | replaced)
+        """Where the new snapshot has something new. Other differences are the application's own doing."""
+        self._recomputed = new.__provenance__.recomputed
+        self._changes: list[_ModelChange] = []
+        self._changed = PathSet()
         self._copies: dict[int, Any] = {}
         """The application's counterpart of each part of the snapshot, so that references between parts stay intact."""
 
     def plan(self, model: BaseModel, seen: Any, before: Any, new: Any, path: Path) -> None:
         own, seen_values, old, values = children(model), children(seen), children(before), children(new)
         changes, self._copies[id(new)] = {}, model
-        for name in old.keys() | values.keys():
+        for name in sorted(old.keys() | values.keys(), key=is_private):
             child_path, value, previous = (*path, name), values.get(name, MISSING), old.get(name, MISSING)
-            is_nested = _is_mutable_model(value) and not name.startswith("_")
+            is_nested = _is_mutable_model(value) and not is_private(name)
             if is_nested and type(own.get(name)) is type(seen_values.get(name)) is type(value):
                 # Updated in place, because a module may hold this nested model.
                 self.plan(own[name], seen_values[name], previous, value, child_path)
-            elif child_path in self._different and (child_path in self._replaced or not are_same(previous, value)):
-                changes[name] = detached(value, self._copies)
+            elif self._is_replaced(child_path, own.get(name), previous):
+                changes[name] = detached_attribute(name, value, self._copies)
                 self._changed.add(child_path)
         assigned = seen.model_fields_set - getattr(before, "model_fields_set", set()) - changes.keys()
-        self._models.append((path, model, changes, new.model_fields_set | assigned))
+        self._changes.append(_ModelChange(path, model, changes, new.model_fields_set | assigned, values))
+
+    def _is_replaced(self, path: Path, own: Any, previous: Any) -> bool:
+        if path in self._recomputed and own is previous and not is_immutable(own):
+            return False  # The previous snapshot shares this object, and differs only because the application uses it.
+        return self._outdated.overlaps(path) and self._updated.overlaps(path)
 
     def commit(self) -> None:
-        stale = [
-            [name for name in cached_names(model) if is_cache_stale(type(model), path, name, self._changed)]
-            for path, model, _, _ in self._models
-        ]
-        for (_, model, changes, fields_set), names in zip(self._models, stale, strict=True):
-            _assign(model, changes | dict.fromkeys(names, MISSING))
-            object.__setattr__(model, "__pydantic_fields_set__", fields_set)
+        for change in self._changes:
+            self._reset_lazy_state(change)
+        for change in self._changes:
+            owner = type(change.model)
+            # That includes those without a value: a thread may be computing one from the old settings.
+            for name in cached_property_names(change.model):
+                if is_cache_stale(owner, change.path, name, self._changed):
+                    change.values[name] = MISSING
+        for change in self._changes:
+            _assign(change.model, change.values)
+            object.__setattr__(change.model, "__pydantic_fields_set__", change.fields_set)
+
+    def _reset_lazy_state(self, change: _ModelChange) -> None:
+        """Give the private attributes that a getter has filled from the old settings their initial values again."""
+        for name in children(change.model).keys() - change.values.keys():
+            path = (*change.path, name)
+            if is_private(name) and is_lazy_state_stale(type(change.model), change.path, name, self._changed):
+                change.values[name] = detached_attribute(name, change.fresh.get(name, MISSING), self._copies)
+                self._changed.add(path)
 
 
 def _assign(model: BaseModel, changes: dict[str, Any]) -> None:
-    """Set attributes, or delete those whose value is MISSING. Other threads see all fields change at once."""
-    parts: dict[str, dict[str, Any]] = {}
+    """Set attributes, or delete those whose value is MISSING. Other threads see all fields change at once.
+
+    `__dict__` is replaced, and last. A cached property that is still running stores its result in the old one.
+    """
+    parts: dict[str, dict[str, Any]] = {"__pydantic_private__": {}, "__pydantic_extra__": {}, "__dict__": {}}
     for name, value in changes.items():
-        if name in model.__private_attributes__:
-            part = "__pydantic_private__"
-        else:
-            is_extra = not (name.startswith("_") or name in model.__pydantic_fields__ or name in vars(model))
-            part = "__pydantic_extra__" if is_extra and model.model_extra is not None else "__dict__"
-        parts.setdefault(part, {})[name] = value
+        parts[_part_for(model, name)][name] = value
     for part, values in parts.items():
-        merged = {**(getattr(model, part) or {}), **values}
-        object.__setattr__(model, part, {name: value for name, value in merged.items() if value is not MISSING})
+        if values:
+            merged = {**(getattr(model, part) or {}), **values}
+            object.__setattr__(model, part, {name: value for name, value in merged.items() if value is not MISSING})
+
+
+def _part_for(model: BaseModel, name: str) -> str:
+    """Return the dict in which pydantic keeps an attribute."""
+    if name in model.__private_attributes__:
+        return "__pydantic_private__"
+    is_in_dict = is_private(name) or name in model.__pydantic_fields__ or name in vars(model)
+    if is_in_dict or model.model_extra is None or is_cached_property(type(model), name):
+        return "__dict__"
+    return "__pydantic_extra__"
 
 
 def _is_mutable_model(value: object) -> bool:
     """Return whether a value is a model that can be updated in place."""
-    if not isinstance(value, BaseModel) or isinstance(value, RootModel):
+    if not isinstance(value, BaseModel) or not is_owner(value):
         return False
     infos = type(value).model_fields.values()
     return not (value.model_config.get("frozen") or any(info.frozen for info in infos))

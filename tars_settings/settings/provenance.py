@@ -1,6 +1,6 @@
 """Records of the inputs that a settings object was built from."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -31,6 +31,14 @@ class Assigned(NamedTuple):
     value: Any
     overrides: Mapping[str, object]
     """The pushes that had set this key or parts of it at the time, by key."""
+
+
+class Displaced(NamedTuple):
+    """A value that no source had set, and that a push has replaced. If it was generated, a rollback restores it."""
+
+    value: Any
+    sources: frozenset[tuple[str, ...]]
+    """The paths that the value depends on. It is forgotten when one of them changes."""
 
 
 @dataclass(frozen=True)
@@ -64,8 +72,11 @@ class Provenance:
     """Whether the object belongs to a snapshot, which makes its fields read-only."""
     requested: Mapping[str, Any] = field(default_factory=dict, repr=False)
     """The values set by the fleet and by test overrides, as nested dicts by field name."""
-    displaced: Mapping[tuple[str, ...], Any] = field(default_factory=dict, repr=False)
-    """See `CarryOver.displaced`."""
+    unused: frozenset[str] = frozenset()
+    """The keys in `requested` that a local value overrides, or that the class does not define."""
+    displaced: Mapping[tuple[str, ...], Displaced] = field(default_factory=dict, repr=False)
+    recomputed: Set[tuple[str, ...]] = frozenset()
+    """The paths at which the object differs from the previous one, although no setting accounts for it."""
     pinned: frozenset[tuple[str, ...]] = frozenset()
     """The paths at which a value that the application has assigned is in effect."""
     built: Any = field(default=None, repr=False, compare=False)

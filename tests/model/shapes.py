@@ -9,10 +9,11 @@ import secrets
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
-from functools import cached_property
-from typing import Literal
+from functools import cached_property, wraps
+from typing import Annotated, Any, Literal
 
 from pydantic import (
+    AfterValidator,
     AliasChoices,
     BaseModel,
     ConfigDict,
@@ -485,5 +486,136 @@ def restart_unless_live(base, Number):
         rate: Number = Field(default=1, json_schema_extra={"restart": False})
         db: Db = Db()
         quotas: dict[str, Number] = {"staff": 9}
+
+    return App
+
+
+# The dependency analysis cannot read the code of the following shapes.
+
+
+def _connect(app):
+    app._client.address = app.port
+
+
+def _address(app):
+    return Client(app.db.port)
+
+
+@shape(
+    {"port": [NUMBER], "rate": [NUMBER], "db.port": [NUMBER]},
+    generated={"_lock": [], "run": []},
+    probe=lambda app: (app._client.address, app.db._client.address, app.pool.address, app.lazy.address),
+)
+def helpers_that_get_self(base, Number):
+    class Db(BaseModel):
+        port: Number = 5
+
+        def connect(self, timeout):
+            self._client = Client((self.port, timeout))
+
+    class App(base):
+        port: Number = 80
+        rate: Number = 1
+        run: str = Field(default_factory=secrets.token_hex)
+        db: Db = Db()
+        _client: Any = PrivateAttr(default_factory=lambda: Client(None))
+        _lazy: Any = None
+        _lock = PrivateAttr(default_factory=threading.Lock)
+
+        def model_post_init(self, context):
+            _connect(self)
+            self.db.connect(self.rate)
+
+        @cached_property
+        def pool(self):
+            return _address(self)
+
+        @property
+        def lazy(self):
+            if self._lazy is None:
+                self._lazy = Client(self.port)
+            return self._lazy
+
+    return App
+
+
+def _at_port(create):
+    @wraps(create)
+    def wrapper(self, *args):
+        client = create(self, *args)
+        client.address = self.port, client.address
+        return client
+
+    return wrapper
+
+
+@shape({"port": [NUMBER], "rate": [NUMBER]}, probe=lambda app: (app._client.address, app.pool.address))
+def decorated_methods(base, Number):
+    class App(base):
+        port: Number = 80
+        rate: Number = 1
+
+        @_at_port
+        def _create(self, rate):
+            return Client(rate)
+
+        def model_post_init(self, context):
+            self._client = self._create(self.rate)
+
+        @cached_property
+        @_at_port
+        def pool(self):
+            return Client(None)
+
+    return App
+
+
+def _salted(value):
+    return f"{secrets.token_hex()}:{value}"
+
+
+def _hash_of(values):
+    return _salted(values.get("password"))
+
+
+def _hashed_values(app):
+    digests = app.before, app.annotated, app.login.digest, app._digest
+    return [digest.partition(":")[2] for digest in digests], app._digest.startswith(app._salt)
+
+
+_ANY_CHANGE = ["password", "rate", "login.pin"]
+
+
+@shape(
+    {"password": [TEXT], "rate": [NUMBER], "login.pin": [NUMBER]},
+    generated={"before": _ANY_CHANGE, "annotated": _ANY_CHANGE, "login.digest": ["login.pin"]},
+    probe=_hashed_values,
+    environment={"password": "local"},
+)
+def salted_hashes(base, Number):
+    class Login(BaseModel):
+        pin: Number = 1
+        digest: str = ""
+
+        @model_validator(mode="after")
+        def _hash(self):
+            self.digest = self.digest or _salted(self.pin)
+            return self
+
+    class App(base):
+        password: str | None = None
+        rate: Number = 1
+        before: str = ""
+        annotated: Annotated[str, AfterValidator(lambda value, info: value or _hash_of(info.data))] = ""
+        login: Login = Field(default_factory=Login)
+        _salt: str = PrivateAttr(default_factory=secrets.token_hex)
+
+        @model_validator(mode="before")
+        @classmethod
+        def _hash(cls, values):
+            return {"before": _hash_of(values)} | values
+
+        def model_post_init(self, context):
+            self._digest = f"{self._salt}:{self.password}"
 
     return App

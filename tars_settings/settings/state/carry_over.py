@@ -1,26 +1,43 @@
 """Keeping generated values and cached properties when a push rebuilds the settings.
 
-A value is *generated* if two builds from the same input disagree about it: a random key, a timestamp, a client. It is
-carried over from the previous settings unless its own input, or an attribute that it is derived from, has changed.
+Each push builds a new object, in which everything is computed again. A value of the previous object replaces its new
+counterpart only on positive evidence that the push does not concern it. There are two ways to put it there:
+
+- An immutable field that the class's code looks at is *pinned*: the settings are validated again with it, so that
+  whatever is derived from it follows.
+- Any other value is set after validation. Validators therefore never get hold of an object that is in use.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Set
-from datetime import date
-from numbers import Number
-from pathlib import PurePath
-from typing import Any, Generic, TypeVar
-from uuid import UUID
+from collections.abc import Callable, Container, Mapping, Set
+from dataclasses import dataclass, field, replace
+from enum import Enum, auto
+from functools import cached_property
+from typing import Any, TypeVar
 
-from pydantic import BaseModel, Secret, SecretBytes, SecretStr
+from pydantic import BaseModel
+from pydantic_settings import BaseSettings
 
-from tars_settings.settings.state.dependencies import EVERYTHING, attribute_dependencies, property_dependencies
+from tars_settings.settings.fields import fields_of
+from tars_settings.settings.provenance import Displaced, Provenance
+from tars_settings.settings.state.caches import is_cache_stale
+from tars_settings.settings.state.changed_inputs import changed_inputs, has_input, is_read_again
+from tars_settings.settings.state.dependencies import (
+    Dependencies,
+    find_dependencies,
+    has_static_default,
+    is_from_factory,
+)
 from tars_settings.settings.state.object_tree import (
     MISSING,
     Path,
+    PathSet,
     Tree,
     are_equal,
+    are_same,
     cached_names,
     differences,
+    is_immutable,
+    is_private,
     leaves,
     set_child,
     value_at,
@@ -30,107 +47,267 @@ M = TypeVar("M", bound=BaseModel)
 
 MAX_DISPLACED = 1_000
 """Limits the memory for displaced values. Dict entries can come and go for years."""
-_IMMUTABLE = (str, bytes, Number, UUID, date, PurePath, Secret, SecretStr, SecretBytes)
 
 
-class CarryOver(Generic[M]):
-    """Compares newly validated settings with the previous ones.
+class _Case(Enum):
+    """Why a value differs between the previous object and the new one."""
+
+    PUSHED = auto()
+    """Its own input has changed."""
+    DERIVED = auto()
+    """Something that it depends on has changed."""
+    UNKNOWN = auto()
+    """It may depend on anything, and something has changed."""
+    RECOMPUTED = auto()
+    """The settings do not explain it: a file that it was read from has changed, or the application has modified it."""
+    REFERENCE = auto()
+    """It refers to a part of its own object, as after `self.db._parent = self`."""
+    GENERATED = auto()
+    """It comes out differently each time, and nothing that it depends on has changed. The old value stays."""
+    RESTORED = auto()
+    """It is generated, and the push that displaced it has been removed. The value from before that push returns."""
+
+
+@dataclass
+class _Outcome:
+    """The result of comparing the previous object with one new object."""
+
+    changed: PathSet
+    """The inputs and values that have really changed."""
+    kept: dict[Path, Any] = field(default_factory=dict)
+    """The earlier values that take the place of new ones."""
+    recomputed: set[Path] = field(default_factory=set)
+
+
+def carry_over(
+    old: M,
+    before: Provenance,
+    new: M,
+    validate: Callable[[Mapping[Path, Any]], M | None],
+    *,
+    is_reproduction: bool = False,
+) -> M:
+    """Return the new settings with the generated values and cached properties that they keep from the old ones.
 
     Args:
-        old: The previous settings.
-        new: The new settings, in which everything was generated afresh.
-        inputs: Returns the previous and the new input at a path, each None if no source sets it.
-        rebuild: Validates the same input again. It returns None if that fails.
-        displaced: See the attribute.
+        old: The previous settings. They are not modified.
+        before: What *old* was built from.
+        new: The new settings, in which everything was generated afresh. They may be modified and returned.
+        validate: Validates the input of *new* again, with some values pinned. It returns None if that fails.
+        is_reproduction: Whether *old* is the application's own object and *new* has the same input. Any difference is
+            then either generated or the application's doing, and makes nothing else stale.
     """
-
-    def __init__(
-        self,
-        old: M,
-        new: M,
-        inputs: Callable[[Path], tuple[Any, Any]],
-        rebuild: Callable[[], M | None],
-        displaced: Mapping[Path, Any],
-    ) -> None:
-        self._old, self._new = Tree(old), Tree(new)
-        self._models = self._new.models
-        self._fields_set = {path: set(model.model_fields_set) for path, model in self._models.items()}
-        before, after = self._old.leaves, self._new.leaves
-        different = {path: inputs(path) for path in differences(before, after)}
-        # What each path would hold if it turns out to be generated.
-        candidates = {path: before[path] for path, pair in different.items() if path in before and are_equal(*pair)}
-        candidates |= {p: displaced[p] for p, pair in different.items() if p in displaced and pair[1] is None}
-        generated = _generated({path: after[path] for path in candidates if path in after}, rebuild)
-        self._candidates = {path: candidates[path] for path in generated}
-        self._changed = different.keys() - generated
-        unset = {path: before[path] for path in self._changed if path in before and different[path][0] is None}
-        remembered = {path: value for path, value in unset.items() if isinstance(value, _IMMUTABLE)} | dict(displaced)
-        self.displaced = dict([item for item in remembered.items() if item[0] not in generated][:MAX_DISPLACED])
-        """Values that no source had set, and that a push has replaced. If one of them was generated, it returns when
-        the push is rolled back."""
-
-    def pins(self) -> dict[Path, Any]:
-        """Return the generated fields to validate with, so that what is derived from them follows."""
-        return {
-            path: value
-            for path, value in self._candidates.items()
-            if not path[-1].startswith("_") and not self._is_stale(path, is_pinned=self._can_pin(path))
-        }
-
-    def finish(self, new: M) -> None:
-        """Give the final settings the generated values that cannot be passed in, and the cached properties."""
-        for path, value in self._candidates.items():
-            if (present := value_at(new, path)) is not MISSING and present is not value and not self._is_stale(path):
-                set_child(value_at(new, path[:-1]), path[-1], value)
-        final = Tree(new) if self._candidates else self._new
-        old_models, new_models = self._old.models, final.models
-        for path, model in new_models.items():
-            object.__setattr__(model, "__pydantic_fields_set__", self._fields_set.get(path, model.model_fields_set))
-        cached = [(path, name) for path, model in old_models.items() for name in cached_names(model)]
-        changed = differences(self._old.leaves, final.leaves) if cached else set()
-        for path, name in cached:
-            old = old_models[path]
-            if type(new_models.get(path)) is type(old) and not is_cache_stale(type(old), path, name, changed):
-                vars(new_models[path])[name] = vars(old)[name]
-
-    def _is_stale(self, path: Path, *, is_pinned: bool = False, seen: Set[Path] = frozenset()) -> bool:
-        """Return whether something has changed that a generated value is derived from.
-
-        The conditions around a pinned value do not count, because they run again with it.
-        """
-        sources = []
-        for depth in range(len(path)):
-            if (model := self._models.get(path[:depth])) is not None:
-                own = attribute_dependencies(type(model), path[-1])
-                sources += _paths(path[:depth], own.direct if is_pinned else own.possible)
-        seen = {*seen, path}
-        others = [other for other in self._candidates if other not in seen and _is_below(sources, [other])]
-        return _is_below(sources, self._changed) or any(
-            self._is_stale(other, is_pinned=self._can_pin(other), seen={*seen, *others}) for other in others
-        )
-
-    def _can_pin(self, path: Path) -> bool:
-        return not path[-1].startswith("_") and isinstance(self._candidates[path], _IMMUTABLE)
+    after: Provenance = new.__provenance__  # type: ignore[attr-defined]
+    comparison = _Comparison(Tree(old), before, Tree(new), after, validate, is_reproduction)
+    final, outcome = _pin_fields(comparison)
+    settings: M = final.owners[()]
+    for path, value in outcome.kept.items():
+        set_child(value_at(settings, path[:-1]), path[-1], value)
+    _keep_cached_properties(comparison.old, Tree(settings) if outcome.kept else final)
+    provenance = replace(after, displaced=_displaced_after(comparison, outcome), recomputed=outcome.recomputed)
+    object.__setattr__(settings, "__provenance__", provenance)
+    return settings
 
 
-def is_cache_stale(model: type[BaseModel], path: Path, name: str, changed: Iterable[Path]) -> bool:
-    """Return whether a cached property of the model at a path depends on one of the changed paths."""
-    return _is_below(_paths(path, property_dependencies(model, name)), changed)
+@dataclass
+class _Comparison:
+    """The previous object and the *first* new one, each with what it was built from. See `carry_over`."""
+
+    old: Tree
+    before: Provenance
+    first: Tree
+    after: Provenance
+    validate: Callable[[Mapping[Path, Any]], BaseModel | None]
+    is_reproduction: bool
+    _dependencies: dict[Path, Dependencies] = field(default_factory=dict)
+
+    @cached_property
+    def pushed(self) -> PathSet:
+        """The inputs that have changed."""
+        if self.is_reproduction:
+            return PathSet()
+        return PathSet(changed_inputs(type(self.first.owners[()]), self.before, self.after))
+
+    def compare(self, new: Tree, pinnable: Container[Path] = ()) -> _Outcome:
+        """Decide for each value that differs, assuming that the *pinnable* ones will be pinned if they are kept."""
+        outcome = _Outcome(PathSet(self.pushed.paths))
+        undecided = differences(self.old.leaves, new.leaves)
+        while True:  # A value that changes can make others stale, so repeat until no further one changes.
+            stale, recomputed, outcome.kept = set(), set(), {}
+            for path in undecided:
+                match self._classify(new, path, outcome.changed, is_pinned=path in pinnable):
+                    case _Case.PUSHED | _Case.DERIVED | _Case.UNKNOWN:
+                        stale.add(path)
+                    case _Case.RECOMPUTED:
+                        recomputed.add(path)
+                    case _Case.GENERATED | _Case.RESTORED:
+                        outcome.kept[path] = self._earlier_value(path)
+                    case _Case.REFERENCE:
+                        pass
+            if not (stale or recomputed):
+                return outcome
+            if not stale:  # Until then, a change that is still to be found might explain them.
+                outcome.recomputed |= recomputed
+            for path in stale or recomputed:
+                outcome.changed.add(path)
+                undecided.remove(path)
+
+    def _classify(self, new: Tree, path: Path, changed: PathSet, *, is_pinned: bool) -> _Case:
+        if self.pushed.overlaps(path):
+            return _Case.RESTORED if self._is_restored(new, path, changed) else _Case.PUSHED
+        if path not in self.first.leaves or not self._is_counterpart(new, path):
+            return _Case.DERIVED
+        dependencies = self.dependencies(path)
+        sources = dependencies.if_pinned if is_pinned else dependencies.if_set
+        if not self.is_reproduction and changed.overlaps(*sources):
+            return _Case.UNKNOWN if () in sources else _Case.DERIVED
+        if id(new.leaves[path]) in new.owner_ids:
+            return _Case.REFERENCE
+        return _Case.GENERATED if self._is_generated(path) else _Case.RECOMPUTED
+
+    def dependencies(self, path: Path) -> Dependencies:
+        """Return what a value of the first new object can depend on."""
+        if path not in self._dependencies:
+            self._dependencies[path] = find_dependencies(self.first, path)
+        return self._dependencies[path]
+
+    def _earlier_value(self, path: Path) -> Any:
+        """Return the value that would be kept at a path."""
+        if path in self.before.displaced and self.pushed.overlaps(path):
+            return self.before.displaced[path].value
+        return self.old.leaves.get(path, MISSING)
+
+    def _is_counterpart(self, new: Tree, path: Path) -> bool:
+        """Return whether both objects have a value of the same type at a path, inside objects of the same types."""
+        if path not in new.leaves or type(self.old.leaves.get(path, MISSING)) is not type(new.leaves[path]):
+            return False
+        return all(type(self.old.owners.get(above)) is type(new.owners[above]) for above in new.owners_above(path))
+
+    def _is_restored(self, new: Tree, path: Path, changed: PathSet) -> bool:
+        displaced = self.before.displaced.get(path)
+        if displaced is None or type(displaced.value) is not type(new.leaves.get(path)):
+            return False
+        if has_input(type(new.owners[()]), self.after, path) or changed.overlaps(*displaced.sources):
+            return False
+        return path in self.first.leaves and self._is_generated(path)
+
+    def _is_generated(self, path: Path) -> bool:
+        """Return whether a value can come out differently for the same input."""
+        value = self.first.leaves[path]
+        if self.is_reproduction and self._is_assigned(path):
+            return False
+        if _is_equal_only_to_itself(value):
+            return True
+        # A factory is not put to the test, because two calls can agree: they may return the time in whole seconds.
+        may_be_modified = not is_immutable(value) and (self.is_reproduction or self.dependencies(path).is_handled)
+        if self._is_from_factory(path) and not may_be_modified:
+            return True
+        return self._second_leaves is not None and not are_same(value, self._second_leaves.get(path, MISSING))
+
+    def _is_assigned(self, path: Path) -> bool:
+        """Return whether the application has assigned the field that holds a value."""
+        for above in self.first.owners_above(path):
+            old, new, name = self.old.owners[above], self.first.owners[above], path[len(above)]
+            if isinstance(new, BaseModel) and name in old.model_fields_set and name not in new.model_fields_set:
+                return True
+        return False
+
+    def _is_from_factory(self, path: Path) -> bool:
+        """Return whether a value, or a field that contains it, is the result of a factory without arguments."""
+        if is_private(path[-1]):  # A private dict or list may have been filled since.
+            owner = self.first.owners.get(path[:-1])
+            return is_from_factory(owner, path[-1]) and is_immutable(self.first.leaves[path])
+        for above in reversed(self.first.owners_above(path)):
+            owner, field_path = self.first.owners[above], path[: len(above) + 1]
+            if is_from_factory(owner, field_path[-1]) and (field_path == path or not self.pushed.overlaps(field_path)):
+                return True
+            if isinstance(owner, BaseSettings) and is_read_again(self.before.local, self.after.local):
+                return False  # A nested settings class reads its own files.
+        return False
+
+    @cached_property
+    def _second_leaves(self) -> dict[Path, Any] | None:
+        """The result of validating the same input again. Only a value of unclear nature makes that necessary."""
+        second = self.validate({})
+        return None if second is None else leaves(second)
+
+    def can_pin(self, path: Path) -> bool:
+        """Return whether a value must be pinned to be kept: it is an immutable field that the class's code looks at."""
+        owner, name, value = self.first.owners.get(path[:-1]), path[-1], self._earlier_value(path)
+        if is_private(name) or name not in fields_of(type(owner)) or not is_immutable(value):
+            return False
+        return not has_static_default(owner, name, value) and self.dependencies(path).is_handled
 
 
-def _generated(values: Mapping[Path, Any], rebuild: Callable[[], BaseModel | None]) -> set[Path]:
-    """Return the paths at which a second build has other values."""
-    twin = rebuild() if values else None
-    if twin is None:
-        return set()
-    again = leaves(twin)
-    return {path for path, value in values.items() if not are_equal(value, again.get(path, MISSING))}
+def _is_equal_only_to_itself(value: Any) -> bool:
+    """Return whether a value is an object such as a connection, which no rebuild can reproduce."""
+    has_own_equality = any("__eq__" in vars(base) for base in type(value).__mro__[:-1])
+    return not (has_own_equality or is_immutable(value) or callable(value))
 
 
-def _paths(parent: Path, names: Iterable[str]) -> list[Path]:
-    return [parent if name == EVERYTHING else (*parent, name) for name in names]
+def _pin_fields(comparison: _Comparison) -> tuple[Tree, _Outcome]:
+    """Return a new object in which the fields that need it are pinned, and what else that object keeps."""
+    first = comparison.first
+    differing = differences(comparison.old.leaves, first.leaves)
+    pinnable = {path for path in differing & first.leaves.keys() if comparison.can_pin(path)}
+    repeated = _repeated_results(comparison, differing) if pinnable else set()
+    while True:
+        outcome = comparison.compare(first, pinnable)
+        pins = {path: value for path, value in outcome.kept.items() if path in pinnable}
+        if not pins:
+            return first, outcome
+        pins |= {path: first.leaves[path] for path in repeated}
+        pinned = Tree(comparison.validate(pins))
+        # Some values do not survive validation: a validator that hashes a value would hash the old hash.
+        altered = {path for path, value in pins.items() if not are_equal(pinned.leaves.get(path, MISSING), value)}
+        if not altered:
+            _copy_fields_set(first, pinned)
+            return pinned, comparison.compare(pinned)
+        pinnable -= altered
+        repeated -= altered
 
 
-def _is_below(sources: Iterable[Path], paths: Iterable[Path]) -> bool:
-    sources = set(sources)
-    return bool(sources) and any(path[:depth] in sources for path in paths for depth in range(len(path) + 1))
+def _repeated_results(comparison: _Comparison, differing: Set[Path]) -> set[Path]:
+    """Return the fields whose factories have repeated the old value. They may not do so in the next validation."""
+    first = comparison.first
+    repeated = set()
+    for path in first.leaves.keys() - differing:
+        if is_from_factory(first.owners.get(path[:-1]), path[-1]) and comparison.can_pin(path):
+            repeated.add(path)
+    return repeated
+
+
+def _copy_fields_set(source: Tree, target: Tree) -> None:
+    """Undo the effect of pinning on `model_fields_set`."""
+    for path, model in target.owners.items():
+        if isinstance(model, BaseModel) and isinstance(original := source.owners.get(path), BaseModel):
+            object.__setattr__(model, "__pydantic_fields_set__", set(original.model_fields_set))
+
+
+def _keep_cached_properties(old: Tree, new: Tree) -> None:
+    changed = None
+    for path, model in old.owners.items():
+        has_counterpart = type(new.owners.get(path)) is type(model)
+        if not (has_counterpart and isinstance(model, BaseModel)):
+            continue
+        for name in cached_names(model):
+            changed = changed or PathSet(differences(old.leaves, new.leaves))
+            if not is_cache_stale(type(model), path, name, changed):
+                vars(new.owners[path])[name] = vars(model)[name]
+
+
+def _displaced_after(comparison: _Comparison, outcome: _Outcome) -> dict[Path, Displaced]:
+    """Return the values that pushes have displaced, except those that are back or have become stale."""
+    old, model = comparison.old, type(comparison.first.owners[()])
+    displaced = dict(comparison.before.displaced)
+    for path in outcome.changed.paths & old.leaves.keys():
+        value = old.leaves[path]
+        may_be_generated = is_immutable(value) and not has_static_default(old.owners.get(path[:-1]), path[-1], value)
+        if may_be_generated and comparison.pushed.overlaps(path) and not has_input(model, comparison.before, path):
+            displaced[path] = Displaced(value, frozenset(find_dependencies(old, path).if_pinned))
+    valid: dict[Path, Displaced] = {}
+    for path, entry in displaced.items():
+        is_waiting = has_input(model, comparison.after, path) and not outcome.changed.overlaps(*entry.sources)
+        if is_waiting and len(valid) < MAX_DISPLACED:
+            valid[path] = entry
+    return valid

@@ -1,169 +1,183 @@
-"""Which attributes a derived value of a model depends on, read from the model's bytecode.
+"""Which settings a value of a settings object can depend on, judging by the code that builds the object.
 
-A connection pool or a random key cannot be compared with a rebuilt one, so only the code that makes it can tell whether
-a push concerns it. The answer errs towards "depends": if `self` is used in any way other than `self.name`, the code is
-taken to read everything.
+A connection pool or a random key cannot be compared with a rebuilt one, so only that code can tell whether a push
+concerns it. The answer may name too many settings but never too few, unless the code reads a global. The rules:
+
+- A value depends on what the statements that store it read, and on the conditions under which they run.
+- A routine that handles a value can modify it, or build another value from it. The value then depends on everything
+  that the routine reads and stores, so that they are all rebuilt together.
+- Opaque code handles every value and reads every setting.
+- A value whose origin is not visible depends on every setting.
 """
 
-import dis
-import inspect
-from collections.abc import Iterator, Sequence
-from functools import cached_property, lru_cache
-from itertools import takewhile
-from types import CodeType, FunctionType
-from typing import Any, Literal, NamedTuple
+import threading
+from collections.abc import Sequence
+from dataclasses import MISSING as NO_DEFAULT
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
 
 from pydantic import BaseModel
-from pydantic_settings import BaseSettings
 
-EVERYTHING = "*"
-"""Stands for all attributes in a set of dependencies."""
-_INITIALISERS = ("model_post_init", "__init__")
-_LIBRARIES = ("pydantic", "pydantic_settings", "tars_settings", "builtins")
+from tars_settings.settings.fields import fields_of
+from tars_settings.settings.state.bytecode import Store
+from tars_settings.settings.state.caches import lazy_dependencies
+from tars_settings.settings.state.construction import Routine, routines_of
+from tars_settings.settings.state.methods import EVERYTHING, attribute_paths
+from tars_settings.settings.state.object_tree import MISSING, Path, Tree, is_immutable, is_private
 
-
-class Dependencies(NamedTuple):
-    """The attributes that a value is derived from during validation."""
-
-    direct: frozenset[str]
-    """Those in the expressions that are assigned to it."""
-    possible: frozenset[str]
-    """Also those that can decide whether it is assigned, or that can modify it afterwards."""
+_LOCKS = (type(threading.Lock()), type(threading.RLock()))
 
 
-class _Step(NamedTuple):
-    kind: Literal["read", "store", "local", "jump", "string"]
-    name: str
-    line: int
+@dataclass
+class Dependencies:
+    """The parts of a settings object that one of its values can depend on. The empty path is the whole object."""
+
+    if_set: set[Path] = field(default_factory=set)
+    """What must be unchanged for the old value to be set on the new object after validation."""
+    if_pinned: set[Path] = field(default_factory=set)
+    """What must be unchanged for the old value to be passed to validation. That can be less, because the code that
+    checks the value or builds on it then runs again with it."""
+    is_handled: bool = False
+    """Whether any code gets hold of the value during validation."""
+
+    def add(self, paths: set[Path], *, applies_if_pinned: bool = True) -> None:
+        """Add parts that the value depends on."""
+        self.if_set |= paths
+        if applies_if_pinned:
+            self.if_pinned |= paths
 
 
-@lru_cache(maxsize=1024)
-def property_dependencies(model: type[BaseModel], name: str) -> frozenset[str]:
-    """Return the attributes that a cached property reads, also through other properties and methods."""
-    return _resolve(model, {name})
+class _Origin(NamedTuple):
+    """How the class that owns a value makes it."""
+
+    is_visible: bool
+    """Whether it is a field, has a default of its own, or is stored by a `self.name = ...` statement."""
+    is_self_made: bool
+    """Whether it comes from a default factory, or from a statement such as `if not self.key: self.key = ...`."""
+    has_rivals: bool
+    """Whether there are several ways to make it."""
 
 
-@lru_cache(maxsize=1024)
-def attribute_dependencies(model: type[BaseModel], name: str) -> Dependencies:
-    """Return what validators, `model_post_init` and `__init__` derive a field or private attribute from."""
-    direct, possible = _named_by_raw_validators(model, name)
-    info = model.__private_attributes__.get(name) or model.__pydantic_fields__.get(name)
-    has_factory = info is not None and info.default_factory is not None
-    for function, steps in _initialisers(model):
-        # The `__init__` of a nested model also gets the fields as arguments.
-        has_fields = function == "__init__" and not issubclass(model, BaseSettings)
-        everything = {EVERYTHING} if has_fields else _reads(steps)
-        for position, step in enumerate(steps):
-            if step.name == name and step.kind == "store":
-                statement = list(takewhile(lambda other: other.line >= step.line, steps[position::-1]))  # noqa: B023
-                earlier = steps[: position + 1 - len(statement)]
-                direct |= everything if any(other.kind == "local" for other in statement) else _reads(statement)
-                possible |= everything if any(other.kind == "jump" for other in earlier) else set()
-            elif step.name == name or (step.name == EVERYTHING and not has_factory):
-                possible |= everything
-    return Dependencies(_resolve(model, direct) - {name}, _resolve(model, direct | possible) - {name})
+def find_dependencies(tree: Tree, path: Path) -> Dependencies:
+    """Return what the value at a path can depend on."""
+    prefixes = tree.owners_above(path)
+    inner = prefixes[-1]
+    owner, name = tree.owners[inner], path[len(inner)]
+    origin = _find_origin(owner, name, _routines_at(tree, inner))
+    result = Dependencies()
+    result.add(attribute_paths(inner, lazy_dependencies(type(owner), name)))
+    for prefix in prefixes:
+        for routine in _routines_at(tree, prefix):
+            _add_stores(result, routine, prefix, path, origin)
+            _add_handling(result, routine, tree, prefix, path, origin)
+    if not (origin.is_visible or result.is_handled):
+        result.add({()})
+    result.if_set.discard(path)
+    result.if_pinned.discard(path)
+    return result
 
 
-def _named_by_raw_validators(model: type[BaseModel], name: str) -> tuple[set[str], set[str]]:
-    """Return direct and possible dependencies from code that gets the other fields as a dict, and so names them."""
-    decorators, info = model.__pydantic_decorators__, model.__pydantic_fields__.get(name)
-    own: list[Any] = [it.func for it in decorators.field_validators.values() if name in it.info.fields]
-    own += [info.default_factory] if info and info.default_factory_takes_validated_data else []
-    of_model = [_strings(it.func) for it in decorators.model_validators.values() if it.info.mode != "after"]
-    direct = {string for function in own for string in _strings(function)}
-    possible = {string for strings in of_model if name in strings for string in strings}
-    # A wrap validator has the instance in a local variable, so what it reads is unknown.
-    wraps = [it.func for it in decorators.model_validators.values() if it.info.mode == "wrap"]
-    unknown = {EVERYTHING for function in wraps for step in _steps(function) if step[:2] == ("store", name)}
-    return direct & model.__pydantic_fields__.keys(), possible & model.__pydantic_fields__.keys() | unknown
+def _find_origin(owner: Any, name: str, routines: Sequence[Routine]) -> _Origin:
+    stores: list[Store] = []
+    for routine in routines:
+        stores += [store for store in routine.stores if store.name == name]
+    has_default = _has_made_default(owner, name)
+    return _Origin(
+        is_visible=bool(stores) or has_default or name in fields_of(type(owner)),
+        is_self_made=is_from_factory(owner, name) or any(store.is_conditional for store in stores),
+        has_rivals=len(stores) + has_default > 1,
+    )
 
 
-def _strings(function: Any) -> set[str]:
-    return {step.name for step in _steps(function) if step.kind == "string"}
+def _routines_at(tree: Tree, prefix: Path) -> Sequence[Routine]:
+    owner: type = type(tree.owners[prefix])
+    return routines_of(owner, is_nested=bool(prefix))
 
 
-@lru_cache(maxsize=256)
-def _initialisers(model: type[BaseModel]) -> list[tuple[str, Sequence[_Step]]]:
-    """Return the methods that run on a new instance, and those that they call, with their names."""
-    validators = model.__pydantic_decorators__.model_validators
-    names = {*_INITIALISERS, *(name for name, validator in validators.items() if validator.info.mode == "after")}
-    return [(name, _steps(function)) for name in _reachable(model, names) for function in _definitions(model, name)]
+def _add_stores(result: Dependencies, routine: Routine, prefix: Path, path: Path, origin: _Origin) -> None:
+    """Add what a routine reads when it stores the value, or an object that contains it.
 
-
-def _resolve(model: type[BaseModel], names: set[str]) -> frozenset[str]:
-    """Replace methods and properties by what they read. pydantic's own, such as `model_dump`, read everything."""
-    reached = _reachable(model, names) - set(_INITIALISERS)
-    return frozenset(EVERYTHING if hasattr(BaseModel, name) else name for name in reached)
-
-
-def _reachable(model: type[BaseModel], names: set[str]) -> set[str]:
-    found, pending = set(names), list(names)
-    while pending:
-        new = {name for function in _definitions(model, pending.pop()) for name in _reads(_steps(function))} - found
-        found |= new
-        pending += new
-    return found
-
-
-def _definitions(model: type[BaseModel], name: str) -> Iterator[Any]:
-    """Yield the application's functions behind a method or property, in all base classes."""
-    for base in model.__mro__:
-        attribute = vars(base).get(name)
-        if isinstance(attribute, cached_property):
-            attribute = attribute.func
-        elif isinstance(attribute, property):
-            attribute = attribute.fget
-        elif not (isinstance(attribute, FunctionType) or (callable(attribute) and hasattr(attribute, "__wrapped__"))):
+    A pinned value ignores conditions, because they run again with it. That does not hold if the conditions
+    choose between several ways to make it, because a pinned value would skip them all.
+    """
+    for store in routine.stores:
+        if store.name != path[len(prefix)]:
             continue
-        if isinstance(attribute, staticmethod) or attribute is None:
-            continue
-        if str(getattr(inspect.unwrap(attribute), "__module__", "")).partition(".")[0] not in _LIBRARIES:
-            yield attribute
+        result.add(attribute_paths(prefix, _inputs_of(store, routine)))
+        if store.is_conditional:
+            result.add(attribute_paths(prefix, routine.reads), applies_if_pinned=origin.has_rivals)
 
 
-def _reads(steps: Sequence[_Step]) -> set[str]:
-    return {step.name for step in steps if step.kind == "read"}
+def _inputs_of(store: Store, routine: Routine) -> frozenset[str]:
+    return routine.reads if store.reads is None else store.reads
 
 
-def _steps(function: Any) -> Sequence[_Step]:
-    code = getattr(inspect.unwrap(function), "__code__", None)
-    if code is None or not code.co_argcount:
-        return [_Step("read", EVERYTHING, 0)]
-    return _steps_of(code, code.co_varnames[0])
+def _add_handling(
+    result: Dependencies, routine: Routine, tree: Tree, prefix: Path, path: Path, origin: _Origin
+) -> None:
+    """Add everything that a routine reads and stores, if it can get hold of the value.
+
+    That matters for a pinned value only if the routine may be what makes it.
+    """
+    rest = path[len(prefix) :]
+    is_named = any(_leads_to(handle, rest, tree.owners.get((*prefix, rest[0]))) for handle in routine.handles)
+    is_supplied = routine.supplies_input and _can_be_input(tree.owners[prefix], rest)
+    if not (is_named or is_supplied or routine.is_opaque):
+        return
+    result.is_handled = True
+    is_outer = prefix != tree.owners_above(path)[-1]
+    if isinstance(tree.leaves.get(path), _LOCKS) and origin.is_visible and (is_outer or not is_named):
+        return  # No code can put a setting into a lock.
+    may_assign_unseen = is_outer or routine.is_opaque or is_supplied
+    is_own_validator = routine.field == rest[0] and not is_outer
+    is_origin = is_own_validator or (may_assign_unseen and not origin.is_self_made)
+    names = {*routine.reads, *(store.name for store in routine.stores)}
+    result.add(attribute_paths(prefix, names), applies_if_pinned=is_origin)
 
 
-@lru_cache(maxsize=1024)
-def _steps_of(code: CodeType, self_name: str) -> Sequence[_Step]:
-    """Return what some code does with `self`, with other local variables, and where it branches."""
-    steps = [_Step("read", name, 0) for name in code.co_names] if "super" in code.co_names else []
-    instructions = [it for it in dis.get_instructions(code) if it.opname != "EXTENDED_ARG"]
-    for instruction, following in zip(instructions, [*instructions[1:], instructions[-1]], strict=True):
-        operation, argument = instruction.opname, instruction.argval
-        line = (instruction.positions and instruction.positions.lineno) or 0
-        if isinstance(argument, CodeType):
-            steps += [step._replace(line=line) for step in _steps_of(argument, self_name)]
-        elif operation == "LOAD_CONST" and isinstance(argument, str):
-            steps.append(_Step("string", argument, line))
-        elif operation == "STORE_ATTR":
-            steps.append(_Step("store", argument, line))
-        elif "JUMP" in operation or operation == "FOR_ITER":
-            steps.append(_Step("jump", "", line))
-        elif "LOAD_FAST" in operation or operation == "LOAD_DEREF":
-            steps += _load(instruction, following, code, self_name, line)
-    return steps
+def _leads_to(handle: tuple[str, ...], rest: Path, child: Any) -> bool:
+    """Return whether code that holds `self.<handle>` can reach `self.<rest>`. *child* is the object at `rest[0]`."""
+    if handle[0] == EVERYTHING:
+        return not is_private(rest[0])
+    if handle[0] != rest[0]:
+        return False
+    is_other_field = len(handle) > 1 and len(rest) > 1 and handle[1] != rest[1] and handle[1] in fields_of(type(child))
+    return not is_other_field
 
 
-def _load(load: dis.Instruction, following: dis.Instruction, code: CodeType, self_name: str, line: int) -> list[_Step]:
-    """Return the steps of an instruction that loads one or two variables."""
-    names = load.argval if isinstance(load.argval, tuple) else (load.argval,)
-    names = names[1:] if load.opname.startswith("STORE") else names
-    others = {*code.co_varnames, *code.co_cellvars} - {self_name}
-    steps = [_Step("local", "", line) for name in names if name in others]
-    is_closure = load.opname != "LOAD_DEREF" and self_name in (*code.co_cellvars, *code.co_freevars)
-    if self_name not in names or is_closure:
-        return steps
-    if self_name not in names[:-1] and following.opname in ("LOAD_ATTR", "LOAD_METHOD", "LOAD_SUPER_ATTR"):
-        return [*steps, _Step("read", following.argval, line)]
-    if self_name not in names[:-1] and following.opname in ("STORE_ATTR", "RETURN_VALUE"):
-        return steps
-    return [*steps, _Step("read", EVERYTHING, line)]
+def _can_be_input(owner: Any, rest: Path) -> bool:
+    is_unset = isinstance(owner, BaseModel) and rest[0] not in owner.model_fields_set
+    return not is_unset and not any(map(is_private, rest))
+
+
+def is_from_factory(owner: Any, name: str) -> bool:
+    """Return whether an attribute has a `default_factory` without arguments, and nothing has set the attribute."""
+    is_set = isinstance(owner, BaseModel) and name in owner.model_fields_set
+    return _has_plain_factory(_declaration(owner, name)) and not is_set
+
+
+def _has_plain_factory(declaration: Any) -> bool:
+    has_factory = getattr(declaration, "default_factory", None) not in (None, NO_DEFAULT)
+    return has_factory and not getattr(declaration, "default_factory_takes_validated_data", False)
+
+
+def has_static_default(owner: Any, name: str, value: Any) -> bool:
+    """Return whether an immutable value is the declared default of an attribute."""
+    default = getattr(_declaration(owner, name), "default", MISSING)
+    return type(default) is type(value) and bool(default == value)
+
+
+def _has_made_default(owner: Any, name: str) -> bool:
+    """Return whether each object gets a default of its own: from a factory without arguments, or as a deep copy."""
+    declaration = _declaration(owner, name)
+    default = getattr(declaration, "default", MISSING)
+    is_copied = not (default is MISSING or default is NO_DEFAULT or is_immutable(default))
+    return is_copied or _has_plain_factory(declaration)
+
+
+def _declaration(owner: Any, name: str) -> Any:
+    """Return the `Field`, `PrivateAttr` or dataclass field that declares an attribute, or None."""
+    for table in ("__private_attributes__", "__pydantic_fields__", "__dataclass_fields__"):
+        if name in getattr(type(owner), table, {}):
+            return getattr(type(owner), table)[name]
+    return None

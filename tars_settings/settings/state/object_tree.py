@@ -2,16 +2,25 @@
 
 Models, dataclasses and dicts with string keys are *nodes*. Everything else is a *leaf*. A model's children are its
 fields, extras and private attributes, but not its cached properties.
+
+Private attributes, cached properties and objects with a finaliser belong to the application. They are never looked into
+and never copied: a copy can be expensive, and its finaliser would close what it shares with the original.
 """
 
 import copy
 import dataclasses
-from collections.abc import Mapping, Set
-from functools import cached_property
+import inspect
+from collections.abc import Iterable, Mapping, Set
+from datetime import date, time, timedelta
+from enum import Enum
+from numbers import Number
+from pathlib import PurePath
 from typing import Any, TypeVar
+from uuid import UUID
 
-from pydantic import BaseModel, RootModel
+from pydantic import BaseModel, RootModel, Secret, SecretBytes, SecretStr
 from pydantic_core import PydanticUndefined
+from pydantic_settings import BaseSettings
 
 Path = tuple[str, ...]
 T = TypeVar("T")
@@ -19,6 +28,12 @@ T = TypeVar("T")
 MISSING: Any = PydanticUndefined
 _SCALARS = frozenset({str, int, float, bool, bytes, type(None)})
 """Most values have one of these types, so checking for them first keeps large classes fast."""
+_IMMUTABLE = (str, bytes, Number, UUID, date, time, timedelta, Enum, PurePath, Secret, SecretStr, SecretBytes)
+
+
+def is_immutable(value: Any) -> bool:
+    """Return whether a value is plain data that no code can modify."""
+    return value is None or isinstance(value, _IMMUTABLE)
 
 
 def are_equal(value: Any, other: Any) -> bool:
@@ -30,54 +45,124 @@ def are_equal(value: Any, other: Any) -> bool:
 
 
 def are_same(value: Any, other: Any) -> bool:
-    """Return whether two values are equal and have the same repr, unlike `1` and `True`, or decimals 0.1 and 0.10."""
+    """Return whether two values are equal, and nothing else tells them apart.
+
+    `1` and `True` are not the same, nor are the decimals 0.1 and 0.10. Neither are two objects whose `__eq__` ignores
+    an attribute in which they differ. An attribute that only one of them has is taken to be a cached result.
+    """
+    if value is other:
+        return True
     try:
-        return value is other or (are_equal(value, other) and (isinstance(value, Set) or repr(value) == repr(other)))
+        if not are_equal(value, other) or not (isinstance(value, Set) or repr(value) == repr(other)):
+            return False
+        own, others = getattr(value, "__dict__", {}), getattr(other, "__dict__", {})
+        return all(are_equal(own.get(name, attribute), attribute) for name, attribute in others.items())
     except Exception:  # User types can raise anything.
         return False
 
 
-def cached_names(model: BaseModel) -> list[str]:
-    """Return the cached properties of a model that hold a value."""
-    others = vars(model).keys() - model.__pydantic_fields__.keys()
-    return [name for name in others if isinstance(getattr(type(model), name, None), cached_property)]
+def cached_names(owner: Any) -> list[str]:
+    """Return the cached properties of a model or dataclass that hold a value."""
+    others = getattr(owner, "__dict__", {}).keys() - _field_names(owner)
+    return [name for name in others if is_cached_property(type(owner), name)]
+
+
+def is_cached_property(owner: type, name: str) -> bool:
+    """Return whether a class has a descriptor for a name, so that an entry in `__dict__` can only be its cached result.
+
+    That covers `functools.cached_property` and its counterparts in other libraries.
+    """
+    return hasattr(type(inspect.getattr_static(owner, name, None)), "__get__")
+
+
+def _field_names(owner: Any) -> Set[str]:
+    fields: Mapping[str, Any] = (
+        owner.__pydantic_fields__ if isinstance(owner, BaseModel) else owner.__dataclass_fields__
+    )
+    return fields.keys()
+
+
+def is_owner(value: Any) -> bool:
+    """Return whether a value is a node with attributes: a model or a dataclass."""
+    if isinstance(value, BaseModel):
+        return isinstance(value, BaseSettings) or not (isinstance(value, RootModel) or _has_finaliser(value))
+    return dataclasses.is_dataclass(value) and not isinstance(value, type) and not _has_finaliser(value)
+
+
+def _has_finaliser(value: Any) -> bool:
+    return hasattr(type(value), "__del__") and not isinstance(value, BaseSettings)
+
+
+def is_private(name: str) -> bool:
+    """Return whether an attribute of a model or dataclass is private."""
+    return name.startswith("_")
 
 
 def children(value: Any) -> Mapping[str, Any]:
     """Return the children of a node by name. A leaf has none."""
     if type(value) is dict:
         return dict(value) if all(type(name) is str for name in tuple(value)) else {}
-    if isinstance(value, BaseModel) and not isinstance(value, RootModel):
+    if not is_owner(value):
+        return {}
+    if isinstance(value, BaseModel):
         result = {**vars(value), **(value.model_extra or {}), **(value.__pydantic_private__ or {})}
-        for name in cached_names(value):
-            result.pop(name, None)
-        return result
-    if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return {field.name: getattr(value, field.name, MISSING) for field in dataclasses.fields(value)}
-    return {}
+    else:
+        result = {field.name: getattr(value, field.name, MISSING) for field in dataclasses.fields(value)}
+        result |= getattr(value, "__dict__", {})
+    for name in cached_names(value):
+        result.pop(name, None)
+    return result
 
 
 class Tree:
-    """The leaves and the models of an object, by path.
+    """The leaves of an object, and its models and dataclasses, by path.
 
     A private attribute is a leaf whatever it holds, and so is a reference back to a node above it.
     """
 
     def __init__(self, root: Any) -> None:
         self.leaves: dict[Path, Any] = {}
-        self.models: dict[Path, BaseModel] = {}
+        self.owners: dict[Path, Any] = {}
+        self.owner_ids: set[int] = set()
         self._add(root, children(root), (), ())
 
     def _add(self, node: Any, values: Mapping[str, Any], path: Path, above: tuple[int, ...]) -> None:
-        above, is_model = (*above, id(node)), isinstance(node, BaseModel)
-        if is_model:
-            self.models[path] = node
+        above, has_attributes = (*above, id(node)), is_owner(node)
+        if has_attributes:
+            self.owners[path] = node
+            self.owner_ids.add(id(node))
         for name, value in values.items():
-            is_leaf = type(value) in _SCALARS or id(value) in above or (is_model and name.startswith("_"))
+            is_leaf = type(value) in _SCALARS or id(value) in above or (has_attributes and is_private(name))
             if not is_leaf and (inner := children(value)):
                 self._add(value, inner, (*path, name), above)
             else:
                 self.leaves[(*path, name)] = value
+
+    def owners_above(self, path: Path) -> list[Path]:
+        """Return the paths of the models and dataclasses that contain a leaf, outermost first."""
+        return [path[:depth] for depth in range(len(path)) if path[:depth] in self.owners]
+
+
+class PathSet:
+    """A set of paths that can tell in constant time whether it has one at, above or below another path."""
+
+    def __init__(self, paths: Iterable[Path] = ()) -> None:
+        self.paths: set[Path] = set()
+        self._prefixes: set[Path] = set()
+        for path in paths:
+            self.add(path)
+
+    def add(self, path: Path) -> None:
+        """Add a path."""
+        self.paths.add(path)
+        self._prefixes.update(path[:depth] for depth in range(len(path) + 1))
+
+    def overlaps(self, *paths: Path) -> bool:
+        """Return whether the set has a path at, above or below any of *paths*."""
+        for path in paths:
+            if path in self._prefixes or any(path[:depth] in self.paths for depth in range(len(path))):
+                return True
+        return False
 
 
 def leaves(value: Any) -> dict[Path, Any]:
@@ -112,17 +197,18 @@ def set_child(node: Any, name: str, value: Any) -> None:
 
 
 def detached(value: T, copies: dict[int, Any] | None = None) -> T:
-    """Return a copy that shares no model, dataclass, dict, list or set with a value.
+    """Return a copy that shares no model, dataclass, dict, list or set with the public part of a value.
 
-    Other objects are shared, because a lock or a connection cannot be copied.
+    Everything else is shared. *copies* maps the ID of each object that was already copied to its copy.
     """
-    if type(value) in _SCALARS:
+    if type(value) in _SCALARS or _has_finaliser(value):
         return value
     copies = {} if copies is None else copies
     if id(value) in copies:
         return copies[id(value)]  # type: ignore[no-any-return]
     result: Any = value
-    if isinstance(value, BaseModel | dict | list | set | bytearray) or children(value):
+    inner = {} if isinstance(value, dict) else children(value)
+    if isinstance(value, BaseModel | dict | list | set | bytearray) or inner:
         result = copies[id(value)] = copy.copy(value)
     if isinstance(value, list):
         result[:] = [detached(item, copies) for item in value]
@@ -130,9 +216,20 @@ def detached(value: T, copies: dict[int, Any] | None = None) -> T:
         result = tuple(detached(item, copies) for item in result)
     elif isinstance(value, dict):
         result.update({name: detached(item, copies) for name, item in tuple(value.items())})
+    elif isinstance(value, RootModel):
+        set_child(result, "root", detached(value.root, copies))
     else:
-        inner = {**vars(value), **children(value)} if isinstance(value, BaseModel) else children(value)
-        for name, child in inner.items():
-            if type(child) not in _SCALARS:
-                set_child(result, name, detached(child, copies))
+        _detach_attributes(result, inner, copies)
     return result  # type: ignore[no-any-return]
+
+
+def _detach_attributes(owner: Any, attributes: Mapping[str, Any], copies: dict[int, Any]) -> None:
+    for name in sorted(attributes, key=is_private):
+        value = attributes[name]
+        if type(value) not in _SCALARS:
+            set_child(owner, name, detached_attribute(name, value, copies))
+
+
+def detached_attribute(name: str, value: Any, copies: dict[int, Any]) -> Any:
+    """Like `detached`, but share a private attribute, unless it refers to a part that was already copied."""
+    return copies.get(id(value), value) if is_private(name) else detached(value, copies)

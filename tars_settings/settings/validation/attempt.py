@@ -69,14 +69,21 @@ class Attempt(Generic[S]):
             self.input.hidden += overridden_leaves(local.assigned, assigned, self._origins)
         unvalidated = self.input.pin({**(pins or {}), **own}, merge(chain(*assigned.values())))
         self.settings = model.__new__(model) if settings is None else settings
-        self.error = _validate(self.settings, self.input.values, {**kept, **unvalidated}, local.call)
+        # Validators may modify their input, and a model among the local values is part of every snapshot's input.
+        values = detached(self.input.values) if settings is None else self.input.values
+        self.error = _validate(self.settings, values, {**kept, **unvalidated}, local.call)
         for name, value in unvalidated.items() if self.error is None else ():
             # A constructor may have extended an assigned list again.
             if (name,) in own and vars(self.settings).get(name) is value:
                 vars(self.settings)[name] = detached(local.assigned[name,].value)
         if self.error is None:
             provenance = Provenance(
-                local, self.assignments, settings is None, self.input.requested, pinned=frozenset(assigned)
+                local,
+                self.assignments,
+                is_live=settings is None,
+                requested=self.input.requested,
+                unused=frozenset((*self.input.hidden, *self.input.unknown)),
+                pinned=frozenset(assigned),
             )
             object.__setattr__(self.settings, "__provenance__", provenance)
 

@@ -1,7 +1,7 @@
 """Partial updates of a default: a push of `audio.gain` leaves the other fields of `audio` unchanged."""
 
 import dataclasses
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Set
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any, Literal, get_origin
@@ -11,7 +11,8 @@ from pydantic_core import SchemaValidator, core_schema
 from pydantic_settings import BaseSettings
 
 from tars_settings.settings.fields import fields_of
-from tars_settings.settings.state.object_tree import are_equal, detached
+from tars_settings.settings.state.dependencies import find_dependencies
+from tars_settings.settings.state.object_tree import PathSet, Tree, are_equal, children, detached
 
 
 def update_object(base: Any, changes: dict[str, Any]) -> Any:
@@ -51,7 +52,7 @@ def _replace(default: BaseModel, values: dict[str, Any], changes: Mapping[str, A
     fields = fields_of(type(default))
     given = _given_fields(default, values)
     changed = {name for name, field in fields.items() if changes.keys() & field.inputs[:1]}
-    others = tuple(name for name in given if name not in changed)
+    others = tuple(name for name in given if name not in changed and not _is_made_from(default, name, changed, values))
     before, after = _build(default, given, values, {}), _build(default, others, values, changes)
     for name in others:
         # A model validator may have converted this value a second time, independently of the changes.
@@ -59,6 +60,24 @@ def _replace(default: BaseModel, values: dict[str, Any], changes: Mapping[str, A
             after.__dict__[name] = default.__dict__[name]
     after.model_fields_set.difference_update(set(others) - default.model_fields_set)
     return after
+
+
+def _is_made_from(default: BaseModel, name: str, changed: Set[str], values: Mapping[str, Any]) -> bool:
+    """Return whether the class generates a field from one of the *changed* fields, as it would a salted hash.
+
+    No rebuild reproduces such a value, so it looks as if it had been passed in.
+    """
+    field = fields_of(type(default))[name]
+    if field.info is None or field.info.is_required() or children(vars(default).get(name)):
+        return False
+    if not PathSet((other,) for other in changed).overlaps(*find_dependencies(Tree(default), (name,)).if_set):
+        return False
+    without = tuple(other for other in fields_of(type(default)) if other != name)
+    try:
+        first, second = _build(default, without, values, {}), _build(default, without, values, {})
+    except Exception:  # Validators can raise anything.
+        return False
+    return not are_equal(vars(first)[name], vars(second)[name])
 
 
 def _given_fields(default: BaseModel, values: Mapping[str, Any]) -> tuple[str, ...]:

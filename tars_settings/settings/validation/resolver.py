@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from enum import Enum, auto
 from typing import Any, Generic
 
-from pydantic import BaseModel
 from pydantic_core import PydanticUndefined
 
 from tars_settings.protocol.merge import (
@@ -12,13 +12,23 @@ from tars_settings.protocol.merge import (
     effective,
     merge,
 )
-from tars_settings.protocol.names import join_names
-from tars_settings.settings.fields import fields_of, input_at, path_to
+from tars_settings.settings.fields import fields_of
 from tars_settings.settings.provenance import LocalValues, Provenance
-from tars_settings.settings.state.carry_over import CarryOver
-from tars_settings.settings.state.object_tree import MISSING, Path, are_equal, value_at
+from tars_settings.settings.state.carry_over import carry_over
+from tars_settings.settings.state.construction import fields_behind
+from tars_settings.settings.state.object_tree import Path, are_equal, detached
 from tars_settings.settings.validation.attempt import Attempt, S, top_level_field
 from tars_settings.settings.validation.inputs import build_input
+
+
+class Purpose(Enum):
+    """What a snapshot is built for."""
+
+    APPLY = auto()
+    DRY_RUN = auto()
+    """Only its rejections matter, so it takes over nothing from the settings in use."""
+    REPRODUCE = auto()
+    """It shows what the application's own object held when it was created."""
 
 
 class Resolver(Generic[S]):
@@ -29,8 +39,15 @@ class Resolver(Generic[S]):
     """
 
     def __init__(
-        self, model: type[S], local: LocalValues, previous: S | None, carry_over_from: S | None, settings: S | None
+        self,
+        model: type[S],
+        local: LocalValues,
+        previous: S | None,
+        carry_over_from: S | None,
+        settings: S | None,
+        purpose: Purpose = Purpose.APPLY,
     ) -> None:
+        self._purpose = purpose
         self._model = model
         self._local = local
         self._previous = previous
@@ -65,32 +82,33 @@ class Resolver(Generic[S]):
         """Validate the local values together with *assignments*."""
         assignments = list(assignments)
         now = effective(assignments) if self._kept else ()
-        kept = {name: value for name in self._kept if (value := self._keep(name, now)) is not PydanticUndefined}
+        kept = {}
+        for name in self._kept:
+            value = self._keep(name, now)
+            if value is not PydanticUndefined and not self._has_new_sources(name, now):
+                kept[name] = detached(value)
         return Attempt(self._model, self._settings, self._local, assignments, kept)
 
-    def finish(self, chosen: Attempt[S]) -> Attempt[S]:
-        """Return a valid attempt with the generated values and cached properties of the previous settings."""
-        if self._carry_over_from is None:
-            return chosen
+    def finish(self, chosen: Attempt[S]) -> S:
+        """Return the settings of a valid attempt, with the generated values and cached properties that they keep."""
+        if self._carry_over_from is None or self._purpose is Purpose.DRY_RUN:
+            return chosen.settings
+
+        def validate(pins: Mapping[Path, Any]) -> S | None:
+            settings = None if self._settings is None else self._model.__new__(self._model)
+            attempt = Attempt(self._model, settings, self._local, chosen.assignments, chosen.kept, pins)
+            return attempt.settings if attempt.error is None else None
+
         before: Provenance = getattr(self._carry_over_from, "__provenance__", None) or Provenance(self._local)
-        after: Provenance = chosen.settings.__provenance__  # type: ignore[attr-defined]
+        is_reproduction = self._purpose is Purpose.REPRODUCE
+        return carry_over(self._carry_over_from, before, chosen.settings, validate, is_reproduction=is_reproduction)
 
-        def again(settings: S | None = None, pins: Mapping[Path, Any] | None = None) -> Attempt[S]:
-            return Attempt(self._model, settings, self._local, chosen.assignments, chosen.kept, pins)
-
-        carry_over = CarryOver(
-            self._carry_over_from,
-            chosen.settings,
-            lambda path: (_input_at(self._model, before, path), _input_at(self._model, after, path)),
-            lambda: twin.settings if (twin := again()).error is None else None,
-            before.displaced,
-        )
-        if pins := carry_over.pins():
-            pinned = again(self._settings, pins)
-            chosen = pinned if pinned.error is None else again(self._settings)
-        carry_over.finish(chosen.settings)
-        object.__setattr__(chosen.settings, "__provenance__", replace(after, displaced=carry_over.displaced))
-        return chosen
+    def _has_new_sources(self, name: str, assignments: Iterable[Assignment]) -> bool:
+        """Return whether a push changes another field that the value of a field is computed from."""
+        sources = fields_behind(self._model, name) - {name}
+        accepted = self._accepted.assignments if self._accepted else ()
+        before = [assignment for assignment in accepted if top_level_field(assignment.key) in sources]
+        return before != [assignment for assignment in assignments if top_level_field(assignment.key) in sources]
 
     def _keep(self, name: str, assignments: Iterable[Assignment]) -> Any:
         """Return the value to keep for a field, or PydanticUndefined if it was set again and must be revalidated.
@@ -108,10 +126,3 @@ class Resolver(Generic[S]):
         local = replace(self._local, values={**self._local.values, input_name: self._kept[name]})
         value = build_input(self._model, merge(changes), local).values[input_name]
         return value if type(value) is type(self._kept[name]) and not isinstance(value, dict) else PydanticUndefined
-
-
-def _input_at(model: type[BaseModel], provenance: Provenance, path: Path) -> tuple[Any, Any] | None:
-    """Return what the fleet and the local sources set at a path, or None if neither does."""
-    local = input_at(provenance.local.values, [field_.inputs for field_ in path_to(model, join_names(path))] or [("",)])
-    pushed = value_at(provenance.requested, path)
-    return None if local is MISSING and pushed is MISSING else (pushed, local)

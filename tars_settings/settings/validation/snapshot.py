@@ -30,7 +30,7 @@ from tars_settings.settings.validation.aliases import PushedNames, resolve_share
 from tars_settings.settings.validation.attempt import Attempt, S, assignment_id
 from tars_settings.settings.validation.conflicts import NOTHING, Excluded, Selection
 from tars_settings.settings.validation.local_keys import LocalKey, local_keys
-from tars_settings.settings.validation.resolver import Resolver
+from tars_settings.settings.validation.resolver import Purpose, Resolver
 
 
 @dataclass(frozen=True)
@@ -68,6 +68,7 @@ def build_snapshot(
     last_known_good: Callable[[], Sequence[Assignment]] = tuple,
     settings: S | None = None,
     carry_over_from: S | None = None,
+    purpose: Purpose = Purpose.APPLY,
 ) -> Snapshot[S]:
     """Return valid settings with as many of the fleet's values as possible.
 
@@ -77,20 +78,22 @@ def build_snapshot(
         assignments: All assignments for this worker, in the order that `merge` expects.
         previous: The snapshot to replace, which may have different local values. None at startup.
         last_known_good: Returns the assignments that were saved on this host. Called only if they are needed.
-        settings: An object to initialise. By default, a new object with read-only fields is created.
+        settings: An object to initialise. Values that are carried over may be in another one: use the snapshot's.
+            By default, a new object with read-only fields is created.
         carry_over_from: The object whose generated values are kept if there is no *previous* snapshot.
+        purpose: What the snapshot is for.
 
     Raises:
         ValidationError: the local values are invalid or incomplete. Raised only if they are new.
     """
-    resolver = Resolver(model, local, previous.settings if previous else None, carry_over_from, settings)
+    resolver = Resolver(model, local, previous.settings if previous else None, carry_over_from, settings, purpose)
     if previous is None:
         assignments = assignments or last_known_good()
     assignments = resolve_shared_names(model, assignments)
     named = use_field_names(model, assignments)
     first = resolver.attempt(named)
     if first.error is None:
-        snapshot = _to_snapshot(resolver.finish(first), received=named)
+        snapshot = _to_snapshot(first, resolver.finish(first), received=named)
     else:
         snapshot = _build_partial(first, named, previous, lambda: use_field_names(model, last_known_good()), resolver)
     return _for_status(snapshot, PushedNames(assignments, named))
@@ -114,7 +117,7 @@ def select(model: type[S], resolver: Resolver[S], assignments: Sequence[Assignme
     named = use_field_names(model, assignments)
     selection = Selection(resolver, named, (), resolver.attempt(named))
     chosen, excluded = selection.choose()
-    snapshot = _to_snapshot(chosen, selection.rejections(excluded))
+    snapshot = _to_snapshot(chosen, chosen.settings, selection.rejections(excluded))
     return _for_status(snapshot, PushedNames(assignments, named)), chosen
 
 
@@ -145,7 +148,7 @@ def _build_partial(
         progress = (previous.received, previous.excluded) if previous and not has_new_values else ()
         chosen, excluded = selection.choose(*progress)
         if chosen.error is None:
-            return _to_snapshot(resolver.finish(chosen), selection.rejections(excluded), assignments, excluded)
+            return _to_snapshot(chosen, resolver.finish(chosen), selection.rejections(excluded), assignments, excluded)
     if previous is not None:
         if has_new_values:
             raise first.masked_error()
@@ -154,19 +157,20 @@ def _build_partial(
         current = resolver.attempt(fallback)
         if current.error is None:
             rejected = first.reject_all(_without(first.assignments, fallback))
-            return _to_snapshot(resolver.finish(current), rejected.values())
+            return _to_snapshot(current, resolver.finish(current), rejected.values())
     raise first.masked_error()
 
 
 def _to_snapshot(
     attempt: Attempt[S],
+    settings: S,
     refused: Iterable[Refusal] = (),
     received: Sequence[Assignment] = (),
     excluded: Excluded = NOTHING,
 ) -> Snapshot[S]:
     dropped = attempt.dropped_keys() if attempt.error is None else []
     hidden, unknown = tuple(attempt.input.hidden), tuple(dict.fromkeys((*attempt.input.unknown, *dropped)))
-    return Snapshot(attempt.settings, attempt.assignments, _unique(refused), hidden, unknown, received, excluded)
+    return Snapshot(settings, attempt.assignments, _unique(refused), hidden, unknown, received, excluded)
 
 
 def _without(assignments: Iterable[Assignment], used: Iterable[Assignment]) -> Iterator[Assignment]:

@@ -1,0 +1,309 @@
+"""Reading one function's bytecode: what it does with `self`, or with a dict of fields.
+
+Only the forms that are listed here are understood. Any other use of the argument makes the function *opaque*. So does
+an instruction that a new version of Python introduces, which can cause a needless rebuild but not a stale value.
+"""
+
+import dis
+from collections.abc import Container, Sequence
+from dataclasses import dataclass, field
+from functools import lru_cache
+from types import CodeType
+from typing import Any, NamedTuple
+
+_IGNORED = frozenset({"EXTENDED_ARG", "NOP", "NOT_TAKEN", "PRECALL", "PUSH_NULL", "RESUME"})
+_RENAMED = {
+    "LOAD_METHOD": "LOAD_ATTR",
+    "LOAD_DEREF": "LOAD_VARIABLE",
+    "LOAD_CLASSDEREF": "LOAD_VARIABLE",
+    "LOAD_FROM_DICT_OR_DEREF": "LOAD_VARIABLE",
+    "LOAD_COMMON_CONSTANT": "LOAD_CONST",
+    "LOAD_SMALL_INT": "LOAD_CONST",
+    "STORE_DEREF": "STORE_VARIABLE",
+}
+_FRAME_READERS = frozenset({"eval", "exec", "locals"})
+"""Built-in functions that reach a function's variables without naming them."""
+_DYNAMIC_STORES = frozenset({"setattr", "vars", "__dict__", "__pydantic_private__", "__setattr__"})
+
+
+class _Instruction(NamedTuple):
+    """An instruction in a form that is the same for all versions of Python."""
+
+    operation: str
+    argument: Any = None
+    line: int = 0
+
+
+_END = _Instruction("END")
+
+
+class Store(NamedTuple):
+    """A statement `self.name = ...`."""
+
+    name: str
+    reads: frozenset[str] | None
+    """The attributes that the statement reads. None if its value can come from elsewhere, such as a local variable."""
+    is_conditional: bool
+    line: int
+
+
+@dataclass
+class SelfUsage:
+    """What one function does with its first argument, without the methods that it calls."""
+
+    reads: set[tuple[str, ...]] = field(default_factory=set)
+    """The attributes that it reads, each with the next name if there is one: `("db", "port")` for `self.db.port`."""
+    stores: set[Store] = field(default_factory=set)
+    is_opaque: bool = False
+    has_branch: bool = False
+    returns_self: bool = False
+    returns_value: bool = False
+    """Whether it returns or yields anything besides `self` and constants."""
+    checks: set[str] = field(default_factory=set)
+    """The attributes that it looks at before it decides what to do, as in `if self._client is None`."""
+    fills: set[str] = field(default_factory=set)
+    """The attributes that it assigns, or whose items or attributes it assigns."""
+    has_dynamic_store: bool = False
+    """Whether it can assign attributes by a name that is data, as `setattr` does."""
+
+
+@lru_cache(maxsize=1024)
+def read_self_usage(code: CodeType) -> SelfUsage:
+    """Return what a method does with `self`. The result is cached, so do not modify it."""
+    if not code.co_argcount:  # as in a decorator's `wrapper(*args)`
+        return SelfUsage(is_opaque=True)
+    return _MethodReader(code, code.co_varnames[0]).read()
+
+
+class _MethodReader:
+    """One pass over the instructions of a method, or of a function that is defined inside it."""
+
+    def __init__(self, code: CodeType, self_name: str) -> None:
+        self._code = code
+        self._self_name = self_name
+        self._instructions = _instructions_of(code)
+        self._usage = SelfUsage()
+        self._reads_at: dict[int, set[str]] = {}
+        """The attributes that are read at each position."""
+        self._locals_at: set[int] = set()
+        """The positions at which a local variable is read."""
+
+    def read(self) -> SelfUsage:
+        usage = self._usage
+        usage.has_branch = bool(self._code.co_exceptiontable)
+        position = 0
+        while position < len(self._instructions):
+            position = self._read_instruction(position)
+        if not _FRAME_READERS.isdisjoint(self._code.co_names):
+            usage.is_opaque = True
+        if not _DYNAMIC_STORES.isdisjoint(self._code.co_names):
+            names = {constant for constant in self._code.co_consts if isinstance(constant, str)}
+            usage.has_dynamic_store = True
+            usage.fills |= names
+            usage.checks |= names if usage.has_branch else set()
+        return usage
+
+    def _at(self, position: int) -> _Instruction:
+        return _instruction_at(self._instructions, position)
+
+    def _read_instruction(self, position: int) -> int:
+        """Record the instruction at a position, and return the next position."""
+        operation, argument, _ = self._at(position)
+        if isinstance(argument, CodeType):
+            self._read_inner_function(position, argument)
+        elif operation == "LOAD_GLOBAL" and argument == "super":
+            return self._read_super(position)
+        elif operation == "LOAD_VARIABLE" and argument == self._self_name:
+            self._read_self(position)
+        elif operation == "STORE_VARIABLE" and argument == self._self_name:
+            self._usage.is_opaque = True
+        elif operation in ("LOAD_VARIABLE", "LOAD_CLOSURE") and argument != self._self_name:
+            if argument in self._code.co_varnames or argument in self._code.co_cellvars:
+                self._locals_at.add(position)
+        elif operation == "BRANCH":
+            self._usage.has_branch = True
+            self._usage.checks |= {read[0] for read in self._usage.reads} - self._usage.fills
+        elif operation in ("RETURN_VALUE", "YIELD_VALUE"):
+            previous = self._at(position - 1)
+            is_self = previous.operation == "LOAD_VARIABLE" and previous.argument == self._self_name
+            self._usage.returns_value |= not is_self and previous.operation != "LOAD_CONST"
+        return position + 1
+
+    def _read_self(self, position: int) -> None:
+        previous, following = self._at(position - 1), self._at(position + 1)
+        if following.operation == "LOAD_ATTR":
+            self._add_read(position + 1)
+        elif following.operation == "STORE_ATTR":
+            self._add_store(following, self._statement_reads(position))
+        elif following.operation == "COPY" and self._at(position + 2).operation == "LOAD_ATTR":  # `self.name += ...`
+            self._add_read(position + 2)
+            self._add_store(self._at(position + 2), None)
+        elif following.operation == "RETURN_VALUE":
+            self._usage.returns_self = True
+        elif not (_is_global(previous, "type") and following.operation == "CALL" and following.argument == 1):
+            self._usage.is_opaque = True
+            self._locals_at.add(position)
+
+    def _read_super(self, position: int) -> int:
+        """Record `super().name` like `self.name`, and return the position after it."""
+        end = position + 1
+        while self._at(end).operation in ("LOAD_GLOBAL", "LOAD_VARIABLE"):
+            end += 1
+        if self._at(end).operation == "CALL" and self._at(end + 1).operation == "LOAD_ATTR":
+            end += 1
+        elif self._at(end).operation != "LOAD_SUPER_ATTR":
+            self._usage.is_opaque = True
+            self._locals_at.add(position)
+            return position + 1
+        self._add_read(end)
+        return end + 1
+
+    def _read_inner_function(self, position: int, code: CodeType) -> None:
+        if self._self_name not in code.co_freevars:
+            return
+        inner, usage = _MethodReader(code, self._self_name).read(), self._usage
+        usage.reads |= inner.reads
+        usage.stores |= {store._replace(reads=None, is_conditional=True) for store in inner.stores}
+        usage.checks |= inner.checks
+        usage.fills |= inner.fills
+        usage.has_branch |= inner.has_branch
+        self._reads_at[position] = {read[0] for read in inner.reads}
+        if inner.is_opaque or inner.returns_self:
+            usage.is_opaque = True
+            self._locals_at.add(position)
+
+    def _add_read(self, position: int) -> None:
+        name, following = self._at(position).argument, self._at(position + 1)
+        has_next_name = following.operation in ("LOAD_ATTR", "STORE_ATTR")
+        self._usage.reads.add((name, following.argument) if has_next_name else (name,))
+        self._reads_at[position] = {name}
+        if has_next_name and following.argument == "setdefault":
+            self._usage.checks.add(name)
+            self._usage.fills.add(name)
+        elif following.operation == "STORE_ATTR" or self._is_item_store(position):
+            self._usage.fills.add(name)
+
+    def _is_item_store(self, position: int) -> bool:
+        """Return whether the rest of a line assigns an item, as `[key] = value` does."""
+        line = self._at(position).line
+        while self._at(position).line == line and self._at(position).operation not in ("STORE_SUBSCR", "END"):
+            position += 1
+        return self._at(position).operation == "STORE_SUBSCR" and self._at(position).line == line
+
+    def _add_store(self, instruction: _Instruction, reads: frozenset[str] | None) -> None:
+        self._usage.stores.add(Store(instruction.argument, reads, self._usage.has_branch, instruction.line))
+        self._usage.fills.add(instruction.argument)
+
+    def _statement_reads(self, end: int) -> frozenset[str] | None:
+        """Return what an assignment reads before it loads `self` at *end*, or None if that is not all of its input."""
+        line, previous = self._at(end).line, self._at(end - 1)
+        if previous.line < line or previous.operation.startswith(("STORE", "UNPACK")):
+            return None  # It has several targets, or the value comes from `with` or `for`.
+        reads: set[str] = set()
+        position = end - 1
+        while position >= 0 and self._at(position).line >= line:
+            if position in self._locals_at:
+                return None
+            reads |= self._reads_at.get(position, set())
+            position -= 1
+        return frozenset(reads)
+
+
+def read_dict_keys(code: CodeType, index: int, known: Container[str], *, is_info: bool) -> frozenset[str] | None:
+    """Return the keys that a function reads from a dict of fields, or None if the function is opaque.
+
+    Args:
+        code: The function's code.
+        index: The position of the argument that is the dict.
+        known: The keys that the dict can have. Any other string may be only the beginning of a computed key.
+        is_info: Whether the argument is a `ValidationInfo`, whose `data` is the dict.
+    """
+    if index >= code.co_argcount or not _FRAME_READERS.isdisjoint(code.co_names):
+        return None
+    name = code.co_varnames[index]
+    if name in code.co_cellvars:  # An inner function uses it.
+        return None
+    instructions = _instructions_of(code)
+    keys: set[str] = set()
+    for position, instruction in enumerate(instructions):
+        if instruction.operation != "LOAD_VARIABLE" or instruction.argument != name:
+            continue
+        following = instructions[position + 1 : position + 4]
+        if is_info:
+            if following[0].operation != "LOAD_ATTR":
+                return None
+            if following[0].argument != "data":
+                continue
+            following = following[1:]
+        found = _keys_in_use(_instruction_at(instructions, position - 1), [*following, _END], known)
+        if found is None:
+            return None
+        keys |= found
+    return frozenset(keys)
+
+
+def _keys_in_use(previous: _Instruction, following: Sequence[_Instruction], known: Container[str]) -> set[str] | None:
+    """Return the keys that one use of a dict reads, given the instructions around it. None if it can read any."""
+    first, second = following[0], following[1]
+    if second.operation in ("LOAD_SUBSCR", "STORE_SUBSCR"):  # data["url"]
+        key = first
+    elif first.operation == "LOAD_ATTR" and first.argument in ("get", "pop", "setdefault"):  # data.get("url")
+        key = second
+    elif first.operation == "CONTAINS_OP":  # "url" in data
+        key = previous
+    elif _is_global(previous, "isinstance") or _is_returned(first, second):
+        return set()
+    else:
+        return None
+    is_known = key.operation == "LOAD_CONST" and isinstance(key.argument, str) and key.argument in known
+    return {key.argument} if is_known else None
+
+
+def _is_returned(first: _Instruction, second: _Instruction) -> bool:
+    """Return whether two instructions after a dict complete `return data` or `return {..., **data}`."""
+    last = second if first.operation == "DICT_UPDATE" else first
+    return last.operation == "RETURN_VALUE"
+
+
+def _is_global(instruction: _Instruction, name: str) -> bool:
+    return instruction.operation == "LOAD_GLOBAL" and instruction.argument == name
+
+
+def _instruction_at(instructions: Sequence[_Instruction], position: int) -> _Instruction:
+    return instructions[position] if 0 <= position < len(instructions) else _END
+
+
+def _instructions_of(code: CodeType) -> list[_Instruction]:
+    instructions = []
+    line = 0
+    for original in dis.get_instructions(code):
+        operation, argument = original.opname, original.argval
+        if original.positions and original.positions.lineno:
+            line = original.positions.lineno
+        if operation in _IGNORED:
+            continue
+        if "_FAST" in operation:
+            instructions += _variable_instructions(code, original, line)
+        elif "JUMP_" in operation or operation == "FOR_ITER":
+            instructions.append(_Instruction("BRANCH", None, line))
+        elif operation == "BINARY_SUBSCR" or (operation == "BINARY_OP" and original.argrepr == "[]"):
+            instructions.append(_Instruction("LOAD_SUBSCR", None, line))
+        else:
+            instructions.append(_Instruction(_RENAMED.get(operation, operation), argument, line))
+    return instructions
+
+
+def _variable_instructions(code: CodeType, original: dis.Instruction, line: int) -> list[_Instruction]:
+    """Return one instruction for each variable. Python 3.13 combines two, as in `STORE_FAST_LOAD_FAST`."""
+    names = original.argval if isinstance(original.argval, tuple) else (original.argval,)
+    verbs = [word for word in original.opname.split("_") if word in ("LOAD", "STORE", "DELETE")]
+    instructions = []
+    for verb, name in zip(verbs, names, strict=False):
+        if verb != "LOAD":
+            operation = "STORE_VARIABLE"
+        elif name in code.co_cellvars or name in code.co_freevars:
+            operation = "LOAD_CLOSURE"  # It loads the cell for an inner function, not the value.
+        else:
+            operation = "LOAD_VARIABLE"
+        instructions.append(_Instruction(operation, name, line))
+    return instructions

@@ -1,0 +1,65 @@
+"""Where the inputs of two settings objects differ.
+
+The objects themselves may not show it: a validator can replace a password with its hash, or erase it.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+from pydantic import BaseModel
+
+from tars_settings.protocol.names import join_names, keys_above
+from tars_settings.settings.fields import input_at, path_to
+from tars_settings.settings.provenance import LocalValues, Provenance
+from tars_settings.settings.state.object_tree import MISSING, Path, differences, leaves
+
+
+def changed_inputs(model: type[BaseModel], before: Provenance, after: Provenance) -> set[Path]:
+    """Return the paths at which a pushed, assigned or local value differs."""
+    changed = differences(_pushed(before), _pushed(after))
+    changed |= differences(_assigned(before), _assigned(after))
+    if is_read_again(before.local, after.local):
+        changed |= differences(_values_in(before.local.values), _values_in(after.local.values))
+        changed |= differences(_values_in(before.local.above or {}), _values_in(after.local.above or {}))
+    return {_by_field_names(model, path) for path in changed}
+
+
+def has_input(model: type[BaseModel], provenance: Provenance, path: Path) -> bool:
+    """Return whether a push, an assignment or a local source sets the value at a path, or replaces its parent."""
+    value: Any = provenance.requested
+    for name in path:
+        if isinstance(value, dict):
+            value = value.get(name, MISSING)
+    if value is not MISSING or any(path[: len(pinned)] == pinned for pinned in provenance.pinned):
+        return True
+    fields = path_to(model, join_names(path))
+    return bool(fields) and input_at(provenance.local.values, [it.inputs or (it.name,) for it in fields]) is not MISSING
+
+
+def is_read_again(before: LocalValues, after: LocalValues) -> bool:
+    """Return whether two sets of local values come from separate reads of the sources."""
+    return before.by_source is not after.by_source
+
+
+def _pushed(provenance: Provenance) -> dict[Path, Any]:
+    values = _values_in(provenance.requested)
+    if not provenance.unused:
+        return values
+    return {path: value for path, value in values.items() if provenance.unused.isdisjoint(keys_above(join_names(path)))}
+
+
+def _assigned(provenance: Provenance) -> dict[Path, Any]:
+    return {path: provenance.local.assigned[path].value for path in provenance.pinned}
+
+
+def _values_in(tree: Mapping[str, Any]) -> dict[Path, Any]:
+    """Return the leaves of an input. An empty object sets nothing."""
+    return {path: value for path, value in leaves(dict(tree)).items() if type(value) is not dict or value}
+
+
+def _by_field_names(model: type[BaseModel], path: Path) -> Path:
+    """Return a path with its aliases resolved. If the class has no such key, return the nearest one above it."""
+    for depth in range(len(path), 0, -1):
+        if fields := path_to(model, join_names(path[:depth])):
+            return tuple(field.name for field in fields)
+    return path

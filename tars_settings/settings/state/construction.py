@@ -1,0 +1,209 @@
+"""The application's code that runs while a model or dataclass is built: validators, factories and initialisers."""
+
+import dataclasses
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from types import FunctionType, MethodType
+from typing import Any
+
+from tars_settings.settings.fields import fields_of
+from tars_settings.settings.state.bytecode import SelfUsage, Store, read_dict_keys
+from tars_settings.settings.state.methods import (
+    EVERYTHING,
+    names_behind,
+    names_read,
+    names_used,
+    usages_called,
+    usages_of,
+    usages_of_member,
+)
+
+_FUNCTION_SCHEMAS = frozenset({"function-before", "function-after", "function-wrap", "function-plain"})
+_NOT_VALIDATED = frozenset({"default", "expected", "json_schema_input_schema", "metadata", "serialization"})
+"""The keys of a core schema that hold no validators."""
+
+
+@dataclass(frozen=True)
+class Routine:
+    """One validator, default factory or initialiser, together with the methods that it calls."""
+
+    reads: frozenset[str] = frozenset()
+    """The attributes that can influence it. May contain `EVERYTHING`."""
+    handles: frozenset[tuple[str, ...]] = frozenset()
+    """The values that it gets hold of, as in `SelfUsage.reads`. Here `EVERYTHING` means all fields."""
+    stores: tuple[Store, ...] = ()
+    is_opaque: bool = False
+    """Whether it can read, modify and replace any attribute."""
+    supplies_input: bool = False
+    """Whether it runs before the fields are validated, and so can supply any of them."""
+    field: str | None = None
+    """The field that it validates, if it is a field validator."""
+
+
+_OPAQUE = Routine(frozenset({EVERYTHING}), is_opaque=True)
+
+
+@lru_cache(maxsize=512)
+def routines_of(owner: type, *, is_nested: bool) -> Sequence[Routine]:
+    """Return the code that builds an object. The initialiser of a nested class gets its fields as arguments."""
+    return [
+        *_initialisers(owner, is_nested=is_nested),
+        *_model_validators(owner),
+        *_field_validators(owner),
+        *_factories_with_data(owner),
+    ]
+
+
+@lru_cache(maxsize=1024)
+def fields_behind(model: type, name: str) -> frozenset[str]:
+    """Return a field, and the fields that its validators and its factory read, directly or through other fields."""
+    routines = [*_field_validators(model), *_factories_with_data(model)]
+    found = [name]
+    for target in found:  # The list grows during the loop.
+        for routine in routines:
+            if routine.field == target or any(store.name == target for store in routine.stores):
+                found += routine.reads.difference(found)
+    return frozenset(fields_of(model) if EVERYTHING in found else found)
+
+
+def _initialisers(owner: type, *, is_nested: bool) -> Iterator[Routine]:
+    if not dataclasses.is_dataclass(owner):
+        names = ["__init__", "model_post_init"]
+    elif owner.__dataclass_params__.init:  # type: ignore[attr-defined]
+        names = ["__post_init__"]  # The generated `__init__` only assigns the fields.
+    else:
+        names = ["__init__", "__post_init__"]
+    for name in names:
+        usages = [usage for usage in usages_of(owner, name) if usage != SelfUsage()]
+        if not usages:
+            continue
+        routine = _method_routine(owner, usages)
+        if is_nested and name != "model_post_init":
+            routine = dataclasses.replace(
+                routine, reads=routine.reads | {EVERYTHING}, supplies_input=name == "__init__"
+            )
+        yield routine
+
+
+def _model_validators(owner: type) -> Iterator[Routine]:
+    decorators = getattr(owner, "__pydantic_decorators__", None)
+    if decorators is None:
+        return
+    if decorators.root_validators:
+        yield _OPAQUE
+    for name, validator in decorators.model_validators.items():
+        if validator.info.mode == "before":
+            reads = _fields_read(owner, validator.func, 0, is_info=False)
+            yield Routine(reads, supplies_input=True)
+        elif validator.info.mode == "after" and type(validator.func) is FunctionType:
+            yield _method_routine(owner, list(usages_of_member(validator.func, name)))
+        else:  # A wrap validator or a class method has the object in another variable than `self`.
+            yield _OPAQUE
+
+
+def _method_routine(owner: type, own: Sequence[SelfUsage]) -> Routine:
+    names = set().union(*map(names_used, own))
+    called = [usage for usage in usages_called(owner, names) if usage not in own]
+    usages = [*own, *called]
+    has_branch = any(usage.has_branch for usage in usages)
+    stores = []
+    for usage in usages:
+        # A method that is called, also through `super()`, runs under the conditions of its caller.
+        is_called = usage is not own[0]
+        for store in usage.stores:
+            reads = None if store.reads is None else names_behind(owner, store.reads)
+            is_conditional = store.is_conditional or (is_called and has_branch)
+            stores.append(store._replace(reads=reads, is_conditional=is_conditional))
+    return Routine(
+        reads=names_read(usages),
+        handles=frozenset().union(*(usage.reads for usage in usages)),
+        stores=tuple(stores),
+        is_opaque=any(usage.is_opaque for usage in usages),
+    )
+
+
+def _factories_with_data(owner: type) -> Iterator[Routine]:
+    private = getattr(owner, "__private_attributes__", {})
+    for name, declaration in {**getattr(owner, "__pydantic_fields__", {}), **private}.items():
+        if not getattr(declaration, "default_factory_takes_validated_data", False):
+            continue
+        reads = _fields_read(owner, declaration.default_factory, 0, is_info=False)
+        # The factory of a private attribute also gets the private attributes before it.
+        handled = reads.union(private) if name in private and EVERYTHING in reads else reads
+        yield Routine(reads, _handles(handled), (Store(name, reads, is_conditional=False, line=0),))
+
+
+def _field_validators(owner: type) -> Iterator[Routine]:
+    schemas, definitions = _field_schemas(owner)
+    for name, schema in schemas.items():
+        for validator in _validators_in(schema, definitions):
+            reads = frozenset({name})
+            if validator["function"]["type"] != "no-info":
+                index = 2 if validator["type"] == "function-wrap" else 1
+                reads |= _fields_read(owner, validator["function"]["function"], index, is_info=True)
+            elif _is_model_validator(validator):
+                continue  # It is a routine of the nested class.
+            yield Routine(reads, _handles(reads), field=name)
+
+
+def _handles(names: frozenset[str]) -> frozenset[tuple[str, ...]]:
+    return frozenset((name,) for name in names)
+
+
+def _fields_read(owner: type, function: Any, index: int, *, is_info: bool) -> frozenset[str]:
+    """Return the fields that a function reads from its argument at *index*, not counting `cls`."""
+    if isinstance(function, MethodType):
+        function, index = function.__func__, index + 1
+    if type(function) is not FunctionType:
+        return frozenset({EVERYTHING})
+    names = {key: field.name for field in fields_of(owner).values() for key in (field.name, *field.inputs)}
+    keys = read_dict_keys(function.__code__, index, names, is_info=is_info)
+    return frozenset({EVERYTHING}) if keys is None else frozenset(names[key] for key in keys)
+
+
+def _field_schemas(owner: type) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Return the core schema of each field, and the definitions that they refer to.
+
+    Unlike the decorators and annotations, the schema also has the validators of item types and of custom types.
+    """
+    schema: Any = getattr(owner, "__pydantic_core_schema__", None) or {}
+    definitions = {definition["ref"]: definition for definition in schema.get("definitions", ())}
+    while schema and "fields" not in schema:
+        schema = definitions[schema["schema_ref"]] if "schema_ref" in schema else schema.get("schema")
+    fields = schema["fields"] if schema else {}
+    if isinstance(fields, list):  # a pydantic dataclass
+        fields = {field["name"]: field for field in fields}
+    return fields, definitions
+
+
+def _validators_in(schema: Any, definitions: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Return the function schemas in the schema of a field, including those of dataclasses but not of models."""
+    validators: list[Mapping[str, Any]] = []
+    references = set()
+    queue = [schema]
+    for part in queue:  # The list grows during the loop.
+        if isinstance(part, list | tuple):
+            queue += part
+        if not isinstance(part, dict):
+            continue
+        kind = part.get("type")
+        if not isinstance(kind, str):  # the fields of a TypedDict, or the members of a tagged union
+            queue += part.values()
+        elif kind == "definition-ref" and part["schema_ref"] not in references:
+            references.add(part["schema_ref"])
+            queue.append(definitions.get(part["schema_ref"]))
+        elif kind != "model":
+            validators += [part] if kind in _FUNCTION_SCHEMAS else []
+            queue += [inner for key, inner in part.items() if key not in _NOT_VALIDATED]
+    return validators
+
+
+def _is_model_validator(validator: Mapping[str, Any]) -> bool:
+    """Return whether a function schema is one of the model validators of the class that it encloses."""
+    inner = validator
+    while inner["type"] in _FUNCTION_SCHEMAS and "schema" in inner:
+        inner = inner["schema"]
+    decorators = getattr(inner.get("cls"), "__pydantic_decorators__", None)
+    own = decorators.model_validators.values() if decorators else ()
+    return any(decorator.func == validator["function"]["function"] for decorator in own)

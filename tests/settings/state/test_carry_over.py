@@ -1,0 +1,333 @@
+"""What a push keeps, what it leaves alone, and how often it runs the application's validators."""
+
+import dataclasses
+import gc
+import secrets
+import socket
+import threading
+from collections import deque
+from functools import cached_property
+from itertools import count
+from typing import Any
+
+import pytest
+from pydantic import BaseModel, Field, FilePath, PrivateAttr, field_validator, model_validator
+
+from tars_settings import Settings, explain, join
+from tests.settings.state.patterns import Base, Client, HashAfter, HashSetBehindTheScenes, log, url_of
+from tests.support.waiting import wait_until
+
+modes = pytest.mark.parametrize("joins_instance", [False, True], ids=["class", "instance"])
+
+
+# Generated values
+
+
+@modes
+def test_a_factory_result_stays_even_if_two_calls_agree(tars_fleet, joins_instance):
+    now = [0]
+
+    class Run(BaseModel):
+        started: int = Field(default_factory=lambda: now[0])
+
+    class App(Base):
+        started: int = Field(default_factory=lambda: now[0])
+        run: Run = Field(default_factory=Run)
+        labels: dict[str, int] = Field(default_factory=lambda: {"started": now[0]})
+        folder: str = ""
+        _started: int = PrivateAttr(default_factory=lambda: now[0])
+
+        def model_post_init(self, context):
+            self.folder = f"{self.url}/{self.started}"
+
+    instance = App() if joins_instance else None
+    now[0] += joins_instance
+    with join(instance or App) as live:
+        for url in ("a", "b"):
+            now[0] += 1
+            tars_fleet.push("app", {"url": url})
+            for it in filter(None, (instance, live.current)):
+                assert (it.started, it.run.started, it.labels, it._started) == (0, 0, {"started": 0}, 0)
+                assert it.folder == f"{url}/0"
+
+
+def test_a_factory_that_repeats_its_result_once_is_not_asked_again(tars_fleet):
+    shards = iter([0, 0, *range(1, 99)])
+
+    class App(Base):
+        shard: int = Field(default_factory=lambda: next(shards) if is_counting else 0)
+        key: str = Field(default_factory=secrets.token_hex)
+
+        def model_post_init(self, context):
+            self._topic = f"{self.key}/{self.shard}/{self.rate}"
+
+    is_counting = False
+    with join(App) as live:
+        tars_fleet.settle()
+        next(shards)
+        is_counting = True
+        tars_fleet.push("app", {"rate": 2}, force=True)
+        assert (live.current.shard, live.current._topic) == (0, f"{live.current.key}/0/2")
+
+
+def test_a_rollback_restores_a_generated_value_unless_its_source_has_changed(tars_fleet):
+    with join(HashAfter) as live:
+        first = live.current.digest
+        tars_fleet.push("app", {"digest": "salt:pushed"})
+        tars_fleet.roll_back("app")
+        assert live.current.digest == first
+        tars_fleet.push("app", {"digest": "salt:pushed"})
+        tars_fleet.push("app", {"url": "new"})
+        tars_fleet.push("app", unset=["digest"])
+        assert url_of(live.current.digest) == "new"
+
+
+def test_an_assignment_before_join_does_not_freeze_a_generated_value(tars_fleet):
+    settings = HashSetBehindTheScenes()
+    settings.rate = 7
+    with join(settings):
+        tars_fleet.push("app", {"url": "new"})
+        assert (settings.rate, url_of(settings.digest)) == (7, "new")
+
+
+def test_a_push_that_the_environment_overrides_rebuilds_nothing(tars_fleet, monkeypatch):
+    monkeypatch.setenv("URL", "local")
+    with join(HashSetBehindTheScenes) as live:
+        first = live.current.digest
+        tars_fleet.push("app", {"url": "new", "of_another_release": 1}, force=True)
+        assert live.current.digest == first
+
+
+def test_a_client_whose_server_is_down_is_not_kept_for_a_new_url(tars_fleet):
+    reachable = {"old"}
+
+    class App(Base):
+        client: Any = None
+
+        @field_validator("client")
+        @classmethod
+        def _connect(cls, value, info):
+            if info.data["url"] not in reachable:
+                raise ValueError("unreachable")
+            return Client(info.data["url"])
+
+    with join(App) as live:
+        reachable.clear()
+        assert tars_fleet.push("app", {"rate": 2}).applied
+        assert tars_fleet.push("app", {"url": "new"}, force=True).refused
+        assert live.current.url == live.current.client.url == "old"
+
+
+# The application's objects
+
+
+@dataclasses.dataclass
+class Connection:
+    sock: socket.socket = dataclasses.field(default_factory=socket.socket)
+
+    def __del__(self):
+        self.sock.close()
+
+
+class Connected(Base):
+    field: Any = Field(default_factory=Connection)
+    argument: Any = None
+
+    def model_post_init(self, context):
+        self._private = Connection() if self.url else None
+
+    @cached_property
+    def cached(self):
+        return Connection()
+
+
+def test_a_push_closes_no_connection_that_is_in_use(tars_fleet):
+    settings = Connected(argument=Connection())
+    with join(settings):
+        for values in ({"rate": 2}, {"url": "new"}, {"rate": 3}):
+            assert settings.cached
+            assert tars_fleet.push("app", values).applied
+            gc.collect()
+            in_use = settings.field, settings.argument, settings._private, settings.cached
+            assert all(connection.sock.fileno() >= 0 for connection in in_use)
+
+
+def test_a_push_copies_no_private_or_cached_object(tars_fleet):
+    copies = []
+
+    class Table(dict):
+        def __copy__(self):
+            copies.append(self)
+            return Table(self)
+
+    class App(Base):
+        def model_post_init(self, context):
+            self._table = Table(url=self.url)
+
+        @cached_property
+        def table(self):
+            return Table()
+
+    settings = App()
+    with join(settings):
+        table = settings.table
+        tars_fleet.push("app", {"url": "new"})
+        assert settings.table is table
+        assert (settings._table, copies) == ({"url": "new"}, [])
+
+
+def test_private_state_that_the_application_builds_up_survives_pushes(tars_fleet):
+    class App(Base):
+        _handlers: dict = PrivateAttr(default_factory=dict)
+        _client: Any = None
+
+        def model_post_init(self, context):
+            self._recent = deque(maxlen=len(self.url))
+
+        def register(self, name, handler):
+            self._handlers[name] = handler
+
+        def dispatch(self, name):
+            return self._handlers[name](self.url) if name in self._handlers else None
+
+        def connect(self):
+            self._client = Client(self.url)
+            return self._client
+
+    settings = App()
+    settings.register("echo", str)
+    with join(settings):
+        client = settings.connect()
+        tars_fleet.push("app", {"url": "newer"})
+        settings._recent.append(1)
+        tars_fleet.push("app", {"rate": 2})
+        assert (settings.dispatch("echo"), settings._client) == ("newer", client)
+        assert (list(settings._recent), settings._recent.maxlen) == ([1], 5)
+
+
+def test_an_object_that_the_application_assigns_over_a_factory_stays(tars_fleet):
+    class App(Base):
+        client: Any = Field(default_factory=Client)
+
+        def model_post_init(self, context):
+            log(self)
+
+    settings = App()
+    settings.client = own = Client()
+    with join(settings):
+        tars_fleet.push("app", {"rate": 2})
+        assert settings.client is own
+        assert explain(settings, "client").winner.source == "assignment"
+
+
+def authenticate(settings):
+    settings.session.url = settings.db.url = settings.url
+
+
+class Db(BaseModel):
+    url: str = ""
+
+
+class Authenticated(Base):
+    session: Any = Field(default_factory=Client)
+    db: Db = Db()
+
+    def model_post_init(self, context):
+        authenticate(self)
+
+
+@modes
+def test_a_dry_run_writes_into_nothing_that_is_in_use(tars_fleet, joins_instance):
+    instance = Authenticated(db=Db()) if joins_instance else None
+    with join(instance or Authenticated) as live:
+        tars_fleet.settle()
+        assert not tars_fleet.check("app", {"url": "proposed"})
+        for it in filter(None, (instance, live.current)):
+            assert (it.session.url, it.db.url) == ("old", "old")
+        tars_fleet.push("app", {"url": "new"})
+        for it in filter(None, (instance, live.current)):
+            assert (it.session.url, it.db.url) == ("new", "new")
+
+
+def test_a_dry_run_does_not_write_into_a_value_that_is_exempt_from_validation(tars_fleet, tmp_path):
+    file = tmp_path / "file"
+    file.touch()
+
+    class App(Base):
+        files: list[FilePath] = [file]
+
+        def model_post_init(self, context):
+            self.files.append(file.with_name(self.url))
+
+    with join(App) as live:
+        tars_fleet.settle()
+        file.unlink()
+        tars_fleet.check("app", {"url": "proposed"})
+        assert [path.name for path in live.current.files] == ["file", "old"]
+
+
+@pytest.mark.parametrize("key", ["db.url", "url"])
+def test_a_push_during_a_slow_cached_property_is_not_lost(tars_fleet, key):
+    is_connecting, may_finish = threading.Event(), threading.Event()
+
+    class App(Base):
+        db: Db = Db()
+
+        @cached_property
+        def client(self):
+            urls = {"db.url": self.db.url, "url": self.url}
+            is_connecting.set()
+            may_finish.wait()
+            return Client(urls[key])
+
+    settings = App()
+    with join(settings):
+        thread = threading.Thread(target=lambda: settings.client, daemon=True)
+        thread.start()
+        wait_until(is_connecting.is_set)
+        assert tars_fleet.push("app", {key: "new"}).applied
+        may_finish.set()
+        thread.join()
+        assert settings.client.url == "new"
+
+
+# The number of validations, as the manual states it
+
+
+def counting(base, runs):
+    class App(base):
+        @model_validator(mode="after")
+        def _count(self):
+            runs.append(self.rate)
+            return self
+
+    return App
+
+
+class Plain(Settings, service="app"):
+    rate: int = 1
+
+
+class WithFactories(Plain):
+    token: str = Field(default_factory=secrets.token_hex)
+    _client: Any = PrivateAttr(default_factory=Client)
+
+
+class WithValidatorToken(WithFactories):
+    serial: int = 0
+
+    def model_post_init(self, context, serials=count(1)):  # noqa: B008
+        self.serial = self.serial or next(serials)
+
+
+@modes
+@pytest.mark.parametrize(("base", "per_push"), [(Plain, 1), (WithFactories, 1), (WithValidatorToken, 3)])
+def test_validators_run_once_for_a_check_and_at_most_three_times_for_a_push(tars_fleet, base, per_push, joins_instance):
+    runs = []
+    model = counting(base, runs)
+    with join(model() if joins_instance else model):
+        tars_fleet.settle()
+        assert not tars_fleet.check("app", {"rate": 2})
+        assert tars_fleet.push("app", {"rate": 3}, force=True).applied
+        tars_fleet.settle()
+    assert (runs.count(2), runs.count(3)) == (1, per_push)
