@@ -209,10 +209,10 @@ class _Update:
     def _reset_lazy_state(self, change: _ModelChange) -> None:
         """Give the private attributes that a getter has filled from the old settings their initial values again."""
         for name in children(change.model).keys() - change.values.keys():
-            path = (*change.path, name)
-            if is_private(name) and is_lazy_state_stale(type(change.model), change.path, name, self._changed):
-                change.values[name] = detached_attribute(name, change.fresh.get(name, MISSING), self._copies)
-                self._changed.add(path)
+            initial = change.fresh.get(name, MISSING)
+            if is_private(name) and is_lazy_state_stale(change.model, change.path, name, initial, self._changed):
+                change.values[name] = detached_attribute(name, initial, self._copies)
+                self._changed.add((*change.path, name))
 
 
 def _assign(model: BaseModel, changes: dict[str, Any]) -> None:

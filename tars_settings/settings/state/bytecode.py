@@ -32,6 +32,7 @@ class _Instruction(NamedTuple):
     operation: str
     argument: Any = None
     line: int = 0
+    column: int | None = None
 
 
 _END = _Instruction("END")
@@ -62,7 +63,9 @@ class SelfUsage:
     checks: set[str] = field(default_factory=set)
     """The attributes that it looks at before it decides what to do, as in `if self._client is None`."""
     fills: set[str] = field(default_factory=set)
-    """The attributes that it assigns, or whose items or attributes it assigns."""
+    """The attributes that it assigns, other than by `+=` and the like."""
+    fills_parts: set[str] = field(default_factory=set)
+    """The attributes whose items or attributes it assigns."""
     has_dynamic_store: bool = False
     """Whether it can assign attributes by a name that is data, as `setattr` does."""
 
@@ -108,7 +111,7 @@ class _MethodReader:
 
     def _read_instruction(self, position: int) -> int:
         """Record the instruction at a position, and return the next position."""
-        operation, argument, _ = self._at(position)
+        operation, argument = self._at(position).operation, self._at(position).argument
         if isinstance(argument, CodeType):
             self._read_inner_function(position, argument)
         elif operation == "LOAD_GLOBAL" and argument == "super":
@@ -135,6 +138,7 @@ class _MethodReader:
             self._add_read(position + 1)
         elif following.operation == "STORE_ATTR":
             self._add_store(following, self._statement_reads(position))
+            self._usage.fills.add(following.argument)
         elif following.operation == "COPY" and self._at(position + 2).operation == "LOAD_ATTR":  # `self.name += ...`
             self._add_read(position + 2)
             self._add_store(self._at(position + 2), None)
@@ -166,6 +170,7 @@ class _MethodReader:
         usage.stores |= {store._replace(reads=None, is_conditional=True) for store in inner.stores}
         usage.checks |= inner.checks
         usage.fills |= inner.fills
+        usage.fills_parts |= inner.fills_parts
         usage.has_branch |= inner.has_branch
         self._reads_at[position] = {read[0] for read in inner.reads}
         if inner.is_opaque or inner.returns_self:
@@ -179,20 +184,21 @@ class _MethodReader:
         self._reads_at[position] = {name}
         if has_next_name and following.argument == "setdefault":
             self._usage.checks.add(name)
-            self._usage.fills.add(name)
-        elif following.operation == "STORE_ATTR" or self._is_item_store(position):
-            self._usage.fills.add(name)
+            self._usage.fills_parts.add(name)
+        elif following.operation == "STORE_ATTR" or self._is_item_target(position):
+            self._usage.fills_parts.add(name)
 
-    def _is_item_store(self, position: int) -> bool:
-        """Return whether the rest of a line assigns an item, as `[key] = value` does."""
-        line = self._at(position).line
-        while self._at(position).line == line and self._at(position).operation not in ("STORE_SUBSCR", "END"):
+    def _is_item_target(self, position: int) -> bool:
+        """Return whether an attribute begins the target of `self.name[key] = ...`. Both then start in one column."""
+        attribute = self._at(position)
+        while self._at(position).line == attribute.line and self._at(position) is not _END:
             position += 1
-        return self._at(position).operation == "STORE_SUBSCR" and self._at(position).line == line
+            if self._at(position).operation == "STORE_SUBSCR" and self._at(position).column == attribute.column:
+                return self._at(position - 1).operation != "SWAP"  # That would be `+=`.
+        return False
 
     def _add_store(self, instruction: _Instruction, reads: frozenset[str] | None) -> None:
         self._usage.stores.add(Store(instruction.argument, reads, self._usage.has_branch, instruction.line))
-        self._usage.fills.add(instruction.argument)
 
     def _statement_reads(self, end: int) -> frozenset[str] | None:
         """Return what an assignment reads before it loads `self` at *end*, or None if that is not all of its input."""
@@ -289,7 +295,8 @@ def _instructions_of(code: CodeType) -> list[_Instruction]:
         elif operation == "BINARY_SUBSCR" or (operation == "BINARY_OP" and original.argrepr == "[]"):
             instructions.append(_Instruction("LOAD_SUBSCR", None, line))
         else:
-            instructions.append(_Instruction(_RENAMED.get(operation, operation), argument, line))
+            column = original.positions.col_offset if original.positions else None
+            instructions.append(_Instruction(_RENAMED.get(operation, operation), argument, line, column))
     return instructions
 
 

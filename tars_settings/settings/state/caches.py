@@ -1,11 +1,13 @@
 """State that an object computes on first use: cached properties, and private attributes that a getter fills in."""
 
+import inspect
 from collections.abc import Iterator
+from dataclasses import dataclass
 from functools import cached_property, lru_cache
+from typing import Any, NamedTuple
 
 from pydantic import BaseModel
 
-from tars_settings.settings.state.bytecode import SelfUsage
 from tars_settings.settings.state.methods import (
     attribute_paths,
     names_behind,
@@ -14,7 +16,14 @@ from tars_settings.settings.state.methods import (
     usages_called,
     usages_of,
 )
-from tars_settings.settings.state.object_tree import Path, PathSet, cached_names, is_cached_property, is_private
+from tars_settings.settings.state.object_tree import (
+    Path,
+    PathSet,
+    cached_names,
+    children,
+    is_cached_property,
+    is_private,
+)
 
 _UNDECLARED = ""
 """Stands for any attribute that the class does not declare, such as the one in which a decorator keeps a result."""
@@ -41,44 +50,77 @@ def _cache_dependencies(model: type[BaseModel], name: str) -> frozenset[str]:
     return names_behind(model, [name]) | lazy_dependencies(model, name)
 
 
-def is_lazy_state_stale(model: type[BaseModel], path: Path, name: str, changed: PathSet) -> bool:
-    """Return whether a getter of the model at a path may have filled an attribute from one of the changed paths."""
-    names = lazy_dependencies(model, name)
-    if name not in model.__private_attributes__:
-        names |= lazy_dependencies(model, _UNDECLARED)
-    return changed.overlaps(*attribute_paths(path, names - {name}))
+@dataclass
+class _LazyAttribute:
+    """An attribute that a getter checks and then fills."""
+
+    reads: frozenset[str] = frozenset()
+    """What those getters read."""
+    is_container: bool = False
+    """Whether a getter fills its items or attributes."""
+    is_always_refilled: bool = False
+    """Whether it is used only through a getter. After `connect()`, in contrast, other methods may rely on it."""
+
+
+def is_lazy_state_stale(model: BaseModel, path: Path, name: str, initial: Any, changed: PathSet) -> bool:
+    """Return whether a getter may have filled an attribute from a changed path, and can do so again.
+
+    *path* leads to the model, and *initial* is the attribute's value in a new one.
+    """
+    found = _lazy_attributes(type(model))
+    lazy = found.get(name)
+    if lazy is None and name not in model.__private_attributes__:
+        lazy = found.get(_UNDECLARED)
+    if lazy is None:
+        return False
+    is_empty_container = lazy.is_container and type(initial) is type(children(model).get(name))
+    can_reset = lazy.is_always_refilled or is_empty_container
+    return can_reset and changed.overlaps(*attribute_paths(path, lazy.reads - {name}))
 
 
 def lazy_dependencies(owner: type, name: str) -> frozenset[str]:
     """Return what the getters read that fill an attribute on first use. Empty if there is no such getter."""
-    if name != _UNDECLARED and not (is_private(name) or is_cached_property(owner, name)):
+    if not (is_private(name) or is_cached_property(owner, name)):
         return frozenset()
-    return _lazy_attributes(owner).get(name, frozenset())
+    return _lazy_attributes(owner).get(name, _LazyAttribute()).reads
+
+
+class _Member(NamedTuple):
+    """A method or property, together with the methods that it calls."""
+
+    is_getter: bool
+    is_property: bool
+    reads: frozenset[str]
+    checks: set[str]
+    fills: set[str]
+    fills_parts: set[str]
 
 
 @lru_cache(maxsize=256)
-def _lazy_attributes(owner: type) -> dict[str, frozenset[str]]:
-    """Return the attributes that a getter checks and then fills, each with what those getters read.
-
-    Only such an attribute can be reset, because the getter fills it again. One that a `connect` method sets would stay
-    empty.
-    """
-    found: dict[str, frozenset[str]] = {}
-    for usages in _getters(owner):
-        checked = set().union(*(usage.checks for usage in usages))
-        filled = set().union(*(usage.fills for usage in usages))
-        names = checked & filled
-        if any(usage.has_dynamic_store and usage.has_branch for usage in usages):
-            names.add(_UNDECLARED)
-        for name in names:
-            found[name] = found.get(name, frozenset()) | names_read(usages)
+def _lazy_attributes(owner: type) -> dict[str, _LazyAttribute]:
+    members = list(_members_of(owner))
+    found: dict[str, _LazyAttribute] = {}
+    for getter in (member for member in members if member.is_getter):
+        for name in getter.checks & (getter.fills | getter.fills_parts):
+            lazy = found.setdefault(name, _LazyAttribute())
+            lazy.reads |= getter.reads
+            lazy.is_container |= name in getter.fills_parts
+            is_relied_on = any(name in member.reads and name not in member.fills for member in members)
+            lazy.is_always_refilled |= name in getter.fills and (getter.is_property or not is_relied_on)
     return found
 
 
-def _getters(owner: type) -> Iterator[list[SelfUsage]]:
-    """Yield the code behind each method and property that returns a value, including the methods that it calls."""
-    names = {name for base in owner.__mro__ if base not in BaseModel.__mro__ for name in vars(base)}
-    for name in names:
+def _members_of(owner: type) -> Iterator[_Member]:
+    for name in {name for base in owner.__mro__ if base not in BaseModel.__mro__ for name in vars(base)}:
         own = usages_of(owner, name)
-        if any(usage.returns_value for usage in own):
-            yield [*own, *usages_called(owner, set().union(*map(names_used, own)))]
+        usages = [*own, *usages_called(owner, set().union(*map(names_used, own)))]
+        has_dynamic_store = any(usage.has_dynamic_store and usage.has_branch for usage in usages)
+        undeclared = {_UNDECLARED} if has_dynamic_store else set()
+        yield _Member(
+            is_getter=any(usage.returns_value for usage in own),
+            is_property=isinstance(inspect.getattr_static(owner, name, None), property),
+            reads=names_read(usages),
+            checks=undeclared.union(*(usage.checks for usage in usages)),
+            fills=undeclared.union(*(usage.fills for usage in usages)),
+            fills_parts=set().union(*(usage.fills_parts for usage in usages)),
+        )

@@ -136,6 +136,8 @@ def _factories_with_data(owner: type) -> Iterator[Routine]:
 
 def _field_validators(owner: type) -> Iterator[Routine]:
     schemas, definitions = _field_schemas(owner)
+    if getattr(owner, "__pydantic_fields__", None) and not schemas:  # The class builds its schema by itself.
+        yield _OPAQUE
     for name, schema in schemas.items():
         for validator in _validators_in(schema, definitions):
             reads = frozenset({name})

@@ -385,6 +385,21 @@ class LazyThroughMethod(Base):
         return self._client
 
 
+@follows(lambda settings: settings.get_client())
+class LazyMethod(Base):
+    _client: Any = None
+
+    def get_client(self):
+        if self._client is not None:
+            return self._client
+        self._client = Client(self.url)
+        return self._client
+
+    def close(self):
+        if self._client:
+            self._client = None
+
+
 @follows(lambda settings: settings.client("a"))
 class LazyDict(Base):
     _clients: dict = PrivateAttr(default_factory=dict)
@@ -709,6 +724,16 @@ class Queue:
 @follows(lambda settings: settings.queue.client, "queue.url", is_kept=True)
 class DataclassPostInit(Base):
     queue: Queue = Field(default_factory=Queue)
+
+
+@dataclasses.dataclass
+class Unresolvable:
+    client: "Client | len" = None
+
+
+@follows(lambda settings: settings.holder.client, is_kept=True)
+class DataclassWithUnresolvableAnnotation(Base):
+    holder: Any = Field(default_factory=lambda data: Unresolvable(Client(data["url"])))
 
 
 @follows(lambda settings: settings.queue.spare, is_kept=True)

@@ -5,7 +5,7 @@ import gc
 import secrets
 import socket
 import threading
-from collections import deque
+from collections import Counter, deque
 from functools import cached_property
 from itertools import count
 from typing import Any
@@ -180,6 +180,8 @@ def test_private_state_that_the_application_builds_up_survives_pushes(tars_fleet
     class App(Base):
         _handlers: dict = PrivateAttr(default_factory=dict)
         _client: Any = None
+        _sent: int = 0
+        _calls: Counter = PrivateAttr(default_factory=Counter)
 
         def model_post_init(self, context):
             self._recent = deque(maxlen=len(self.url))
@@ -191,17 +193,34 @@ def test_private_state_that_the_application_builds_up_survives_pushes(tars_fleet
             return self._handlers[name](self.url) if name in self._handlers else None
 
         def connect(self):
-            self._client = Client(self.url)
+            if self._client is None:
+                self._client = Client(self.url)
             return self._client
+
+        def send(self):
+            if self._client is None:
+                raise RuntimeError("not connected")
+            self._client.referrer = self.url
+            return self._client
+
+        def count(self, name):
+            report = {}
+            if self._sent < 9 and self._calls[name] < 9 and self._handlers:
+                self._sent += 1
+                self._calls[name] += 1
+                report[self.url] = self._handlers
+            return report
 
     settings = App()
     settings.register("echo", str)
     with join(settings):
         client = settings.connect()
+        settings.count("echo")
         tars_fleet.push("app", {"url": "newer"})
         settings._recent.append(1)
         tars_fleet.push("app", {"rate": 2})
-        assert (settings.dispatch("echo"), settings._client) == ("newer", client)
+        assert (settings.dispatch("echo"), settings.send()) == ("newer", client)
+        assert (settings._sent, settings._calls) == (1, {"echo": 1})
         assert (list(settings._recent), settings._recent.maxlen) == ([1], 5)
 
 
