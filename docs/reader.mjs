@@ -162,7 +162,8 @@ function settingsOf(scope, messages, knownAt) {
     return sideBySide.sort(byId).flatMap(a => a.all).filter(({ keys, isVoid }) => !isVoid && keys?.every(name => maySet(grants, scope, name)))
   }).sort((a, b) => a.epoch - b.epoch) // This keeps the order of writers, journals and positions.
   const ordered = assignments.map(a => ({ ...a, names: namesIn(a.key) }))
-  return ordered.filter((a, i) => !a.hasEnded && !ordered.slice(i + 1).some(b => isAbove(b, a) && (a.for_s || !b.for_s)))
+  const inEffect = ordered.filter((a, i) => !a.hasEnded && !ordered.slice(i + 1).some(b => isAbove(b, a) && (a.for_s || !b.for_s)))
+  return inEffect.filter((a, i) => !inEffect.slice(i + 1).some(b => isAbove(b, a) && b.value === undefined))
     .reduce((tree, { names, value }) => assign(tree, names, value), {})
 }
 

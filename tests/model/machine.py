@@ -109,6 +109,12 @@ class FleetMachine(RuleBasedStateMachine):
         self._push(pair[0], [(key, thousands, 0)], 0, force=True)
         self.push_and_roll_back(pair[1], [(key, 1, 0)], ttl, "last")
 
+    @rule(scope=scopes, key=choices, variant=choices, thousands=st.sampled_from(THOUSANDS))
+    def push_and_unset_for_a_while(self, scope, key, variant, thousands):
+        """The push may create the objects around its key, and the unset must then remove them."""
+        self._push(scope, [(key, thousands, variant)], 0, force=True)
+        self._push(scope, [(key, None, variant)], TTL_S, force=True)
+
     @precondition(lambda self: self._undoable())
     @rule(number=choices)
     def roll_back(self, number):

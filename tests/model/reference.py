@@ -125,7 +125,10 @@ class Scope:
         self.log = [*earlier, *later, *entries]
 
     def tree(self, now):
-        return to_tree(effective(self.log, now))
+        """While it lasts, a temporary unset has the same effect as a permanent one."""
+        entries = effective(self.log, now)
+        as_permanent = [entry._replace(expires=math.inf) if entry.value is UNSET else entry for entry in entries]
+        return to_tree(effective(as_permanent, now))
 
     def live_values(self, now):
         """Return the values that were not unset, rolled back or expired. Replaced ones remain as fallbacks."""

@@ -106,10 +106,14 @@ def settings(
     result: dict[str, Any] = {}
     for scope in scopes:
         present = assignments(messages, cipher, fleet_id, document, scope)
-        tree: dict[str, Any] = {}
+        in_effect = []
         for position, a in enumerate(present):
             later = [b for b in present[position + 1 :] if b.is_permanent or not a.is_permanent]
             if a.ends_unix_s > unix_s and not any(b.is_above(a) for b in later):
+                in_effect.append(a)
+        tree: dict[str, Any] = {}
+        for position, a in enumerate(in_effect):
+            if not any(b.is_above(a) and not b.is_set for b in in_effect[position + 1 :]):
                 _apply(tree, a.path, a)
         result = _overlay(result, tree)
     return result

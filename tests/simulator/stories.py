@@ -105,6 +105,17 @@ def an_old_disk_comes_back() -> None:
         assert len(fleet.journals) == 1  # The new journal covers all old ones.
 
 
+def the_only_value_in_an_object_is_unset_for_a_while() -> None:
+    fleet = Story()
+    fleet.set(values={"a.b.c": 1})
+    fleet.set(removed=("a.b.c",), for_s=60)
+    fleet.restart(fleet.workers[0], fleet.workers[0].disk)
+    fleet.wait(10)
+    assert [worker.settings for worker in fleet.workers] == [{}] * 2
+    fleet.wait(60)
+    assert [worker.settings for worker in fleet.workers] == [{"a": {"b": {"c": 1}}}] * 2
+
+
 def history_is_read() -> None:
     fleet, states = Story(), {0: {}}
     for number in range(1, 8):

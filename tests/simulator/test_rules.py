@@ -52,6 +52,7 @@ from tests.simulator.stories import (
     clocks_are_wrong,
     history_is_read,
     the_broker_loses_everything,
+    the_only_value_in_an_object_is_unset_for_a_while,
     two_hosts_push_temporary_values_with_one_key_at_the_same_moment,
     two_hosts_push_with_one_key,
     writers_with_equal_epochs_leave,
@@ -122,6 +123,7 @@ RULES = [
     ("J4", two_hosts_push_with_one_key, (store, "drop_covered", lambda all_: (max(all_, key=lambda j: j.last_epoch),))),
     ("W2 unset", an_old_disk_comes_back, (pruning, "prune", forget_unset)),
     ("W2 temporary", an_old_disk_comes_back, (pruning, "prune", forget_what_is_below_temporary_values)),
+    ("S1 temporary unset", the_only_value_in_an_object_is_unset_for_a_while, (merging, "without_hidden", list)),
     ("W3", history_is_read, (pruning, "prune", lambda *arguments: (prune(*arguments)[0], 0))),
     (
         "W1",

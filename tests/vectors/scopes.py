@@ -250,6 +250,31 @@ TEMPORARY: list[Case] = [
         {"level": 1},
     ),
     (
+        "a temporary unset leaves no object that only the hidden value had created",
+        one(push(1, {"mics.attic.gain": 1, "a.b.c": 1, "a.d": 1}), push(2, None, ["mics.attic.gain", "a.b"], for_s=60)),
+        {"a": {"d": 1}},
+    ),
+    (
+        "a temporary unset leaves an object that was set as a whole",
+        one(push(1, {"audio": {"gain": 1}}), push(2, None, ["audio.gain"], for_s=60)),
+        {"audio": {}},
+    ),
+    (
+        "a temporary unset uncovers the text that the hidden value had replaced",
+        one(push(1, {"audio": "off"}), push(2, {"audio.gain": 1}), push(3, None, ["audio.gain"], for_s=60)),
+        {"audio": "off"},
+    ),
+    (
+        "a temporary unset hides no later value",
+        one(push(1, {"audio.gain": 1}), push(2, None, ["audio"], for_s=60), push(3, {"audio.agc": True})),
+        {"audio": {"agc": True}},
+    ),
+    (
+        "a temporary unset that was cancelled hides nothing",
+        one(push(1, {"a.b": 1}), push(2, None, ["a.b"], for_s=60), push(3, None, ["a.b"], at=0, for_s=1)),
+        {"a": {"b": 1}},
+    ),
+    (
         "a temporary value that has ended still replaces older temporary ones",
         one(push(1, {"gain": 1}), push(2, {"gain": 2}, for_s=60), push(3, {"gain": 3}, at=NOW - 1, for_s=1)),
         {"gain": 1},

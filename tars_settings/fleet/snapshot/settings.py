@@ -17,6 +17,7 @@ from tars_settings.protocol.merge import (
     origins_at,
     overlay,
     whole_keys_of,
+    without_hidden,
 )
 from tars_settings.protocol.names import KeySet, overlap, service_of
 from tars_settings.schema.model import Schema, SettingInfo
@@ -61,6 +62,7 @@ def build_settings(
 
     *current* are the effective assignments of all applicable scopes. *schemas* maps service names to their schemas.
     """
+    current = without_hidden(current)
     parts = [(key, part) for some in schemas.values() for schema in some for key, part in schema.properties.items()]
     common = {key: part.common for key, part in parts if part.common}
     # A name that several classes of an application share is listed only if it has a value.
