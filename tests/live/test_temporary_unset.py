@@ -43,6 +43,11 @@ CASES = {
         {"spare": proxy(2)},
     ),
     "a lower scope has null": ([(SERVICE, {"spare": None}), (GROUP, {"spare.port": 1})], "spare.port", {}),
+    "a lower scope has an invalid value": (
+        [(SERVICE, {"spare.port": 2}), (GROUP, {"spare.port": 1}), (SERVICE, {"spare.port": 500})],
+        "spare.port",
+        {"spare": proxy(2)},
+    ),
     "the name of a variable": ([(GROUP, {"APP_SPARE.port": 1})], "APP_SPARE.port", {}),
     "the other name has a value": (
         [(GROUP, {"APP_SPARE.port": 2}), (GROUP, {"spare.port": 1})],

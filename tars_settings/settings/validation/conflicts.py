@@ -4,29 +4,43 @@ The worker replays its timeline, so the outcome does not depend on when it start
 
 1. When a push conflicts with the values before it, the push loses, whatever its scope. It loses the keys that the error
    names, or else all of its keys.
-2. A rejected value is retried after each later push, unless it was removed.
+2. A rejected value is retried after each later push, unless it was removed or no other setting can make it valid. A
+   push that is invalid alone is also tried together with the values that were rejected before it.
 3. When the removal of a value exposes an invalid one, the worker replays as if the removed value had never been pushed.
-   If that would cost a value that is in use, the removal is rejected instead. An expiry cannot be rejected.
+   If that would cost a value that is in use, the removal is rejected instead. An expiry cannot be rejected. A temporary
+   unset counts as a removal while it lasts.
 4. A value whose removal was accepted never returns.
+
+Compaction drops old values, so a replay can pass through invalid states that never existed. A running worker therefore
+continues from its previous selection, and replays from the start only if a push arrives late or a value in use
+disappears from the journal.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import groupby
+from collections import defaultdict
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from itertools import combinations, groupby, islice
 from operator import attrgetter
 from types import MappingProxyType
 from typing import Generic
 
 from tars_settings.protocol.last_write import LastWriteIndex
-from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.merge import Assignment, build_origins, effective, origins_at
+from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.status import Refusal
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.settings.validation.attempt import AssignmentId, Attempt, S, assignment_id, top_level_field
+from tars_settings.settings.validation.invalid_values import is_invalid_alone
 from tars_settings.settings.validation.resolver import Resolver
 from tars_settings.settings.validation.timeline import Timeline
 
 MAX_WORK = 100_000
-"""Limits the validations of one selection: about 900 for a few pushes, and 40 for 2,500 of them. After that, fields
-with invalid values accept nothing new, and other rejected values are not retried."""
+"""Limits the validations of one replay: about 900 for a few pushes, and 40 for 2,500 of them. After that, fields with
+invalid values accept nothing new, and rejected values wait for a final retry, which may use half as many."""
+MAX_EVENTS_ONE_BY_ONE = 100
+"""In a longer timeline, rejected values are retried only around the latest events of each top-level field. Most other
+events are entries of a large dict, which would use up the limit before the replay reached the events that matter."""
+MAX_COMBINATIONS = 16
+"""Limits the combinations of earlier rejected pushes that a push is tried with. It covers all for four such pushes."""
 
 Excluded = Mapping[AssignmentId, Refusal | None]
 """The assignments that a worker does not use: rejected ones with the reason, and removed ones with None."""
@@ -45,23 +59,36 @@ class Selection(Generic[S]):
         self._events = self._timeline.events
         self._pinned = set(map(assignment_id, pinned))
         """In use and never rejected, although they would not pass validation again."""
-        self._attempts_left = MAX_WORK // (len(self._events) + 100)
+        self._max_attempts = MAX_WORK // (len(self._events) + 100)
+        self._attempts_left = self._max_attempts
         self._outcomes: dict[int, Excluded] = {}
         """What is excluded before a position, for the positions that were replayed."""
+        self._invalid_keys: dict[AssignmentId, str] = {}
+        """For each assignment that is invalid whatever the other settings are, the key of its invalid value."""
+        self._untried: set[AssignmentId] = set()
+        """The assignments that were rejected without a validation of their own."""
+        self._has_skipped_retries = False
 
     def choose(self, received: Sequence[Assignment] = (), excluded: Excluded = NOTHING) -> tuple[Attempt[S], Excluded]:
         """Return the final validation and what it excludes.
 
-        *received* and *excluded* describe the previous selection. If its timeline is a prefix of this one, the replay
-        continues from there.
+        *received* and *excluded* describe the previous selection. If this timeline continues that one's, so does the
+        replay.
         """
-        earlier, end = Timeline(received).events, len(self._events)
-        if earlier and self._events[: len(earlier)] == earlier:
+        end = len(self._events)
+        present = set(map(assignment_id, self._timeline.assignments(end)))
+        previous = {id_: refusal for id_, refusal in excluded.items() if id_ in present}
+        in_effect = _in_effect(received, excluded)
+
+        position = self._timeline.find_end_of(Timeline(received)) if received else None
+        if position is not None and _in_effect(self._timeline.assignments(position), previous) == in_effect:
             # A validator can depend on the outside world: a missing file may exist by now.
-            excluded = self._replay(self._retry(excluded, len(earlier)), len(earlier), end)
+            chosen = self._finish(self._replay(self._retry(previous, position), position, end))
         else:
-            excluded = self._excluded_before(end)
-        return self._attempt(excluded, end), excluded
+            chosen = self._finish(self._excluded_before(end))
+            if self._has_skipped_retries and any(chosen.get(id_) for id_ in in_effect):
+                chosen = self._prefer_previous(chosen, previous, received)
+        return self._attempt(chosen, end), chosen
 
     def rejections(self, excluded: Excluded) -> list[Refusal]:
         """Return the rejections to report, oldest first: those of values that no accepted push has replaced."""
@@ -80,7 +107,7 @@ class Selection(Generic[S]):
 
     def _excluded_before(self, end: int) -> Excluded:
         if end not in self._outcomes:
-            self._replay({}, self._skip_valid({}, 0, end), end)
+            self._replay(NOTHING, 0, end)
         return self._outcomes[end]
 
     def _skip_valid(self, excluded: Excluded, valid: int, end: int) -> int:
@@ -94,20 +121,97 @@ class Selection(Generic[S]):
     def _replay(self, excluded: Excluded, position: int, end: int) -> Excluded:
         self._outcomes[position] = excluded
         while position < end:
-            excluded = self._add(excluded, position)
-            position += 1
-            if self._attempts_left <= 0:
-                position = self._skip_valid(excluded, position, end)
+            if self._is_settled(excluded, position) and self._attempts_left > 0:
+                rejected_keys = KeySet(key for key, _ in excluded)
+                position = self._skip_to(excluded, position, self._timeline.next_change(rejected_keys, position, end))
+            else:
+                excluded, position = self._save_work(excluded, position, end)
+            if position < end:
+                excluded = self._add(excluded, position)
+                position += 1
             self._outcomes[position] = excluded
         return excluded
+
+    def _save_work(self, excluded: Excluded, position: int, end: int) -> tuple[Excluded, int]:
+        """Skip the valid events that a replay cannot afford. Return what is excluded then, and the next position."""
+        if self._attempts_left <= 0:
+            stop = end
+        elif len(self._events) > MAX_EVENTS_ONE_BY_ONE:
+            stop = self._timeline.next_latest(position, end)
+        else:
+            return excluded, position
+        reached = self._skip_to(excluded, position, stop)
+        if reached == position:
+            return excluded, position
+        self._has_skipped_retries = True
+        return self._retry(excluded, reached), reached
+
+    def _skip_to(self, excluded: Excluded, position: int, stop: int) -> int:
+        """Return *stop* if the events before it are valid together, or else the position of an invalid one."""
+        if stop <= position + 1:
+            return position  # Skipping one event saves nothing.
+        if self._attempt(excluded, stop).is_valid_so_far:
+            return stop
+        return self._skip_valid(excluded, position, stop - 1)
+
+    def _finish(self, excluded: Excluded) -> Excluded:
+        """Return what is excluded after the final retry, if the replay has reached its limit."""
+        if self._attempts_left > 0:
+            return excluded
+        self._has_skipped_retries = True
+        return self._retry_everything(excluded)
+
+    def _prefer_previous(self, replayed: Excluded, previous: Excluded, received: Iterable[Assignment]) -> Excluded:
+        """Keep the previous selection, and add the new pushes that fit it. Return *replayed* if that is invalid.
+
+        A replay that has skipped retries is no evidence against a value in use.
+        """
+        end = len(self._events)
+        known = set(map(assignment_id, received))
+        new = [assignment for assignment in self._timeline.assignments(end) if assignment_id(assignment) not in known]
+        excluded = {**previous, **self._first.reject_all(new)}
+        if self._attempt(excluded, end).error is not None:
+            return replayed
+        self._untried = set()
+        return self._retry_everything(excluded)
+
+    def _retry_everything(self, excluded: Excluded) -> Excluded:
+        """Accept the rejected values that are valid at the end of the timeline, within a new limit."""
+        end = len(self._events)
+        self._attempts_left = self._max_attempts // 2 + 1
+        untried = self._untried & self._retriable(excluded, end)
+        by_field = defaultdict(list)
+        for assignment in self._timeline.assignments(end):
+            if assignment_id(assignment) in untried:
+                by_field[top_level_field(assignment.key)].append(assignment)
+        # The shortest first, so that a field with many invalid values cannot use up the limit for the others.
+        for assignments in sorted(by_field.values(), key=len):
+            excluded = self._accept_untried(excluded, assignments)
+        excluded = self._retry(excluded, end)
+        for position in reversed(range(end)):
+            excluded = self._accept_together(excluded, position, end)
+        return excluded
+
+    def _accept_untried(self, excluded: Excluded, assignments: Sequence[Assignment]) -> Excluded:
+        """Accept many rejected values at once, except for those that the errors name."""
+        trial = _without(excluded, set(map(assignment_id, assignments)))
+        while assignments and self._attempts_left > 0:
+            current = self._attempt(trial, len(self._events))
+            if current.is_valid_so_far:
+                return trial
+            trial = {**trial, **self._reject(current, assignments)}
+            assignments = [assignment for assignment in assignments if assignment_id(assignment) not in trial]
+        return excluded if assignments else trial
 
     def _add(self, excluded: Excluded, position: int) -> Excluded:
         """Return what is excluded after the event at a position."""
         end = position + 1
-        if self._attempts_left > 0 and self._attempt({}, end).is_valid_so_far:
-            return {}
+        if self._attempts_left > 0:
+            fewest = self._fewest_excluded(excluded, end)
+            if self._attempt(fewest, end).is_valid_so_far:
+                return fewest
         is_expiry = self._events[position].is_expiry
-        is_removal = self._timeline.removed_by(position) or self._timeline.trimmed_by(position)
+        is_removal = self._timeline.removed_by(position) or self._covered_by(position)
         if is_expiry or (is_removal and self._attempts_left > 0):
             if self._attempt(excluded, end).is_valid_so_far:
                 return self._retry(excluded, end)
@@ -119,7 +223,34 @@ class Selection(Generic[S]):
     def _accept_push(self, excluded: Excluded, position: int) -> Excluded:
         """Reject the invalid part of a push. Whatever is accepted may make earlier rejected values valid."""
         excluded, is_used = self._accept(excluded, self._events[position].assignments, position + 1)
-        return self._retry(excluded, position + 1) if is_used else excluded
+        if is_used:
+            excluded = self._retry(excluded, position + 1)
+        return self._accept_together(excluded, position, position + 1)
+
+    def _accept_together(self, excluded: Excluded, position: int, end: int) -> Excluded:
+        """Accept the rejected part of a push if it is valid together with some of the values rejected before it.
+
+        A certificate and its key, for example, end up in separate pushes once compaction has dropped the first key.
+        """
+        own = excluded.keys() & map(assignment_id, self._events[position].assignments)
+        if not own or self._attempts_left <= 0:
+            return excluded
+        retriable = self._retriable(excluded, end)
+        own &= retriable
+        if not own:
+            return excluded
+        replaced = {(key, push.scope) for key, push in own}
+        partners = defaultdict(set)
+        for key, push in retriable:
+            earlier = self._timeline.position((key, push))
+            if earlier < position and (key, push.scope) not in replaced:
+                partners[earlier].add((key, push))
+        newest_first = [partners[earlier] for earlier in sorted(partners, reverse=True)]
+        for pushes in islice(_combinations(newest_first), min(MAX_COMBINATIONS, self._attempts_left)):
+            trial = _without(excluded, own.union(*pushes))
+            if self._attempt(trial, end).is_valid_so_far:
+                return self._retry(trial, end)
+        return excluded
 
     def _accept(self, excluded: Excluded, push: Sequence[Assignment], end: int) -> tuple[Excluded, bool]:
         """Reject the invalid part of a push before *end*. Also return whether any of the push is accepted."""
@@ -128,28 +259,75 @@ class Selection(Generic[S]):
             current = self._attempt(excluded, end)
             if current.is_valid_so_far:
                 return excluded, True
-            causes = current.reject(rest)
+            causes = self._reject(current, rest)
             excluded = {**excluded, **causes}
             if self._attempts_left <= 0:  # These fields accept nothing new, so that the others can still change.
                 closed = {top_level_field(key) for key, _ in causes}
                 later = (a for event in self._events[end:] if not event.is_expiry for a in event.assignments)
-                excluded |= self._first.reject_all(a for a in later if top_level_field(a.key) in closed)
+                untried = self._first.reject_all(a for a in later if top_level_field(a.key) in closed)
+                self._untried.update(untried)
+                excluded |= untried
         return excluded, False
+
+    def _reject(self, attempt: Attempt[S], assignments: Sequence[Assignment]) -> dict[AssignmentId, Refusal]:
+        """Return rejections for the causes of an error, and remember those that no other setting can make valid."""
+        causes = attempt.reject(assignments)
+        origins = build_origins(attempt.assignments)
+        for problem in attempt.problems:
+            origin = origins_at(origins, problem.key).get(problem.key) if problem.key else None
+            if origin is None:
+                continue
+            id_ = assignment_id(origin)
+            if id_ not in causes or id_ in self._invalid_keys:
+                continue
+            if is_invalid_alone(type(attempt.settings), problem.key, attempt.input.values):
+                self._invalid_keys[id_] = problem.key
+        return causes
+
+    def _stays_invalid(self, id_: AssignmentId, excluded: Excluded, end: int) -> bool:
+        """Return whether an assignment is invalid whatever the other settings are, and nothing can take its place."""
+        if id_ not in self._invalid_keys or self._timeline.is_removed(id_, end):
+            return False
+        rivals = self._timeline.rivals(id_, self._invalid_keys[id_], end)
+        return all(rival in excluded and rival in self._invalid_keys for rival in rivals)
+
+    def _retriable(self, excluded: Excluded, end: int) -> set[AssignmentId]:
+        """Return the rejected assignments that a retry before *end* may accept."""
+        retriable = set()
+        for id_, refusal in excluded.items():
+            if refusal is None or self._timeline.is_removed(id_, end):
+                continue
+            if not self._stays_invalid(id_, excluded, end):
+                retriable.add(id_)
+        return retriable
+
+    def _fewest_excluded(self, excluded: Excluded, end: int) -> Excluded:
+        """Return what is excluded at best: nothing, or if some value stays invalid, whatever cannot be retried."""
+        if any(self._stays_invalid(id_, excluded, end) for id_ in excluded):
+            return _without(excluded, self._retriable(excluded, end))
+        return NOTHING
+
+    def _is_settled(self, excluded: Excluded, end: int) -> bool:
+        """Return whether only a push to the same keys can change what is excluded."""
+        return len(self._fewest_excluded(excluded, end)) == len(excluded)
 
     def _retry(self, excluded: Excluded, end: int) -> Excluded:
         """Accept the rejected values before *end* that are valid now, unless they were removed."""
-        retried = {id_ for id_, refusal in excluded.items() if refusal and not self._timeline.is_removed(id_, end)}
         has_changed = True
-        while has_changed and self._attempts_left > 0:
+        while has_changed:
             has_changed = False
-            for event in self._events[:end]:
-                ids = {id_ for id_ in map(assignment_id, event.assignments) if id_ in retried and id_ in excluded}
-                if ids and not event.is_expiry:
-                    others = {id_: refusal for id_, refusal in excluded.items() if id_ not in ids}
-                    again = [assignment for assignment in event.assignments if assignment_id(assignment) in ids]
-                    excluded, is_used = self._accept(others, again, end)
-                    has_changed |= is_used
+            retriable = self._retriable(excluded, end)
+            for position in sorted(set(map(self._timeline.position, retriable))):
+                if position >= end or self._attempts_left <= 0:
+                    break
+                again = [a for a in self._events[position].assignments if assignment_id(a) in retriable]
+                excluded, is_used = self._accept(_without(excluded, set(map(assignment_id, again))), again, end)
+                has_changed |= is_used
         return excluded
+
+    def _covered_by(self, position: int) -> list[AssignmentId]:
+        """Return the earlier assignments that an event removes only in part, or only for a while."""
+        return [*self._timeline.trimmed_by(position), *self._timeline.hidden_by(position)]
 
     def _replay_without_removed(self, excluded: Excluded, position: int) -> Excluded:
         """Replay the timeline through a removal, without the values that it and the removals since then remove."""
@@ -164,29 +342,51 @@ class Selection(Generic[S]):
             # A rejected rollback has still removed a value if the worker fell back to the one before it.
             ids += [id_ for id_ in self._timeline.removed_by(cursor, removed) if id_ in gone]
             removed |= dict.fromkeys(ids)
-            if trimmed := self._timeline.trimmed_by(cursor):
+            if covered := self._covered_by(cursor):
                 tombstones |= {assignment_id(a) for a in self._events[cursor].assignments if a.is_unset} - ignored
-            start = min([start, *map(self._timeline.position, (*ids, *trimmed))])
+            start = min([start, *map(self._timeline.position, (*ids, *covered))])
         result: Excluded = {**self._excluded_before(start), **removed}
-        # A part of an object cannot be left out, so the tombstone that removes it applies from the start.
+        # A part of an object cannot be left out, and a hidden value must return, so their tombstones apply throughout.
         pinned, self._pinned = self._pinned, self._pinned | tombstones
-        for cursor in range(start, position + 1):
+        cursor = start
+        while cursor <= position:
+            result, cursor = self._save_work(result, cursor, position)
             if not self._events[cursor].is_expiry:
                 result = self._accept_push(result, cursor)
+            cursor += 1
         self._pinned = pinned
         return result
 
     def _is_harmless(self, before: Excluded, after: Excluded, position: int) -> bool:
         """Return whether a replay without the removed values keeps the other values that are in use.
 
-        A rollback may cost a value that had been rejected until the rolled-back push made it valid.
+        A rollback may cost a value that had been rejected until the rolled-back push made it valid, but not one
+        that the replay had no validations left for.
         """
         present, new = self._attempt(before, position), self._attempt(after, position + 1)
         if not new.is_valid_so_far or not set(new.missing) <= set(present.missing):
             return False
         removed = self._timeline.removed_by(position)
-        since = min(map(self._timeline.position, removed), default=0) if self._events[position].is_rollback else 0
+        since = 0
+        if self._events[position].is_rollback and self._attempts_left > 0:
+            since = min(map(self._timeline.position, removed), default=0)
         return not any(after.get(id_) and self._timeline.position(id_) >= since for id_ in present.in_use())
+
+
+def _without(excluded: Excluded, accepted: Container[AssignmentId]) -> Excluded:
+    return {id_: refusal for id_, refusal in excluded.items() if id_ not in accepted}
+
+
+def _in_effect(assignments: Iterable[Assignment], excluded: Excluded) -> set[AssignmentId]:
+    """Return the accepted assignments that are neither superseded nor expired."""
+    accepted = [assignment for assignment in assignments if assignment_id(assignment) not in excluded]
+    return set(map(assignment_id, effective(accepted)))
+
+
+def _combinations(pushes: Sequence[set[AssignmentId]]) -> Iterator[Sequence[set[AssignmentId]]]:
+    """Yield each non-empty combination of pushes, the smallest first."""
+    for size in range(1, len(pushes) + 1):
+        yield from combinations(pushes, size)
 
 
 def _current(assignments: Iterable[Assignment], excluded: Excluded) -> Iterator[Assignment]:

@@ -11,11 +11,14 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from tars_settings.protocol.merge import Assignment, PushId
-from tars_settings.protocol.names import keys_above
+from tars_settings.protocol.names import KeySet, keys_above
 from tars_settings.protocol.reasons import rolled_back_since
 from tars_settings.protocol.temporary import CANCEL_TTL_S, ends_at
 from tars_settings.protocol.writing.epochs import order_of
-from tars_settings.settings.validation.attempt import AssignmentId, assignment_id
+from tars_settings.settings.validation.attempt import AssignmentId, assignment_id, top_level_field
+
+LATEST_PER_FIELD = 3
+"""How many of the events that change a top-level field count as its latest ones."""
 
 
 class Event(NamedTuple):
@@ -28,6 +31,13 @@ class Event(NamedTuple):
     def is_rollback(self) -> bool:
         """Whether the push undoes earlier ones."""
         return rolled_back_since(self.assignments[0]) is not None
+
+    def is_part_of(self, other: "Event") -> bool:
+        """Return whether this is the same event as *other*, apart from the assignments that compaction has dropped."""
+        if self.is_expiry != other.is_expiry or self.assignments[0].push != other.assignments[0].push:
+            return False
+        contents = {assignment.key: (assignment.value, assignment.is_unset) for assignment in other.assignments}
+        return all(contents.get(own.key) == (own.value, own.is_unset) for own in self.assignments)
 
 
 class Timeline:
@@ -60,7 +70,55 @@ class Timeline:
             if self._pushed_at[id_] < end:
                 yield from push if self._expired_at.get(id_, end) < end else self._running[id_]
             elif pinned:
-                yield from (assignment for assignment in push if assignment_id(assignment) in pinned)
+                for assignment in push:
+                    if assignment_id(assignment) in pinned:
+                        yield _before_expiry(assignment) if assignment.is_unset else assignment
+
+    def find_end_of(self, earlier: "Timeline") -> int | None:
+        """Return the position of the first event that an *earlier* timeline lacks. Compaction makes no difference.
+
+        Returns None if this timeline does not continue the earlier one, for example because a push arrived late.
+        """
+        position = 0
+        for event in earlier.events:
+            if position < len(self.events) and self.events[position].is_part_of(event):
+                position += 1
+        for event in self.events[position:]:
+            known = earlier._expired_at if event.is_expiry else earlier._pushed_at
+            if event.assignments[0].push in known:
+                return None
+        return position
+
+    def next_change(self, keys: KeySet, start: int, end: int) -> int:
+        """Return the first position from *start* whose event overlaps the keys, or *end* if there is none before it."""
+        for position in range(start, end):
+            if any(keys.overlaps(assignment.key) for assignment in self.events[position].assignments):
+                return position
+        return end
+
+    def next_latest(self, start: int, end: int) -> int:
+        """Return the first position from *start* whose event is among the latest of a top-level field, or *end*."""
+        for position in range(start, end):
+            if position in self._latest:
+                return position
+        return end
+
+    def rivals(self, id_: AssignmentId, key: str, end: int) -> Iterator[AssignmentId]:
+        """Yield the assignments before *end* that may replace or override what an assignment has set at a key."""
+        own_scope = id_[1].scope
+        for scope in self._scopes[self._scopes.index(own_scope) :]:
+            overlapping = list(self._at_or_below[scope, key])
+            for upper in keys_above(key)[1:]:
+                overlapping += self._at[scope, upper]
+            for other in overlapping:
+                other_id = assignment_id(other)
+                if other_id == id_ or self.position(other_id) >= end or self.is_removed(other_id, end):
+                    continue
+                if scope == own_scope and self.position(other_id) < self.position(id_):
+                    continue
+                if scope != own_scope and other.is_unset:
+                    continue
+                yield other_id
 
     def removed_by(self, position: int, ignored: Container[AssignmentId] = ()) -> list[AssignmentId]:
         """Return the earlier assignments that an event unsets, rolls back or expires. *ignored* ones remove nothing.
@@ -91,6 +149,17 @@ class Timeline:
             if earlier.key == key and isinstance(earlier.value, dict) and self._pushed_at[earlier.push] < position
         ]
 
+    def hidden_by(self, position: int) -> list[AssignmentId]:
+        """Return the earlier assignments that an event's temporary unsets hide, in whole or in part."""
+        event = self.events[position]
+        hidden = []
+        for assignment in event.assignments:
+            if assignment.is_unset and assignment.for_s > CANCEL_TTL_S and not event.is_expiry:
+                hidden += self._at_or_below[assignment.scope, assignment.key]
+                for upper in keys_above(assignment.key)[1:]:
+                    hidden += self._at[assignment.scope, upper]
+        return [assignment_id(earlier) for earlier in hidden if self._pushed_at[earlier.push] < position]
+
     def is_removed(self, id_: AssignmentId, end: int) -> bool:
         """Return whether an event before *end* removes an assignment."""
         return self._removed_at.get(id_, end) < end
@@ -107,6 +176,31 @@ class Timeline:
             for key in keys_above(assignment.key):
                 index[assignment.scope, key].append(assignment)
         return index
+
+    @cached_property
+    def _at(self) -> dict[tuple[str, str], list[Assignment]]:
+        """The assignments to each key, by scope and key."""
+        index = defaultdict(list)
+        for assignment in self.assignments(len(self.events)):
+            index[assignment.scope, assignment.key].append(assignment)
+        return index
+
+    @cached_property
+    def _scopes(self) -> list[str]:
+        """The scopes, in order of increasing precedence."""
+        return list(dict.fromkeys(push.scope for push in self._pushes))
+
+    @cached_property
+    def _latest(self) -> set[int]:
+        """The positions of the latest events of each top-level field."""
+        by_field = defaultdict(list)
+        for position, event in enumerate(self.events):
+            for field in {top_level_field(assignment.key) for assignment in event.assignments}:
+                by_field[field].append(position)
+        latest = set()
+        for positions in by_field.values():
+            latest.update(positions[-LATEST_PER_FIELD:])
+        return latest
 
 
 def _removes_since(assignment: Assignment) -> int | None:
