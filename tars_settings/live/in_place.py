@@ -16,11 +16,13 @@ from tars_settings.settings.model import Settings
 from tars_settings.settings.provenance import LocalValues, Provenance
 from tars_settings.settings.state.assigned import record_assigned
 from tars_settings.settings.state.caches import cached_property_names, is_cache_stale, is_lazy_state_stale
+from tars_settings.settings.state.changed_inputs import changed_inputs
 from tars_settings.settings.state.object_tree import (
     MISSING,
     Path,
     PathSet,
     are_equal,
+    cached_names,
     children,
     detached,
     detached_attribute,
@@ -165,11 +167,14 @@ class _Update:
         new_leaves = leaves(new)
         self._outdated = PathSet(differences(leaves(seen), new_leaves))
         """Where the application's object differs from the new snapshot."""
-        self._updated = PathSet(differences(leaves(before), new_leaves) | replaced)
+        updated = differences(leaves(before), new_leaves)
+        self._updated = PathSet(updated | replaced)
         """Where the new snapshot has something new. Other differences are the application's own doing."""
         self._recomputed = new.__provenance__.recomputed
         self._changes: list[_ModelChange] = []
-        self._changed = PathSet()
+        inputs = changed_inputs(type(new), getattr(before, "__provenance__", new.__provenance__), new.__provenance__)
+        self._changed = PathSet(updated | inputs)
+        """What makes a cached result stale. That includes a value that the application had assigned in advance."""
         self._copies: dict[int, Any] = {}
         """The application's counterpart of each part of the snapshot, so that references between parts stay intact."""
 
@@ -178,13 +183,17 @@ class _Update:
         changes, self._copies[id(new)] = {}, model
         for name in sorted(old.keys() | values.keys(), key=is_private):
             child_path, value, previous = (*path, name), values.get(name, MISSING), old.get(name, MISSING)
-            is_nested = _is_mutable_model(value) and not is_private(name)
+            is_nested = not is_private(name) and _is_mutable_model(value)
             if is_nested and type(own.get(name)) is type(seen_values.get(name)) is type(value):
                 # Updated in place, because a module may hold this nested model.
                 self.plan(own[name], seen_values[name], previous, value, child_path)
             elif self._is_replaced(child_path, own.get(name), previous):
                 changes[name] = detached_attribute(name, value, self._copies)
                 self._changed.add(child_path)
+        for name in cached_names(new):
+            if vars(new)[name] is not getattr(before, "__dict__", {}).get(name):  # Validation has computed it.
+                changes[name] = vars(new)[name]
+                self._changed.add((*path, name))
         assigned = seen.model_fields_set - getattr(before, "model_fields_set", set()) - changes.keys()
         self._changes.append(_ModelChange(path, model, changes, new.model_fields_set | assigned, values))
 
@@ -199,7 +208,7 @@ class _Update:
         for change in self._changes:
             owner = type(change.model)
             # That includes those without a value: a thread may be computing one from the old settings.
-            for name in cached_property_names(change.model):
+            for name in cached_property_names(change.model) - change.values.keys():
                 if is_cache_stale(owner, change.path, name, self._changed):
                     change.values[name] = MISSING
         for change in self._changes:
@@ -231,7 +240,7 @@ def _assign(model: BaseModel, changes: dict[str, Any]) -> None:
 
 def _part_for(model: BaseModel, name: str) -> str:
     """Return the dict in which pydantic keeps an attribute."""
-    if name in model.__private_attributes__:
+    if name in model.__private_attributes__ and name not in vars(model):
         return "__pydantic_private__"
     is_in_dict = is_private(name) or name in model.__pydantic_fields__ or name in vars(model)
     if is_in_dict or model.model_extra is None or is_cached_property(type(model), name):

@@ -68,6 +68,8 @@ class SelfUsage:
     """The attributes whose items or attributes it assigns."""
     has_dynamic_store: bool = False
     """Whether it can assign attributes by a name that is data, as `setattr` does."""
+    strings: set[str] = field(default_factory=set)
+    """Its string constants, which such a name may come from."""
 
 
 @lru_cache(maxsize=1024)
@@ -90,6 +92,8 @@ class _MethodReader:
         """The attributes that are read at each position."""
         self._locals_at: set[int] = set()
         """The positions at which a local variable is read."""
+        self._aliases: dict[str, str] = {}
+        """The attribute that a local variable holds, as after `cache = self._cache`."""
 
     def read(self) -> SelfUsage:
         usage = self._usage
@@ -99,11 +103,8 @@ class _MethodReader:
             position = self._read_instruction(position)
         if not _FRAME_READERS.isdisjoint(self._code.co_names):
             usage.is_opaque = True
-        if not _DYNAMIC_STORES.isdisjoint(self._code.co_names):
-            names = {constant for constant in self._code.co_consts if isinstance(constant, str)}
-            usage.has_dynamic_store = True
-            usage.fills |= names
-            usage.checks |= names if usage.has_branch else set()
+        usage.has_dynamic_store = not _DYNAMIC_STORES.isdisjoint(self._code.co_names)
+        usage.strings = {constant for constant in self._code.co_consts if isinstance(constant, str)}
         return usage
 
     def _at(self, position: int) -> _Instruction:
@@ -123,6 +124,8 @@ class _MethodReader:
         elif operation in ("LOAD_VARIABLE", "LOAD_CLOSURE") and argument != self._self_name:
             if argument in self._code.co_varnames or argument in self._code.co_cellvars:
                 self._locals_at.add(position)
+            if argument in self._aliases:
+                self._add_filling(self._aliases[argument], position)
         elif operation == "BRANCH":
             self._usage.has_branch = True
             self._usage.checks |= {read[0] for read in self._usage.reads} - self._usage.fills
@@ -182,18 +185,28 @@ class _MethodReader:
         has_next_name = following.operation in ("LOAD_ATTR", "STORE_ATTR")
         self._usage.reads.add((name, following.argument) if has_next_name else (name,))
         self._reads_at[position] = {name}
-        if has_next_name and following.argument == "setdefault":
+        if following.operation == "STORE_VARIABLE":
+            self._aliases[following.argument] = name
+        self._add_filling(name, position)
+
+    def _add_filling(self, name: str, position: int) -> None:
+        """Record whether the code stores something in the attribute whose value it loads at a position."""
+        following = self._at(position + 1)
+        if following.operation == "LOAD_ATTR" and following.argument == "setdefault":
             self._usage.checks.add(name)
             self._usage.fills_parts.add(name)
         elif following.operation == "STORE_ATTR" or self._is_item_target(position):
             self._usage.fills_parts.add(name)
 
     def _is_item_target(self, position: int) -> bool:
-        """Return whether an attribute begins the target of `self.name[key] = ...`. Both then start in one column."""
-        attribute = self._at(position)
-        while self._at(position).line == attribute.line and self._at(position) is not _END:
+        """Return whether a value is loaded for `value[key] = ...`, in which both begin in the same column.
+
+        A variable has no column of its own, so for a variable the assignment only has to follow on the same line.
+        """
+        load = self._at(position)
+        while self._at(position).line == load.line and self._at(position) is not _END:
             position += 1
-            if self._at(position).operation == "STORE_SUBSCR" and self._at(position).column == attribute.column:
+            if self._at(position).operation == "STORE_SUBSCR" and load.column in (None, self._at(position).column):
                 return self._at(position - 1).operation != "SWAP"  # That would be `+=`.
         return False
 

@@ -47,7 +47,9 @@ def is_cache_stale(model: type[BaseModel], path: Path, name: str, changed: PathS
 
 @lru_cache(maxsize=1024)
 def _cache_dependencies(model: type[BaseModel], name: str) -> frozenset[str]:
-    return names_behind(model, [name]) | lazy_dependencies(model, name)
+    # An attribute that the property stores must not be lost while its result stays.
+    stored = {store.name for usage in usages_called(model, [name]) for store in usage.stores}
+    return names_behind(model, [name]) | lazy_dependencies(model, name) | stored
 
 
 @dataclass
@@ -114,13 +116,14 @@ def _members_of(owner: type) -> Iterator[_Member]:
     for name in {name for base in owner.__mro__ if base not in BaseModel.__mro__ for name in vars(base)}:
         own = usages_of(owner, name)
         usages = [*own, *usages_called(owner, set().union(*map(names_used, own)))]
-        has_dynamic_store = any(usage.has_dynamic_store and usage.has_branch for usage in usages)
-        undeclared = {_UNDECLARED} if has_dynamic_store else set()
+        by_name: set[str] = set()
+        if any(usage.has_dynamic_store for usage in usages) and any(usage.has_branch for usage in usages):
+            by_name = {_UNDECLARED}.union(*(usage.strings for usage in usages))
         yield _Member(
             is_getter=any(usage.returns_value for usage in own),
             is_property=isinstance(inspect.getattr_static(owner, name, None), property),
             reads=names_read(usages),
-            checks=undeclared.union(*(usage.checks for usage in usages)),
-            fills=undeclared.union(*(usage.fills for usage in usages)),
+            checks=by_name.union(*(usage.checks for usage in usages)),
+            fills=by_name.union(*(usage.fills for usage in usages)),
             fills_parts=set().union(*(usage.fills_parts for usage in usages)),
         )

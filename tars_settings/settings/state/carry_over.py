@@ -8,6 +8,7 @@ counterpart only on positive evidence that the push does not concern it. There a
 - Any other value is set after validation. Validators therefore never get hold of an object that is in use.
 """
 
+import weakref
 from collections.abc import Callable, Container, Mapping, Set
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
@@ -47,6 +48,8 @@ M = TypeVar("M", bound=BaseModel)
 
 MAX_DISPLACED = 1_000
 """Limits the memory for displaced values. Dict entries can come and go for years."""
+_WEAK_REFERENCES = (weakref.ref, weakref.WeakMethod, *weakref.ProxyTypes)
+"""An old one may refer to the previous object, and would die with it."""
 
 
 class _Case(Enum):
@@ -103,7 +106,7 @@ def carry_over(
     settings: M = final.owners[()]
     for path, value in outcome.kept.items():
         set_child(value_at(settings, path[:-1]), path[-1], value)
-    _keep_cached_properties(comparison.old, Tree(settings) if outcome.kept else final)
+    _keep_cached_properties(comparison.old, Tree(settings) if outcome.kept else final, comparison.pushed)
     provenance = replace(after, displaced=_displaced_after(comparison, outcome), recomputed=outcome.recomputed)
     object.__setattr__(settings, "__provenance__", provenance)
     return settings
@@ -161,7 +164,7 @@ class _Comparison:
         sources = dependencies.if_pinned if is_pinned else dependencies.if_set
         if not self.is_reproduction and changed.overlaps(*sources):
             return _Case.UNKNOWN if () in sources else _Case.DERIVED
-        if id(new.leaves[path]) in new.owner_ids:
+        if id(new.leaves[path]) in new.owner_ids or type(new.leaves[path]) in _WEAK_REFERENCES:
             return _Case.REFERENCE
         return _Case.GENERATED if self._is_generated(path) else _Case.RECOMPUTED
 
@@ -284,16 +287,23 @@ def _copy_fields_set(source: Tree, target: Tree) -> None:
             object.__setattr__(model, "__pydantic_fields_set__", set(original.model_fields_set))
 
 
-def _keep_cached_properties(old: Tree, new: Tree) -> None:
-    changed = None
+def _keep_cached_properties(old: Tree, new: Tree, pushed: PathSet) -> None:
+    cached: list[Path] = []
     for path, model in old.owners.items():
-        has_counterpart = type(new.owners.get(path)) is type(model)
-        if not (has_counterpart and isinstance(model, BaseModel)):
-            continue
-        for name in cached_names(model):
-            changed = changed or PathSet(differences(old.leaves, new.leaves))
-            if not is_cache_stale(type(model), path, name, changed):
-                vars(new.owners[path])[name] = vars(model)[name]
+        if isinstance(model, BaseModel) and type(new.owners.get(path)) is type(model):
+            cached += [(*path, name) for name in cached_names(model)]
+    if not cached:
+        return
+    changed = PathSet(differences(old.leaves, new.leaves) | pushed.paths)
+    # Validation has already computed some, and may have modified the result, as in `self.client.timeout = ...`.
+    for path in cached:
+        is_computed = path[-1] in vars(new.owners[path[:-1]])
+        if is_computed and changed.overlaps(*find_dependencies(new, path).if_set):
+            changed.add(path)
+    for path in cached:
+        owner_path, name = path[:-1], path[-1]
+        if not is_cache_stale(type(new.owners[owner_path]), owner_path, name, changed):
+            vars(new.owners[owner_path])[name] = vars(old.owners[owner_path])[name]
 
 
 def _displaced_after(comparison: _Comparison, outcome: _Outcome) -> dict[Path, Displaced]:

@@ -11,6 +11,7 @@ from tars_settings.settings.fields import fields_of
 from tars_settings.settings.state.bytecode import SelfUsage, Store, read_dict_keys
 from tars_settings.settings.state.methods import (
     EVERYTHING,
+    NO_USAGE,
     names_behind,
     names_read,
     names_used,
@@ -75,7 +76,7 @@ def _initialisers(owner: type, *, is_nested: bool) -> Iterator[Routine]:
     else:
         names = ["__init__", "__post_init__"]
     for name in names:
-        usages = [usage for usage in usages_of(owner, name) if usage != SelfUsage()]
+        usages = [usage for usage in usages_of(owner, name) if usage is not NO_USAGE]
         if not usages:
             continue
         routine = _method_routine(owner, usages)
@@ -171,7 +172,7 @@ def _field_schemas(owner: type) -> tuple[dict[str, Any], dict[str, Any]]:
     """
     schema: Any = getattr(owner, "__pydantic_core_schema__", None) or {}
     definitions = {definition["ref"]: definition for definition in schema.get("definitions", ())}
-    while schema and "fields" not in schema:
+    while schema and schema["type"] not in ("model-fields", "dataclass-args"):
         schema = definitions[schema["schema_ref"]] if "schema_ref" in schema else schema.get("schema")
     fields = schema["fields"] if schema else {}
     if isinstance(fields, list):  # a pydantic dataclass

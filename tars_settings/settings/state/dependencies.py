@@ -10,6 +10,7 @@ concerns it. The answer may name too many settings but never too few, unless the
 - A value whose origin is not visible depends on every setting.
 """
 
+import asyncio
 import threading
 from collections.abc import Sequence
 from dataclasses import MISSING as NO_DEFAULT
@@ -25,7 +26,7 @@ from tars_settings.settings.state.construction import Routine, routines_of
 from tars_settings.settings.state.methods import EVERYTHING, attribute_paths
 from tars_settings.settings.state.object_tree import MISSING, Path, Tree, is_immutable, is_private
 
-_LOCKS = (type(threading.Lock()), type(threading.RLock()))
+_LOCKS = (type(threading.Lock()), type(threading.RLock()), threading.Condition, asyncio.Lock, asyncio.Condition)
 
 
 @dataclass

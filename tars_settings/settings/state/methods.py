@@ -14,18 +14,19 @@ from tars_settings.settings.state.object_tree import Path
 
 EVERYTHING = "*"
 """Stands for all attributes in a set of names."""
+NO_USAGE = SelfUsage()
+"""Stands for library code that neither reads nor stores an attribute."""
 
 _LIBRARY_MODULES = ("pydantic.", "pydantic_settings.", "tars_settings.settings.")
 _OPAQUE = SelfUsage(is_opaque=True)
-_NOTHING = SelfUsage()
 _READS_ALL_FIELDS = SelfUsage(reads={(EVERYTHING,)})
 _LIBRARY_USAGE = {
-    "__class__": _NOTHING,
-    "__getattr__": _NOTHING,
-    "__init__": _NOTHING,
-    "model_post_init": _NOTHING,
-    "model_fields": _NOTHING,
-    "model_fields_set": _NOTHING,
+    "__class__": NO_USAGE,
+    "__getattr__": NO_USAGE,
+    "__init__": NO_USAGE,
+    "model_post_init": NO_USAGE,
+    "model_fields": NO_USAGE,
+    "model_fields_set": NO_USAGE,
     "model_dump": _READS_ALL_FIELDS,
     "model_dump_json": _READS_ALL_FIELDS,
     "model_extra": _READS_ALL_FIELDS,

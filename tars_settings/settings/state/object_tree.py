@@ -105,7 +105,8 @@ def children(value: Any) -> Mapping[str, Any]:
     if not is_owner(value):
         return {}
     if isinstance(value, BaseModel):
-        result = {**vars(value), **(value.model_extra or {}), **(value.__pydantic_private__ or {})}
+        # `object.__setattr__` puts a private attribute into `__dict__`, where Python looks first.
+        result = {**(value.model_extra or {}), **(value.__pydantic_private__ or {}), **vars(value)}
     else:
         result = {field.name: getattr(value, field.name, MISSING) for field in dataclasses.fields(value)}
         result |= getattr(value, "__dict__", {})
@@ -188,6 +189,8 @@ def set_child(node: Any, name: str, value: Any) -> None:
     """Replace a child of a node without validation, even if the node is frozen."""
     if isinstance(node, dict):
         node[name] = value
+    elif isinstance(node, BaseModel) and name in vars(node):
+        vars(node)[name] = value
     elif isinstance(node, BaseModel) and node.__pydantic_private__ is not None and name in node.__private_attributes__:
         node.__pydantic_private__[name] = value
     elif isinstance(node, BaseModel) and node.model_extra is not None and name in node.model_extra:

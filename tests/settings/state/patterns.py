@@ -3,15 +3,18 @@
 Every class has the settings `url` and `rate`. Its state is made from the URL or from nothing, and never from `rate`.
 """
 
+import asyncio
 import dataclasses
 import functools
 import secrets
 import threading
+import weakref
 from collections.abc import Callable
 from contextlib import contextmanager
 from functools import cached_property
 from typing import Annotated, Any
 
+import pydantic
 from pydantic import (
     AfterValidator,
     BaseModel,
@@ -358,6 +361,26 @@ class CachedInNestedModel(Base):
     db: CachingDb = Field(default_factory=CachingDb)
 
 
+@follows(client, is_kept=True)
+class CachedThenConfigured(Base):
+    @cached_property
+    def client(self):
+        return Client()
+
+    def model_post_init(self, context):
+        self.client.url = self.url
+
+
+@follows(lambda settings: settings.is_ready and settings._client)
+class CachedStoresAnAttribute(Base):
+    _client: Any = None
+
+    @cached_property
+    def is_ready(self):
+        self._client = Client(self.url)
+        return True
+
+
 # Getters that fill a private attribute on first use
 
 
@@ -408,6 +431,31 @@ class LazyDict(Base):
         if name not in self._clients:
             self._clients[name] = Client(self.url)
         return self._clients[name]
+
+
+@follows(lambda settings: settings.client("a"))
+class LazyDictInVariable(Base):
+    _clients: dict = {}
+
+    def client(self, name):
+        clients = self._clients
+        if name not in clients:
+            clients[name] = Client(self.url)
+        return clients[name]
+
+
+@follows(client)
+class LazyByName(Base):
+    _client: Any = None
+
+    def _once(self, name, create):
+        if getattr(self, name) is None:
+            object.__setattr__(self, name, create())
+        return getattr(self, name)
+
+    @property
+    def client(self):
+        return self._once("_client", lambda: Client(self.url))
 
 
 @follows(lambda settings: settings.client("a"))
@@ -594,6 +642,14 @@ class HelperAssigns(Base):
         install(self)
 
 
+@follows(private_client)
+class ObjectSetattr(Base):
+    _client: Any = None
+
+    def model_post_init(self, context):
+        object.__setattr__(self, "_client", Client(self.url))
+
+
 def configure(settings):
     settings._client.url = settings.url
 
@@ -724,6 +780,27 @@ class Queue:
 @follows(lambda settings: settings.queue.client, "queue.url", is_kept=True)
 class DataclassPostInit(Base):
     queue: Queue = Field(default_factory=Queue)
+
+
+@pydantic.dataclasses.dataclass
+class ValidatedDb:
+    url: str = "old"
+
+    def __post_init__(self):
+        self._client = Client(self.url)
+
+
+@follows(db_client, "db.url", is_kept=True)
+class PydanticDataclass(Base):
+    db: ValidatedDb = Field(default_factory=ValidatedDb)
+
+
+@follows(lambda settings: Client(settings.db._client.url))
+class WeakReferenceToParent(Base):
+    db: Db = Field(default_factory=Db)
+
+    def model_post_init(self, context):
+        self.db._client = weakref.proxy(self)
 
 
 @dataclasses.dataclass
@@ -1002,6 +1079,11 @@ class LockFromPostInit(Base):
 class LockBesideOpaqueCode(LockFromFactory):
     def model_post_init(self, context):
         log(self)
+
+
+@kept(lock)
+class AsyncLockBesideOpaqueCode(LockBesideOpaqueCode):
+    _lock: Any = PrivateAttr(default_factory=asyncio.Lock)
 
 
 @kept(private_client)

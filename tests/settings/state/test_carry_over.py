@@ -14,7 +14,7 @@ import pytest
 from pydantic import BaseModel, Field, FilePath, PrivateAttr, field_validator, model_validator
 
 from tars_settings import Settings, explain, join
-from tests.settings.state.patterns import Base, Client, HashAfter, HashSetBehindTheScenes, log, url_of
+from tests.settings.state.patterns import Base, CachedPlain, Client, HashAfter, HashSetBehindTheScenes, log, url_of
 from tests.support.waiting import wait_until
 
 modes = pytest.mark.parametrize("joins_instance", [False, True], ids=["class", "instance"])
@@ -88,6 +88,29 @@ def test_an_assignment_before_join_does_not_freeze_a_generated_value(tars_fleet)
     with join(settings):
         tars_fleet.push("app", {"url": "new"})
         assert (settings.rate, url_of(settings.digest)) == (7, "new")
+
+
+def test_pushing_what_the_application_has_assigned_updates_a_cached_property(tars_fleet):
+    settings = CachedPlain()
+    with join(settings):
+        assert settings.client.url == "old"
+        settings.url = "new"
+        assert tars_fleet.push("app", {"url": "new"}).applied
+        assert settings.client.url == "new"
+
+
+@modes
+def test_pushing_the_default_updates_what_reads_model_fields_set(tars_fleet, joins_instance):
+    class App(Base):
+        @cached_property
+        def explicit(self):
+            return set(self.model_fields_set)
+
+    instance = App() if joins_instance else None
+    with join(instance or App) as live:
+        assert not (instance or live.current).explicit
+        tars_fleet.push("app", {"url": "old"})
+        assert (instance or live.current).explicit == {"url"}
 
 
 def test_a_push_that_the_environment_overrides_rebuilds_nothing(tars_fleet, monkeypatch):
