@@ -119,13 +119,10 @@ def load_config(files: Iterable[Path] = ()) -> FleetConfig:
     return resolve_config(_read_files(files))
 
 
-def resolve_config(
-    dotenv_variables: Mapping[str, str | None], environ: Mapping[str, str] | None = None, directory: Path | None = None
-) -> FleetConfig:
+def resolve_config(dotenv_variables: Mapping[str, str | None], environ: Mapping[str, str] | None = None) -> FleetConfig:
     """Return the configuration from the environment and dotenv variables. The environment takes precedence.
 
-    *environ* defaults to `os.environ`. A relative state directory is taken to be in *directory*, by default the working
-    directory. Raises ConfigurationError if a value or a key file is invalid.
+    *environ* defaults to `os.environ`. Raises ConfigurationError if a value or a key file is invalid.
     """
     environ = os.environ if environ is None else environ
     variables = {name: value for name in NAMES if (value := dotenv_variables.get(PREFIX + name))}
@@ -134,7 +131,7 @@ def resolve_config(
     # An empty broker URL lets unit tests opt out of the fleet in a dotenv file.
     if not environ.get(PREFIX + "BROKER", "unset").strip(_QUOTES):
         variables = {name: value for name, value in variables.items() if name not in ("BROKER", "FLEET_KEY")}
-    state_dir = Path(directory or "", os.path.expanduser(variables.get("STATE_DIR") or _default_state_dir())).absolute()
+    state_dir = Path(os.path.expanduser(variables.get("STATE_DIR") or _default_state_dir())).absolute()
     instance = variables.get("INSTANCE") or default_instance(state_dir)
     if not is_name(instance):
         raise ConfigurationError(f"{PREFIX}INSTANCE is not a valid name: use a-z, 0-9, _ and -, starting with a letter")
@@ -152,6 +149,14 @@ def resolve_config(
     groups = _parse_groups(variables.get("GROUPS", ""))
     may_follow = _parse_bool("FOLLOW", variables.get("FOLLOW", "yes"))
     return FleetConfig(variables.get("BROKER"), fleet_key, writer_key, instance, state_dir, prefix, groups, may_follow)
+
+
+def fleet_variables(dotenv_variables: Mapping[str, str | None]) -> dict[str, str | None]:
+    """Return the `TARS_SETTINGS_*` variables that are set, as they are written. The environment takes precedence."""
+    variables: dict[str, str | None] = {}
+    for source in (dotenv_variables, os.environ):
+        variables |= {name: source[PREFIX + name] for name in NAMES if PREFIX + name in source}
+    return variables
 
 
 def _parse_bool(name: str, text: str) -> bool:

@@ -169,6 +169,11 @@ class Client:
             self.send(Disconnected(reason))
             self.signal.wait(lambda: self._session is not session and not self._inbox, CONNECT_TIMEOUT_S)
 
+    def hurry_until(self, end_s: float) -> None:
+        """Keep the delays between connection attempts short until a monotonic time, because the caller is waiting."""
+        with self.signal.lock:
+            self._backoff.hurry_until_s = end_s
+
     @blocking_step("Reading from the broker")
     def catch_up(
         self, timeout_s: float, *topics: str, max_duration_s: float = MAX_DURATION_S, is_retried: bool = True

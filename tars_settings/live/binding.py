@@ -14,7 +14,7 @@ from pydantic import ValidationError
 from tars_settings.config import FleetConfig
 from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.live.in_place import update_instance, with_assigned
-from tars_settings.live.local_values import read_at_join, read_at_reload
+from tars_settings.live.local_values import config_at_join, read_at_join, read_at_reload
 from tars_settings.live.restart import pending_restart
 from tars_settings.mask import mask_passwords
 from tars_settings.protocol.merge import Assignment
@@ -23,12 +23,11 @@ from tars_settings.schema.model import parse_schema
 from tars_settings.settings.fields import fields_of, needs_restart, variables
 from tars_settings.settings.model import (
     Settings,
-    config_of,
     log_rejections,
     service_name,
     skipped_init,
 )
-from tars_settings.settings.provenance import LocalValues, local_values_of
+from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.redact import Redactor, iter_field_secrets, iter_source_secrets
 from tars_settings.settings.schema_builder import encode_schema
 from tars_settings.settings.state.assigned import overwritten_keys
@@ -86,7 +85,7 @@ class Binding(Generic[S]):
         if problem := skipped_init(model, self._local):
             _log.warning("%s", problem)
             self.problems = {_INIT_SUBJECT: problem}
-        self.config = config or config_of(model, self._local, local_values_of(instance))
+        self.config = config or config_at_join(model, self._local, instance)
         self.runtime = resolve_runtime(self.config.broker)
         self._on_update = on_update
         self._lock = threading.Lock()

@@ -82,6 +82,8 @@ class Callback(Generic[S]):
     def _call(self, change: Change[S]) -> _Obstacle | None:
         """Block until one call has finished, or return why it cannot. Raises what the callback raises."""
         result = self._function(change)
+        if inspect.isgenerator(result) or inspect.isasyncgen(result):
+            raise TypeError("a callback that contains `yield` never runs: remove the `yield`")
         if not isinstance(result, Coroutine):
             return None
         call = _AsyncCall(result)

@@ -5,11 +5,12 @@ import os
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from secrets import token_hex
 from typing import Any, Self, TypeVar
 
-from tars_settings.config import FleetConfig
+from tars_settings.config import FleetConfig, fleet_variables
 from tars_settings.connection.client import Client
 from tars_settings.connection.handler import ClientHandler
 from tars_settings.connection.probe import FreshnessGuard
@@ -30,7 +31,7 @@ from tars_settings.settings.model import (
     require_fleet_source,
     service_name,
 )
-from tars_settings.settings.provenance import LocalValues
+from tars_settings.settings.provenance import FetchedFrom, LocalValues
 from tars_settings.settings.stored_values import (
     encode_assignments,
     fill_gaps,
@@ -86,6 +87,7 @@ def fetch(model: type[S], timeout_s: float = 5.0, *, arguments: Mapping[str, Any
     require_fleet_source(model, local)
     if _is_isolated_test(model, config):
         return model(**arguments)
+    local = replace(local, fetched_from=FetchedFrom(config, fleet_variables(local.files.dotenv_variables)))
     unfreeze(config, service)
     runtime = resolve_runtime(config.broker)
     with _FleetRead(config, service, runtime, timeout_s) as read:
@@ -127,6 +129,7 @@ class _FleetRead:
         reader = ClientHandler()
         reader.continues_after_fork = False  # Only this thread needs the result, and a forked child does not get it.
         reader.accept_server = self._guard.check
+        self._client.hurry_until(self._end_s)
         self._client.start(reader)
         return self
 

@@ -192,6 +192,8 @@ class Live(Generic[S]):
 
         The worker reports a problem if a call raises, or if its coroutine cannot finish: there was no event loop, the
         loop has stopped, the task was cancelled, or the process has forked. The next successful call clears it.
+
+        Raises KeyError if the class has no such setting, and RuntimeError before `start`.
         """
         binding = self._require_binding()
         binding.start_thread(Callback(callback, self.watch(*keys), binding, self._notifier, self.set_problem).start)

@@ -4,15 +4,17 @@
 removed a token from `os.environ`, or deleted a file. Such a value stays in effect, with the precedence of its source.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from dataclasses import replace
 from typing import Any
 
 from pydantic import BaseModel
 
+from tars_settings.config import FleetConfig, fleet_variables
 from tars_settings.protocol.merge import overlay
 from tars_settings.settings.fields import fields_of
-from tars_settings.settings.model import Settings, read_local_values
+from tars_settings.settings.model import Settings, config_of, read_local_values
+from tars_settings.settings.nested_secrets import NestedSecrets
 from tars_settings.settings.provenance import LocalValues, local_values_of
 
 _FLEET = "FleetSettingsSource"
@@ -23,21 +25,68 @@ _NEVER_KEPT = ("InitSettingsSource", "DefaultSettingsSource", _FLEET)
 def read_at_join(model: type[Settings], instance: Settings | None) -> LocalValues:
     """Return the local values, plus those of the *instance* that have vanished. Raises ConfigurationError."""
     earlier = local_values_of(instance)
-    local = read_local_values(model, instance, earlier)
     if earlier is None:
-        return local
-    by_source = {}
+        return read_local_values(model, instance)
+    # A program that had found none of its files may have changed to their directory since.
+    local = read_local_values(model, instance, earlier if earlier.files.locations else None)
+    removed = _variable_names(earlier) - _variable_names(local)
+    vanished = {}
     for source, values in earlier.by_source.items():
         # A dotenv file also has variables that are not for the class.
-        by_source[source] = {name: value for name, value in values.items() if name in earlier.values}
+        own = {name: value for name, value in values.items() if name in earlier.values}
+        vanished[source] = _vanished_values(model, own, local.by_source.get(source, {}), removed)
     files = replace(local.files, dotenv_variables={**earlier.files.dotenv_variables, **local.files.dotenv_variables})
-    return _restore(model, replace(local, files=files), by_source)
+    return _restore(model, replace(local, files=files, nested_secrets=_nested_secrets(local, earlier)), vanished)
 
 
 def read_at_reload(model: type[Settings], instance: Settings | None, earlier: LocalValues) -> LocalValues:
     """Return the local values, plus those that `join` has kept. A value that is removed after `join` is not kept."""
-    local = replace(read_local_values(model, instance, earlier), assigned=earlier.assigned)
+    local = read_local_values(model, instance, earlier)
+    local = replace(local, assigned=earlier.assigned, nested_secrets=_nested_secrets(local, earlier))
     return _restore(model, local, earlier.vanished)
+
+
+def config_at_join(model: type[Settings], local: LocalValues, instance: Settings | None) -> FleetConfig:
+    """Return the fleet to join: the one that `fetch` read, unless a variable was set or changed since.
+
+    Raises ConfigurationError.
+    """
+    earlier = local_values_of(instance)
+    fetched = earlier.fetched_from if earlier else None
+    if fetched and fleet_variables(local.files.dotenv_variables).items() <= fetched.variables.items():
+        return fetched.config
+    return config_of(model, local)
+
+
+def _variable_names(local: LocalValues) -> set[str]:
+    return {name.upper() for name in (*local.files.environment_names, *local.files.dotenv_variables)}
+
+
+def _nested_secrets(local: LocalValues, earlier: LocalValues) -> tuple[NestedSecrets, ...]:
+    """Return what to mask. The settings may still hold a secret of a nested class whose file has gone."""
+    gone = [secrets for secrets in earlier.nested_secrets if secrets not in local.nested_secrets]
+    return (*local.nested_secrets, *gone)
+
+
+def _vanished_values(
+    model: type[BaseModel], earlier: Mapping[str, Any], present: Mapping[str, Any], removed: Set[str]
+) -> dict[str, Any]:
+    """Return what one source has lost, given the names of the *removed* variables.
+
+    A part of an object counts only if it had a variable of its own, such as `DB__PASSWORD`. Otherwise the object has
+    been changed.
+    """
+    delimiter = str(model.model_config.get("env_nested_delimiter") or "").upper()
+    parts = set()
+    for variable in removed if delimiter else ():
+        parts.update(variable.split(delimiter)[1:])
+    vanished = {}
+    for name, value in _missing(model, earlier, present).items():
+        if name not in present:
+            vanished[name] = value
+        elif own := {part: inner for part, inner in value.items() if part.upper() in parts}:
+            vanished[name] = own
+    return vanished
 
 
 def _restore(model: type[BaseModel], local: LocalValues, earlier: Mapping[str, Mapping[str, Any]]) -> LocalValues:

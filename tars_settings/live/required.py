@@ -38,6 +38,7 @@ def load_first_settings(binding: Binding[Any], worker: LocalWorker | None, end_s
         except Exception as error:  # Validators can raise anything.
             if not may_need_pushed_value(error, binding.local):
                 raise
+            worker.client.hurry_until(end_s)
             worker.client.signal.wait(
                 lambda: binding.is_closed or _has_caught_up(worker.client), end_s - time.monotonic()
             )

@@ -41,6 +41,8 @@ class LocalFiles:
     """The working directory when the files were read. None if it had been deleted."""
     locations: Mapping[Path, Path] = field(default_factory=dict)
     """The absolute path of each file and directory that existed."""
+    environment_names: frozenset[str] = field(default_factory=lambda: frozenset(os.environ), repr=False, compare=False)
+    """The names of the environment variables at the time."""
 
     def existing_env_files(self) -> Iterator[Path]:
         """Yield the dotenv files and named pipes that exist. Later ones take precedence."""
@@ -58,8 +60,10 @@ class LocalFiles:
         return arguments
 
     def _relocate(self, path: Path) -> Path:
-        """Return a path that still leads to the same file. If there was none, the new directory may have one."""
-        return path if _working_directory() == self.directory else self.locations.get(path, path)
+        """Return a path that still leads to the same place."""
+        if self.directory is None or self.directory == _working_directory():
+            return path
+        return self.locations.get(path, self.directory / path)
 
 
 def _find_env_file(path: Path, depth: int) -> Path | None:

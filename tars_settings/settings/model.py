@@ -294,17 +294,13 @@ def _initialise(settings: Settings) -> Exception | None:
     return None
 
 
-def config_of(model: type[Settings], local: LocalValues, earlier: LocalValues | None = None) -> FleetConfig:
+def config_of(model: type[Settings], local: LocalValues) -> FleetConfig:
     """Return a class's fleet configuration, from the environment and the dotenv files of *local*.
-
-    A relative state directory is where it was when the *earlier* values were read, so that `join` finds what `fetch`
-    has saved.
 
     Raises ConfigurationError if the class declares no service, an environment variable is unusable, or the fleet key is
     for another service.
     """
-    config = resolve_config(local.files.dotenv_variables, directory=earlier.files.directory if earlier else None)
-    service = service_name(model)
+    config, service = resolve_config(local.files.dotenv_variables), service_name(model)
     if config.fleet_key and not config.fleet_key.keys_for(service):
         raise ConfigurationError(
             f"{PREFIX}FLEET_KEY reads only {config.fleet_key.service}, and {model.__name__} belongs to {service}: "

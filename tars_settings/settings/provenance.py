@@ -4,6 +4,7 @@ from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from tars_settings.config import FleetConfig
 from tars_settings.settings.constructor import Call
 from tars_settings.settings.local_files import LocalFiles
 from tars_settings.settings.nested_secrets import NestedSecrets
@@ -41,6 +42,14 @@ class Displaced(NamedTuple):
     """The paths that the value depends on. It is forgotten when one of them changes."""
 
 
+class FetchedFrom(NamedTuple):
+    """The fleet that `fetch` has read."""
+
+    config: FleetConfig
+    variables: Mapping[str, str | None]
+    """The result of `fleet_variables` at the time."""
+
+
 @dataclass(frozen=True)
 class LocalValues:
     """The values from this process's own sources: arguments, environment and files. They are read once."""
@@ -58,6 +67,7 @@ class LocalValues:
     """What the application has assigned to a joined object, by path."""
     vanished: Mapping[str, Mapping[str, Any]] = field(default_factory=dict, repr=False)
     """The parts of `by_source` that the sources no longer had at `join`."""
+    fetched_from: FetchedFrom | None = field(default=None, repr=False)
     nested_secrets: tuple[NestedSecrets, ...] = field(default=(), repr=False)
     """What the secrets directories of nested classes contained. It is only for masking, and is not part of `values`."""
 

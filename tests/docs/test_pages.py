@@ -73,3 +73,13 @@ def test_the_processes_of_a_pool_do_not_join(broker: Mosquitto, tmp_path: Path) 
     output = subprocess.check_output([sys.executable, "pool.py"], cwd=tmp_path, env=variables, text=True)
     assert output == "Hello Ann\n"
     assert broker.log.count(" as site-") == 2, "only the parent connects: for `fetch`, and for `join`"
+
+
+def test_celery_does_not_run_without_valid_settings(tmp_path: Path) -> None:
+    pytest.importorskip("celery")
+    program = read_file("program/frameworks.rst", "tasks.py").replace("redis://localhost", "memory://")
+    (tmp_path / "tasks.py").write_text(program)
+    command = [sys.executable, "-m", "celery", "-A", "tasks", "worker", "--pool", "solo"]
+    done = subprocess.run(command, cwd=tmp_path, env=os.environ | {"MAX_PAGES": "0"}, capture_output=True, text=True)
+    assert done.returncode == 1
+    assert "max_pages" in done.stderr

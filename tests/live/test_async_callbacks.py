@@ -142,6 +142,15 @@ def test_an_exception_is_a_problem_until_a_call_succeeds(
     assert "sesame" not in caplog.text
 
 
+def test_a_callback_that_yields_is_a_problem(tars_fleet: InMemoryFleet, live: Live[Api]) -> None:
+    async def never_runs(change):
+        yield change
+
+    live.on_change(never_runs)
+    tars_fleet.push("api", {"rate": 2})
+    wait_for_problem(live, "failed with TypeError")
+
+
 def test_without_a_loop_there_is_a_problem_at_once_and_a_new_one_after_a_change(
     tars_fleet: InMemoryFleet, live: Live[Api], caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from pydantic import AliasChoices, BaseModel, Field
+from pydantic_settings import BaseSettings
 
 from tars_settings import Settings, explain, fetch, join
 from tests.support.waiting import wait_until
@@ -20,6 +21,7 @@ class Shop(Settings, service="shop", env_file=".env", env_prefix="SHOP_", env_ne
     token: str | None = None
     region: str = Field(default="", validation_alias=AliasChoices("REGION", "ZONE"))
     db: Db = Db()
+    roles: dict[str, str] = {}
 
 
 @pytest.fixture(autouse=True)
@@ -118,3 +120,54 @@ def test_join_starts_from_the_cache_of_fetch_although_its_directory_is_relative(
         assert settings.token == "pushed"
         assert live.wait_until_ready(60)
     assert not os.listdir()
+
+
+@pytest.mark.parametrize(("url", "token"), [(None, "newer"), ("", None)], ids=["removed", "opted out"])
+def test_join_follows_the_fleet_of_fetch_unless_a_variable_has_changed(fleet, operator, monkeypatch, url, token):
+    operator.push("shop", {"token": "pushed"}, force=True)
+    settings = fetch(Shop, 60)
+    monkeypatch.delenv("TARS_SETTINGS_FLEET_KEY")
+    if url is not None:
+        monkeypatch.setenv("TARS_SETTINGS_BROKER", url)
+    with join(settings):
+        assert settings.token == (token and "pushed")
+        operator.push("shop", {"token": "newer"}, force=True)
+        wait_until(lambda: settings.token == token)
+
+
+def test_join_does_not_keep_an_entry_that_was_edited_out_of_a_dict(tars_fleet, monkeypatch):
+    monkeypatch.setenv("SHOP_ROLES", '{"ann": "admin", "bob": "admin"}')
+    monkeypatch.setenv("SHOP_ROLES__CAT", "guest")
+    settings = fetch(Shop)
+    monkeypatch.setenv("SHOP_ROLES", '{"ann": "admin"}')
+    monkeypatch.delenv("SHOP_ROLES__CAT")
+    with join(settings):
+        assert settings.roles == {"ann": "admin", "cat": "guest"}
+
+
+def test_an_optional_file_is_looked_for_beside_the_others(tars_fleet, tmp_path):
+    settings = fetch(Shop, arguments={"_env_file": (".env", "local.env")})
+    Path("data", "local.env").write_text("SHOP_TOKEN=of another program\n")
+    os.chdir("data")
+    with join(settings) as live:
+        assert settings.token is None
+        (tmp_path / "local.env").write_text("SHOP_TOKEN=own\n")
+        live.reload()
+        wait_until(lambda: settings.token == "own")
+
+
+def test_the_secret_of_a_nested_class_stays_masked_when_its_file_has_gone(tars_fleet):
+    class Vault(BaseSettings, secrets_dir="data"):
+        dsn: str = ""
+
+    class App(Shop):
+        vault: Vault = Field(default_factory=Vault)
+
+    Path("data", "dsn").write_text("hunter2")
+    settings = fetch(App)
+    Path("data", "dsn").unlink()
+    with join(settings) as live:
+        tars_fleet.settle()
+        assert settings.vault.dsn == "hunter2"
+        assert "hunter2" not in f"{explain(settings, 'vault.dsn')} {explain(live.current, 'vault')}"
+        assert "hunter2" not in repr(tars_fleet.ask(tars_fleet.workers("shop"), ["vault.dsn"]))

@@ -12,6 +12,7 @@ from pydantic import BaseModel, Field, ValidationError, ValidationInfo, field_va
 from pydantic_settings import PydanticBaseSettingsSource
 
 from tars_settings import Fleet, FleetSettingsSource, Settings, fetch, join
+from tars_settings.connection import backoff
 from tars_settings.live import live as live_module
 from tests.support.fleets import BrokerFleet
 from tests.support.runtimes import SetRuntime
@@ -124,6 +125,15 @@ def test_a_start_waits_for_a_pushed_value_that_it_needs(
     push(fleet, {"token": "pushed"})
     assert load_before_broker_starts(load, model, fleet, caplog).token == "pushed"
     assert "may be stale" not in caplog.text
+
+
+def test_fetch_does_not_sleep_through_its_timeout(
+    fleet: BrokerFleet, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    push(fleet, {"token": "pushed"})
+    for name in ("FIRST_DELAY_S", "MAX_RECONNECT_DELAY_S"):
+        monkeypatch.setattr(backoff, name, FOREVER_S)
+    assert load_before_broker_starts(fetch, Required, fleet, caplog).token == "pushed"
 
 
 def test_a_pushed_value_completes_a_local_object(
