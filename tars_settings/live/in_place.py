@@ -170,6 +170,7 @@ class _Update:
         updated = differences(leaves(before), new_leaves)
         self._updated = PathSet(updated | replaced)
         """Where the new snapshot has something new. Other differences are the application's own doing."""
+        self._replaced = replaced
         self._recomputed = new.__provenance__.recomputed
         self._changes: list[_ModelChange] = []
         inputs = changed_inputs(type(new), getattr(before, "__provenance__", new.__provenance__), new.__provenance__)
@@ -181,7 +182,11 @@ class _Update:
     def plan(self, model: BaseModel, seen: Any, before: Any, new: Any, path: Path) -> None:
         own, seen_values, old, values = children(model), children(seen), children(before), children(new)
         changes, self._copies[id(new)] = {}, model
-        for name in sorted(old.keys() | values.keys(), key=is_private):
+        names = old.keys() | values.keys()
+        if not self._replaced:  # Most values of a large class are the very same objects in both snapshots.
+            names = {name for name in names if values.get(name, MISSING) is not old.get(name, MISSING)}
+        # Private attributes come last, because they may refer to a field.
+        for name in sorted(names, key=is_private):
             child_path, value, previous = (*path, name), values.get(name, MISSING), old.get(name, MISSING)
             is_nested = not is_private(name) and _is_mutable_model(value)
             if is_nested and type(own.get(name)) is type(seen_values.get(name)) is type(value):
@@ -217,7 +222,7 @@ class _Update:
 
     def _reset_lazy_state(self, change: _ModelChange) -> None:
         """Give the private attributes that a getter has filled from the old settings their initial values again."""
-        for name in children(change.model).keys() - change.values.keys():
+        for name in children(change.model).keys() - change.model.__pydantic_fields__.keys() - change.values.keys():
             initial = change.fresh.get(name, MISSING)
             if is_private(name) and is_lazy_state_stale(change.model, change.path, name, initial, self._changed):
                 change.values[name] = detached_attribute(name, initial, self._copies)

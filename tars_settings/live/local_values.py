@@ -12,7 +12,8 @@ from pydantic import BaseModel
 
 from tars_settings.config import FleetConfig, fleet_variables
 from tars_settings.protocol.merge import overlay
-from tars_settings.settings.fields import fields_of
+from tars_settings.protocol.names import quote_name
+from tars_settings.settings.fields import fields_of, variables
 from tars_settings.settings.model import Settings, config_of, read_local_values
 from tars_settings.settings.nested_secrets import NestedSecrets
 from tars_settings.settings.provenance import LocalValues, local_values_of
@@ -73,8 +74,8 @@ def _vanished_values(
 ) -> dict[str, Any]:
     """Return what one source has lost, given the names of the *removed* variables.
 
-    A part of an object counts only if it had a variable of its own, such as `DB__PASSWORD`. Otherwise the object has
-    been changed.
+    A part of an object counts only if a variable has gone with it: `DB__PASSWORD`, or `DB` itself. Otherwise the
+    object has been changed.
     """
     delimiter = str(model.model_config.get("env_nested_delimiter") or "").upper()
     parts = set()
@@ -82,7 +83,7 @@ def _vanished_values(
         parts.update(variable.split(delimiter)[1:])
     vanished = {}
     for name, value in _missing(model, earlier, present).items():
-        if name not in present:
+        if name not in present or not removed.isdisjoint(map(str.upper, variables(model, quote_name(name)))):
             vanished[name] = value
         elif own := {part: inner for part, inner in value.items() if part.upper() in parts}:
             vanished[name] = own
@@ -139,6 +140,8 @@ def _merge(model: type[BaseModel], lower: Mapping[str, Any], upper: Mapping[str,
 
 def _name_in(model: type[BaseModel], name: str, values: Mapping[str, Any]) -> str:
     """Return the name under which *values* has the field with an input name. If it has none, return that name."""
+    if name in values:
+        return name
     for field in fields_of(model).values():
         if name in field.inputs and field.input_in(values) in values:
             return field.input_in(values)

@@ -145,6 +145,15 @@ def test_join_does_not_keep_an_entry_that_was_edited_out_of_a_dict(tars_fleet, m
         assert settings.roles == {"ann": "admin", "cat": "guest"}
 
 
+def test_join_keeps_an_object_whose_variable_has_gone_beside_that_of_a_part(tars_fleet, monkeypatch):
+    monkeypatch.setenv("SHOP_DB", '{"password": "sesame"}')
+    monkeypatch.setenv("SHOP_DB__HOST", "db")
+    settings = fetch(Shop)
+    monkeypatch.delenv("SHOP_DB")
+    with join(settings):
+        assert settings.db == Db(host="db", password="sesame")
+
+
 def test_an_optional_file_is_looked_for_beside_the_others(tars_fleet, tmp_path):
     settings = fetch(Shop, arguments={"_env_file": (".env", "local.env")})
     Path("data", "local.env").write_text("SHOP_TOKEN=of another program\n")

@@ -1,7 +1,9 @@
 """Reading one function's bytecode: what it does with `self`, or with a dict of fields.
 
-Only the forms that are listed here are understood. Any other use of the argument makes the function *opaque*. So does
-an instruction that a new version of Python introduces, which can cause a needless rebuild but not a stale value.
+Only the forms that are listed here are understood. Any other use of the argument makes the function *opaque*.
+
+Bytecode differs between versions of Python, so run `tests/settings/state` on each new one. Unlike source code, it is
+available however the application is deployed.
 """
 
 import dis
@@ -97,7 +99,8 @@ class _MethodReader:
 
     def read(self) -> SelfUsage:
         usage = self._usage
-        usage.has_branch = bool(self._code.co_exceptiontable)
+        # With `try` or `with`, any statement may be skipped.
+        usage.has_branch = any(instruction.operation == "PUSH_EXC_INFO" for instruction in self._instructions)
         position = 0
         while position < len(self._instructions):
             position = self._read_instruction(position)

@@ -227,10 +227,9 @@ def detached(value: T, copies: dict[int, Any] | None = None) -> T:
 
 
 def _detach_attributes(owner: Any, attributes: Mapping[str, Any], copies: dict[int, Any]) -> None:
-    for name in sorted(attributes, key=is_private):
-        value = attributes[name]
-        if type(value) not in _SCALARS:
-            set_child(owner, name, detached_attribute(name, value, copies))
+    names = [name for name, value in attributes.items() if type(value) not in _SCALARS]
+    for name in sorted(names, key=is_private):  # A private attribute may refer to a field.
+        set_child(owner, name, detached_attribute(name, attributes[name], copies))
 
 
 def detached_attribute(name: str, value: Any, copies: dict[int, Any]) -> Any:

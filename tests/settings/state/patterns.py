@@ -10,7 +10,7 @@ import secrets
 import threading
 import weakref
 from collections.abc import Callable
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cached_property
 from typing import Annotated, Any
 
@@ -531,6 +531,7 @@ class PostInitBesideOtherState(Base):
             self.url,
             timeout=5,
         )
+        self._slots = [Client(number) for number in range(self.rate)]
 
 
 @follows(private_client, is_kept=True)
@@ -595,6 +596,16 @@ class BranchCallsMethod(Base):
             self._use_old()
         else:
             self._use_new()
+
+
+@follows(private_client, is_kept=True)
+class ReplacedUnlessItFails(Base):
+    _client: Any = PrivateAttr(default_factory=lambda: Client("old"))
+
+    def model_post_init(self, context):
+        with suppress(ValueError):
+            ["new"].index(self.url)
+            self._client = Client("new")
 
 
 @follows(private_client, is_kept=True)
