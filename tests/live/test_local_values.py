@@ -7,7 +7,7 @@ import pytest
 from pydantic import AliasChoices, BaseModel, Field
 from pydantic_settings import BaseSettings
 
-from tars_settings import Settings, explain, fetch, join
+from tars_settings import FleetSettingsSource, Settings, explain, fetch, join
 from tests.support.waiting import wait_until
 
 
@@ -152,6 +152,20 @@ def test_join_keeps_an_object_whose_variable_has_gone_beside_that_of_a_part(tars
     monkeypatch.delenv("SHOP_DB")
     with join(settings):
         assert settings.db == Db(host="db", password="sesame")
+
+
+def test_a_push_still_overrides_a_vanished_value_of_a_weaker_source(tars_fleet):
+    class FleetFirst(Shop):
+        @classmethod
+        def settings_customise_sources(cls, settings_cls, dotenv_settings, **others):
+            return FleetSettingsSource(settings_cls), dotenv_settings
+
+    settings = fetch(FleetFirst)
+    Path(".env").unlink()
+    with join(settings):
+        assert settings.database == "postgres://db/shop"
+        assert tars_fleet.push("shop", {"database": "pushed"}).applied
+        assert settings.database == "pushed"
 
 
 def test_an_optional_file_is_looked_for_beside_the_others(tars_fleet, tmp_path):

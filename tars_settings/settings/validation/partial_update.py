@@ -70,7 +70,9 @@ def _is_made_from(default: BaseModel, name: str, changed: Set[str], values: Mapp
     field = fields_of(type(default))[name]
     if field.info is None or field.info.is_required() or children(vars(default).get(name)):
         return False
-    if not PathSet((other,) for other in changed).overlaps(*find_dependencies(Tree(default), (name,)).if_set):
+    tree = Tree({"nested": default})  # The `__init__` of a nested model gets the fields, unlike that of the root.
+    sources = find_dependencies(tree, ("nested", name)).if_set
+    if not PathSet(("nested", other) for other in changed).overlaps(*sources):
         return False
     without = tuple(other for other in fields_of(type(default)) if other != name)
     try:

@@ -8,6 +8,7 @@ import dataclasses
 import functools
 import secrets
 import threading
+import warnings
 import weakref
 from collections.abc import Callable
 from contextlib import contextmanager, suppress
@@ -703,6 +704,26 @@ class WrapModelValidator(Base):
         return settings
 
 
+@follows(private_client)
+class SetByAssignmentHook(Base):
+    _client: Any = None
+
+    def __setattr__(self, name, value):
+        super().__setattr__(name, value)
+        if name == "url":
+            self._client = Client(value)
+
+    def model_post_init(self, context):
+        self.url = self.url.strip()
+
+
+if hasattr(PrivateAttr(), "default_factory_takes_validated_data"):  # Older versions of pydantic lack this.
+
+    @follows(private_client, is_kept=True)
+    class PrivateFactoryReadsData(Base):
+        _client: Any = PrivateAttr(default_factory=lambda data: Client(data["url"]))
+
+
 @dataclasses.dataclass
 class Named:
     """Its equality ignores the connection."""
@@ -858,6 +879,19 @@ class NestedHashFromOuterFactory(Base):
     login: Login = Field(default_factory=lambda data: Login(digest=salted(data["url"])))
 
 
+class InitLogin(BaseModel):
+    url: str = "old"
+    digest: str = ""
+
+    def __init__(self, **values):
+        super().__init__(**{"digest": salted(values.get("url", "old")), **values})
+
+
+@follows(lambda settings: settings.login.digest, "login.url", is_kept=True)
+class NestedHashFromInit(Base):
+    login: InitLogin = Field(default_factory=InitLogin)
+
+
 # Fields
 
 
@@ -1006,6 +1040,36 @@ class HashWithSeparateSalt(Base):
 
     def model_post_init(self, context):
         self._digest = f"{self._salt}:{self.url}"
+
+
+@follows(checked_digest)
+class HashWithSaltAndAnotherUser(HashWithSeparateSalt):
+    @model_validator(mode="after")
+    def _check(self):
+        assert self._digest
+        assert self.rate
+        return self
+
+
+@follows(digest)
+class HashInsteadOfDefault(Base):
+    digest: str = "none:old"
+
+    def model_post_init(self, context):
+        if self.url == "new" and self.digest.startswith("none") and "digest" not in self.model_fields_set:
+            self.digest = salted("new")
+
+
+with warnings.catch_warnings(action="ignore"):  # `root_validator` is deprecated.
+
+    @follows(digest)
+    class HashFromRootValidator(Base):
+        digest: str = ""
+
+        @pydantic.root_validator(skip_on_failure=True)
+        @classmethod
+        def _hash(cls, values):
+            return values | {"digest": salted(values["url"])}
 
 
 # Tokens, locks and pools that are made from nothing

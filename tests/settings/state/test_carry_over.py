@@ -8,13 +8,24 @@ import threading
 from collections import Counter, deque
 from functools import cached_property
 from itertools import count
-from typing import Any
+from pathlib import Path
+from typing import Any, Literal
 
 import pytest
 from pydantic import BaseModel, Field, FilePath, PrivateAttr, field_validator, model_validator
+from pydantic_settings import BaseSettings
 
 from tars_settings import Settings, explain, join
-from tests.settings.state.patterns import Base, CachedPlain, Client, HashAfter, HashSetBehindTheScenes, log, url_of
+from tests.settings.state.patterns import (
+    Base,
+    CachedPlain,
+    Client,
+    HashAfter,
+    HashSetBehindTheScenes,
+    HashThenErase,
+    log,
+    url_of,
+)
 from tests.support.waiting import wait_until
 
 modes = pytest.mark.parametrize("joins_instance", [False, True], ids=["class", "instance"])
@@ -139,6 +150,99 @@ def test_a_client_whose_server_is_down_is_not_kept_for_a_new_url(tars_fleet):
         assert tars_fleet.push("app", {"rate": 2}).applied
         assert tars_fleet.push("app", {"url": "new"}, force=True).refused
         assert live.current.url == live.current.client.url == "old"
+
+
+def test_a_kept_value_does_not_count_as_set(tars_fleet):
+    class App(Base):
+        key: str = Field(default_factory=secrets.token_hex)
+
+        def model_post_init(self, context):
+            self._header = f"{self.key}/{self.rate}"
+
+    with join(App) as live:
+        key = live.current.key
+        tars_fleet.push("app", {"rate": 2})
+        assert (live.current._header, live.current.model_fields_set) == (f"{key}/2", {"rate"})
+
+
+def test_a_nested_pool_survives_a_push_of_a_field_that_is_only_checked(tars_fleet):
+    class Pooled(BaseModel):
+        size: int = 1
+        _pool: Any = PrivateAttr(default_factory=Client)
+
+        @model_validator(mode="after")
+        def _check(self):
+            if self.size < 1:
+                raise ValueError("empty")
+            return self
+
+    class App(Base):
+        db: Pooled = Field(default_factory=Pooled)
+
+    with join(App) as live:
+        pool = live.current.db._pool
+        tars_fleet.push("app", {"db.size": 2})
+        assert live.current.db._pool is pool
+
+
+def test_another_member_of_a_union_keeps_nothing_of_the_previous_one(tars_fleet):
+    class Cat(BaseModel):
+        kind: Literal["cat"] = "cat"
+        name: str = Field(default_factory=lambda: f"cat-{secrets.token_hex()}")
+
+    class Dog(BaseModel):
+        kind: Literal["dog"] = "dog"
+        name: str = Field(default_factory=lambda: f"dog-{secrets.token_hex()}")
+
+    class App(Base):
+        pet: Cat | Dog = Field(default_factory=Cat, discriminator="kind")
+
+    with join(App) as live:
+        tars_fleet.push("app", {"pet": {"kind": "dog"}})
+        assert live.current.pet.name.startswith("dog")
+
+
+def test_a_lock_that_a_helper_chooses_follows_its_setting(tars_fleet):
+    locks = {"old": threading.Lock(), "new": threading.Lock()}
+
+    def choose_lock(settings):
+        settings._lock = locks[settings.url]
+
+    class App(Base):
+        def model_post_init(self, context):
+            choose_lock(self)
+
+    with join(App) as live:
+        tars_fleet.push("app", {"url": "new"})
+        assert live.current._lock is locks["new"]
+
+
+def test_a_reference_to_the_parent_is_never_carried_over(tars_fleet):
+    class App(Base):
+        db: Db = Field(default_factory=Db)
+
+        def model_post_init(self, context):
+            self.db._parent = self
+
+    with join(App()) as live:
+        assert live.current.db._parent is live.current
+
+
+def test_reload_updates_the_hash_of_an_erased_value_and_the_secret_of_a_nested_class(tars_fleet):
+    class Vault(BaseSettings, secrets_dir="secrets"):
+        password: str = ""
+
+    class App(HashThenErase, env_file=".env"):
+        vault: Vault = Field(default_factory=Vault)
+
+    Path("secrets").mkdir()
+    Path("secrets", "password").write_text("old")
+    with join(App) as live:
+        tars_fleet.settle()
+        Path(".env").write_text("URL=new\n")
+        Path("secrets", "password").write_text("new")
+        live.reload()
+        wait_until(lambda: (url_of(live.current._digest), live.current.vault.password) == ("new", "new"))
 
 
 # The application's objects
