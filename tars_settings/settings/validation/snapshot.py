@@ -29,6 +29,7 @@ from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.validation.aliases import PushedNames, resolve_shared_names, use_field_names
 from tars_settings.settings.validation.attempt import Attempt, S, assignment_id
 from tars_settings.settings.validation.conflicts import NOTHING, Excluded, Selection
+from tars_settings.settings.validation.fallbacks import with_fallbacks
 from tars_settings.settings.validation.local_keys import LocalKey, local_keys
 from tars_settings.settings.validation.resolver import Purpose, Resolver
 
@@ -142,6 +143,11 @@ def _build_partial(
     has_new_values = resolver.has_new_local_values
     if has_new_values:
         first.raise_local_errors(resolver.attempt(()))
+    if previous is None:
+        saved = last_known_good()
+        assignments = with_fallbacks(assignments, in_use=saved, seen=saved)
+    else:
+        assignments = with_fallbacks(assignments, previous.assignments, previous.received or previous.assignments)
     accepted = resolver.keep_accepted()
     if accepted is not None:
         selection = Selection(resolver, assignments, accepted, first)
