@@ -27,6 +27,7 @@ from tars_settings.settings.state.object_tree import (
     detached,
     detached_attribute,
     differences,
+    has_type,
     is_cached_property,
     is_immutable,
     is_owner,
@@ -192,7 +193,7 @@ class _Update:
             if is_nested and type(own.get(name)) is type(seen_values.get(name)) is type(value):
                 # Updated in place, because a module may hold this nested model.
                 self.plan(own[name], seen_values[name], previous, value, child_path)
-            elif self._is_replaced(child_path, own.get(name), previous):
+            elif self._is_replaced(child_path, own.get(name), previous, value):
                 changes[name] = detached_attribute(name, value, self._copies)
                 self._changed.add(child_path)
         for name in cached_names(new):
@@ -202,9 +203,13 @@ class _Update:
         assigned = seen.model_fields_set - getattr(before, "model_fields_set", set()) - changes.keys()
         self._changes.append(_ModelChange(path, model, changes, new.model_fields_set | assigned, values))
 
-    def _is_replaced(self, path: Path, own: Any, previous: Any) -> bool:
-        if path in self._recomputed and own is previous and not is_immutable(own):
-            return False  # The previous snapshot shares this object, and differs only because the application uses it.
+    def _is_replaced(self, path: Path, own: Any, previous: Any, value: Any) -> bool:
+        if is_private(path[-1]) and path in self._recomputed:
+            # The previous snapshot may differ only because the application has used it, or an object that it shares.
+            is_shared = own is previous and not is_immutable(own)
+            is_empty = value is None or (has_type(value, (dict, list, set)) and not value)
+            if is_shared or is_empty:
+                return False
         return self._outdated.overlaps(path) and self._updated.overlaps(path)
 
     def commit(self) -> None:

@@ -25,6 +25,7 @@ _RENAMED = {
 }
 _FRAME_READERS = frozenset({"eval", "exec", "locals"})
 """Built-in functions that reach a function's variables without naming them."""
+_CALL_STATEMENT = ("CALL", "POP_TOP")
 _DYNAMIC_STORES = frozenset({"setattr", "vars", "__dict__", "__pydantic_private__", "__setattr__"})
 
 
@@ -72,6 +73,8 @@ class SelfUsage:
     """Whether it can assign attributes by a name that is data, as `setattr` does."""
     strings: set[str] = field(default_factory=set)
     """Its string constants, which such a name may come from."""
+    quoted_names: set[str] = field(default_factory=set)
+    """The names in calls such as `setattr(self, "name", ...)`. Each may be only the beginning of a computed name."""
 
 
 @lru_cache(maxsize=1024)
@@ -89,21 +92,25 @@ class _MethodReader:
         self._code = code
         self._self_name = self_name
         self._instructions = _instructions_of(code)
+        self._has_handler = any(instruction.operation == "PUSH_EXC_INFO" for instruction in self._instructions)
+        """Whether it has `try` or `with`, so that any statement may be skipped."""
         self._usage = SelfUsage()
         self._reads_at: dict[int, set[str]] = {}
         """The attributes that are read at each position."""
         self._locals_at: set[int] = set()
         """The positions at which a local variable is read."""
+        self._setattr_calls: list[int] = []
         self._aliases: dict[str, str] = {}
         """The attribute that a local variable holds, as after `cache = self._cache`."""
 
     def read(self) -> SelfUsage:
         usage = self._usage
-        # With `try` or `with`, any statement may be skipped.
-        usage.has_branch = any(instruction.operation == "PUSH_EXC_INFO" for instruction in self._instructions)
+        usage.has_branch = self._has_handler
         position = 0
         while position < len(self._instructions):
             position = self._read_instruction(position)
+        for position in self._setattr_calls:
+            self._add_setattr_call(position)
         if not _FRAME_READERS.isdisjoint(self._code.co_names):
             usage.is_opaque = True
         usage.has_dynamic_store = not _DYNAMIC_STORES.isdisjoint(self._code.co_names)
@@ -140,6 +147,8 @@ class _MethodReader:
 
     def _read_self(self, position: int) -> None:
         previous, following = self._at(position - 1), self._at(position + 1)
+        if self._read_quoted_name(position):
+            return
         if following.operation == "LOAD_ATTR":
             self._add_read(position + 1)
         elif following.operation == "STORE_ATTR":
@@ -153,6 +162,35 @@ class _MethodReader:
         elif not (_is_global(previous, "type") and following.operation == "CALL" and following.argument == 1):
             self._usage.is_opaque = True
             self._locals_at.add(position)
+
+    def _read_quoted_name(self, position: int) -> bool:
+        """Record a use of `self` that names an attribute in a string, and return whether there is one."""
+        previous, following = self._at(position - 1), self._at(position + 1)
+        is_dict_store = following.argument == "__dict__" and self._at(position + 3).operation == "STORE_SUBSCR"
+        name = self._at(position + 2) if is_dict_store else following
+        if name.operation != "LOAD_CONST" or not isinstance(name.argument, str):
+            return False
+        if is_dict_store:  # self.__dict__["name"] = ...
+            self._add_store(name, self._statement_reads(position))
+            self._usage.fills.add(name.argument)
+        elif previous.argument in ("setattr", "__setattr__") and previous.operation != "LOAD_VARIABLE":
+            self._setattr_calls.append(position + 1)
+            self._usage.fills.add(name.argument)
+        elif _is_global(previous, "getattr") or _is_global(previous, "hasattr"):
+            self._add_read(position + 1)
+        else:
+            return False
+        self._usage.quoted_names.add(name.argument)
+        return True
+
+    def _add_setattr_call(self, position: int) -> None:
+        """Record the store of a call `setattr(self, "name", ...)`, whose value follows the name at *position*."""
+        end = position
+        while self._at(end) is not _END and (self._at(end).operation, self._at(end + 1).operation) != _CALL_STATEMENT:
+            end += 1
+        is_conditional = self._has_handler or any(it.operation == "BRANCH" for it in self._instructions[:end])
+        name = self._at(position)
+        self._usage.stores.add(Store(name.argument, self._reads_in(range(position, end)), is_conditional, name.line))
 
     def _read_super(self, position: int) -> int:
         """Record `super().name` like `self.name`, and return the position after it."""
@@ -175,6 +213,7 @@ class _MethodReader:
         usage.reads |= inner.reads
         usage.stores |= {store._replace(reads=None, is_conditional=True) for store in inner.stores}
         usage.checks |= inner.checks
+        usage.quoted_names |= inner.quoted_names
         usage.fills |= inner.fills
         usage.fills_parts |= inner.fills_parts
         usage.has_branch |= inner.has_branch
@@ -221,14 +260,16 @@ class _MethodReader:
         line, previous = self._at(end).line, self._at(end - 1)
         if previous.line < line or previous.operation.startswith(("STORE", "UNPACK")):
             return None  # It has several targets, or the value comes from `with` or `for`.
-        reads: set[str] = set()
-        position = end - 1
-        while position >= 0 and self._at(position).line >= line:
-            if position in self._locals_at:
-                return None
-            reads |= self._reads_at.get(position, set())
-            position -= 1
-        return frozenset(reads)
+        start = end
+        while start > 0 and self._at(start - 1).line >= line:
+            start -= 1
+        return self._reads_in(range(start, end))
+
+    def _reads_in(self, positions: range) -> frozenset[str] | None:
+        """Return the attributes that some instructions read. None if they also read a local variable."""
+        if not self._locals_at.isdisjoint(positions):
+            return None
+        return frozenset().union(*(self._reads_at.get(position, ()) for position in positions))
 
 
 def read_dict_keys(code: CodeType, index: int, known: Container[str], *, is_info: bool) -> frozenset[str] | None:

@@ -158,7 +158,7 @@ class _Comparison:
     def _classify(self, new: Tree, path: Path, changed: PathSet, *, is_pinned: bool) -> _Case:
         if self.pushed.overlaps(path):
             return _Case.RESTORED if self._is_restored(new, path, changed) else _Case.PUSHED
-        if path not in self.first.leaves or not self._is_counterpart(new, path):
+        if path not in self.first.leaves or path not in new.leaves or not self._has_same_owners(new, path):
             return _Case.DERIVED
         dependencies = self.dependencies(path)
         sources = dependencies.if_pinned if is_pinned else dependencies.if_set
@@ -166,7 +166,8 @@ class _Comparison:
             return _Case.UNKNOWN if () in sources else _Case.DERIVED
         if id(new.leaves[path]) in new.owner_ids or type(new.leaves[path]) in _WEAK_REFERENCES:
             return _Case.REFERENCE
-        return _Case.GENERATED if self._is_generated(path) else _Case.RECOMPUTED
+        is_alike = _are_alike(self.old.leaves.get(path, MISSING), new.leaves[path])
+        return _Case.GENERATED if is_alike and self._is_generated(path) else _Case.RECOMPUTED
 
     def dependencies(self, path: Path) -> Dependencies:
         """Return what a value of the first new object can depend on."""
@@ -180,10 +181,8 @@ class _Comparison:
             return self.before.displaced[path].value
         return self.old.leaves.get(path, MISSING)
 
-    def _is_counterpart(self, new: Tree, path: Path) -> bool:
-        """Return whether both objects have a value of the same type at a path, inside objects of the same types."""
-        if path not in new.leaves or type(self.old.leaves.get(path, MISSING)) is not type(new.leaves[path]):
-            return False
+    def _has_same_owners(self, new: Tree, path: Path) -> bool:
+        """Return whether a path leads through models and dataclasses of the same types in both objects."""
         return all(type(self.old.owners.get(above)) is type(new.owners[above]) for above in new.owners_above(path))
 
     def _is_restored(self, new: Tree, path: Path, changed: PathSet) -> bool:
@@ -240,6 +239,11 @@ class _Comparison:
         if is_private(name) or name not in fields_of(type(owner)) or not is_immutable(value):
             return False
         return not has_static_default(owner, name, value) and self.dependencies(path).is_handled
+
+
+def _are_alike(value: Any, other: Any) -> bool:
+    """Return whether two values have the same type. A mock, for one, has a class of its own."""
+    return type(value).__qualname__ == type(other).__qualname__ and type(value).__bases__ == type(other).__bases__
 
 
 def _is_equal_only_to_itself(value: Any) -> bool:

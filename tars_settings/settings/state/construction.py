@@ -37,7 +37,7 @@ class Routine:
     is_opaque: bool = False
     """Whether it can read, modify and replace any attribute."""
     supplies_input: bool = False
-    """Whether it runs before the fields are validated, and so can supply any of them."""
+    """Whether it gets the fields as a dict or as arguments, and so can supply any of them."""
     field: str | None = None
     """The field that it validates, if it is a field validator."""
 
@@ -91,14 +91,16 @@ def _model_validators(owner: type) -> Iterator[Routine]:
     decorators = getattr(owner, "__pydantic_decorators__", None)
     if decorators is None:
         return
-    if decorators.root_validators:
-        yield _OPAQUE
+    for name, validator in decorators.root_validators.items():
+        reads = _fields_read(owner, getattr(owner, name), 0, is_info=False)  # `func` is pydantic's adapter.
+        handles = _handles(frozenset({EVERYTHING} if validator.info.mode == "after" else ()))
+        yield Routine(reads, handles, supplies_input=True)
     for name, validator in decorators.model_validators.items():
         if validator.info.mode == "before":
             reads = _fields_read(owner, validator.func, 0, is_info=False)
             yield Routine(reads, supplies_input=True)
         elif validator.info.mode == "after" and type(validator.func) is FunctionType:
-            yield _method_routine(owner, list(usages_of_member(validator.func, name)))
+            yield _method_routine(owner, list(usages_of_member(owner, validator.func, name)))
         else:  # A wrap validator or a class method has the object in another variable than `self`.
             yield _OPAQUE
 

@@ -24,7 +24,7 @@ from tars_settings.settings.state.bytecode import Store
 from tars_settings.settings.state.caches import lazy_dependencies
 from tars_settings.settings.state.construction import Routine, routines_of
 from tars_settings.settings.state.methods import EVERYTHING, attribute_paths
-from tars_settings.settings.state.object_tree import MISSING, Path, Tree, is_immutable, is_private
+from tars_settings.settings.state.object_tree import MISSING, Path, Tree, has_type, is_immutable, is_private
 
 _LOCKS = (type(threading.Lock()), type(threading.RLock()), threading.Condition, asyncio.Lock, asyncio.Condition)
 
@@ -66,12 +66,13 @@ def find_dependencies(tree: Tree, path: Path) -> Dependencies:
     owner, name = tree.owners[inner], path[len(inner)]
     origin = _find_origin(owner, name, _routines_at(tree, inner))
     result = Dependencies()
-    result.add(attribute_paths(inner, lazy_dependencies(type(owner), name)))
+    lazy = lazy_dependencies(type(owner), name)
+    result.add(attribute_paths(inner, lazy))
     for prefix in prefixes:
         for routine in _routines_at(tree, prefix):
             _add_stores(result, routine, prefix, path, origin)
             _add_handling(result, routine, tree, prefix, path, origin)
-    if not (origin.is_visible or result.is_handled):
+    if not (origin.is_visible or result.is_handled or lazy):
         result.add({()})
     result.if_set.discard(path)
     result.if_pinned.discard(path)
@@ -127,9 +128,9 @@ def _add_handling(
         return
     result.is_handled = True
     is_outer = prefix != tree.owners_above(path)[-1]
-    if isinstance(tree.leaves.get(path), _LOCKS) and origin.is_visible and (is_outer or not is_named):
+    if has_type(tree.leaves.get(path), _LOCKS) and origin.is_visible and (is_outer or not is_named):
         return  # No code can put a setting into a lock.
-    may_assign_unseen = is_outer or routine.is_opaque or is_supplied
+    may_assign_unseen = is_outer or routine.is_opaque or routine.supplies_input
     is_own_validator = routine.field == rest[0] and not is_outer
     is_origin = is_own_validator or (may_assign_unseen and not origin.is_self_made)
     names = {*routine.reads, *(store.name for store in routine.stores)}

@@ -45,33 +45,36 @@ def usages_of(owner: type, name: str) -> Sequence[SelfUsage]:
     usages: list[SelfUsage] = []
     for base, member in members:
         if base not in BaseModel.__mro__:
-            usages += usages_of_member(member, name)
+            usages += usages_of_member(owner, member, name)
         elif _is_descriptor(member):
             usages.append(_LIBRARY_USAGE.get(name, _OPAQUE))
     return list({id(usage): usage for usage in usages}.values())
 
 
-def usages_of_member(member: Any, name: str) -> Iterator[SelfUsage]:
-    """Yield what a function or descriptor does with the object that it is bound to."""
+def usages_of_member(owner: type, member: Any, name: str) -> Iterator[SelfUsage]:
+    """Yield what a function or descriptor of a class does with the object that it is bound to."""
     if type(member) is cached_property:
-        yield from _usages_of_function(member.func, name)
+        yield from _usages_of_function(owner, member.func, name)
     elif type(member) is property:
         for function in filter(None, (member.fget, member.fset)):
-            yield from _usages_of_function(function, name)
+            yield from _usages_of_function(owner, function, name)
     elif _is_descriptor(member):
-        yield from _usages_of_function(member, name)
+        yield from _usages_of_function(owner, member, name)
 
 
-def _usages_of_function(function: Any, name: str) -> Iterator[SelfUsage]:
+def _usages_of_function(owner: type, function: Any, name: str) -> Iterator[SelfUsage]:
     if type(function) is not FunctionType:  # compiled code, a `partialmethod` or another descriptor
         yield _OPAQUE
         return
     if function.__globals__.get("__name__", "").startswith(_LIBRARY_MODULES):
         yield _LIBRARY_USAGE.get(name, _OPAQUE)
     else:
-        yield read_self_usage(function.__code__)
+        usage = read_self_usage(function.__code__)
+        yield usage
+        if not all(_is_declared(owner, quoted) for quoted in usage.quoted_names):
+            yield _OPAQUE  # The name may be computed, as in `getattr(self, f"db_{name}")`.
     if hasattr(function, "__wrapped__"):  # pydantic wraps `model_post_init`.
-        yield from _usages_of_function(function.__wrapped__, name)
+        yield from _usages_of_function(owner, function.__wrapped__, name)
 
 
 def _is_descriptor(member: Any) -> bool:

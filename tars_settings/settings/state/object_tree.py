@@ -33,7 +33,12 @@ _IMMUTABLE = (str, bytes, Number, UUID, date, time, timedelta, Enum, PurePath, S
 
 def is_immutable(value: Any) -> bool:
     """Return whether a value is plain data that no code can modify."""
-    return value is None or isinstance(value, _IMMUTABLE)
+    return value is None or has_type(value, _IMMUTABLE)
+
+
+def has_type(value: Any, types: type | tuple[type, ...]) -> bool:
+    """Like `isinstance`, but without asking the value, which makes a lazy proxy connect or raise."""
+    return issubclass(type(value), types)
 
 
 def are_equal(value: Any, other: Any) -> bool:
@@ -84,13 +89,13 @@ def _field_names(owner: Any) -> Set[str]:
 
 def is_owner(value: Any) -> bool:
     """Return whether a value is a node with attributes: a model or a dataclass."""
-    if isinstance(value, BaseModel):
-        return isinstance(value, BaseSettings) or not (isinstance(value, RootModel) or _has_finaliser(value))
-    return dataclasses.is_dataclass(value) and not isinstance(value, type) and not _has_finaliser(value)
+    if has_type(value, BaseModel):
+        return not (has_type(value, RootModel) or _has_finaliser(value))
+    return dataclasses.is_dataclass(type(value)) and not _has_finaliser(value)
 
 
 def _has_finaliser(value: Any) -> bool:
-    return hasattr(type(value), "__del__") and not isinstance(value, BaseSettings)
+    return hasattr(type(value), "__del__") and not has_type(value, BaseSettings)
 
 
 def is_private(name: str) -> bool:

@@ -14,6 +14,7 @@ from collections.abc import Callable
 from contextlib import contextmanager, suppress
 from functools import cached_property
 from typing import Annotated, Any
+from unittest.mock import Mock
 
 import pydantic
 from pydantic import (
@@ -392,6 +393,16 @@ class LazyProperty(Base):
     @property
     def client(self):
         if self._client is None:
+            self._client = Client(self.url)
+        return self._client
+
+
+@follows(lambda settings: settings.client())
+class LazyWithHasattr(Base):
+    _client: Any = PrivateAttr()
+
+    def client(self):
+        if not hasattr(self, "_client"):
             self._client = Client(self.url)
         return self._client
 
@@ -993,13 +1004,22 @@ class HashAnnotated(Base):
     digest: Annotated[str, AfterValidator(lambda value, info: value or salted(info.data["url"]))] = ""
 
 
+@follows(digest, is_kept=True)
+class HashSetByName(Base):
+    digest: str = ""
+
+    def model_post_init(self, context):
+        if self.rate and not self.digest:
+            object.__setattr__(self, "digest", salted(None or self.url))
+
+
 @follows(digest)
 class HashSetBehindTheScenes(Base):
     digest: str = ""
 
     def model_post_init(self, context):
         if not self.digest:
-            object.__setattr__(self, "digest", salted(self.url))
+            object.__setattr__(self, "di" + "GEST".lower(), salted(self.url))
 
 
 @follows(digest, is_kept=True)
@@ -1132,6 +1152,49 @@ class TokenFromCarefulBeforeValidator(Base):
         if isinstance(data, dict) and "token" not in data:
             data["token"] = secrets.token_hex()
         return data
+
+
+@kept(token)
+class TokenInDict(Base, validate_assignment=True):
+    token: str = ""
+
+    @model_validator(mode="after")
+    def _generate(self):
+        if not self.token:
+            self.__dict__["token"] = secrets.token_hex()
+        return self
+
+
+with warnings.catch_warnings(action="ignore"):
+
+    @kept(lambda settings: (settings.token, settings._client))
+    class BesideRootValidator(Base):
+        token: str = ""
+        _client: Any = PrivateAttr(default_factory=Client)
+
+        @pydantic.root_validator(pre=True)
+        @classmethod
+        def _generate(cls, values):
+            values.setdefault("token", secrets.token_hex())
+            return values
+
+
+@kept(private_client)
+class PrivateMock(Base):
+    _client: Any = PrivateAttr(default_factory=Mock)
+
+
+class Unreachable:
+    """Like a lazy proxy whose server is down."""
+
+    @property
+    def __class__(self):
+        raise ConnectionError
+
+
+@kept(lambda settings: id(settings._client))
+class FailingProxy(Base):
+    _client: Any = PrivateAttr(default_factory=Unreachable)
 
 
 @kept(lambda settings: settings._token)

@@ -23,6 +23,7 @@ from tests.settings.state.patterns import (
     HashAfter,
     HashSetBehindTheScenes,
     HashThenErase,
+    LazyProperty,
     log,
     url_of,
 )
@@ -349,6 +350,16 @@ def test_private_state_that_the_application_builds_up_survives_pushes(tars_fleet
         assert (settings.dispatch("echo"), settings.send()) == ("newer", client)
         assert (settings._sent, settings._calls) == (1, {"echo": 1})
         assert (list(settings._recent), settings._recent.maxlen) == ([1], 5)
+
+
+def test_using_live_current_does_not_cost_the_instance_its_lazy_state(tars_fleet):
+    settings = LazyProperty()
+    with join(settings) as live:
+        tars_fleet.settle()
+        client = settings.client
+        assert live.current.client is not client
+        tars_fleet.push("app", {"rate": 2})
+        assert settings.client is client
 
 
 def test_an_object_that_the_application_assigns_over_a_factory_stays(tars_fleet):
