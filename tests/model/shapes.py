@@ -619,3 +619,27 @@ def salted_hashes(base, Number):
             self._digest = f"{self._salt}:{self.password}"
 
     return App
+
+
+@shape(
+    {"db.port": [NUMBER], "rate": [NUMBER]},
+    derived=("db.url",),
+    generated={"db.digest": ["db.port"]},
+    probe=lambda app: app.db.digest.partition(":")[2],
+)
+def dataclass_fills_in_its_fields(base, Number):
+    @dataclass
+    class Db:
+        port: int = 5
+        url: str = ""
+        digest: str = ""
+
+        def __post_init__(self):
+            self.url = self.url or f"db:{self.port}"
+            self.digest = self.digest or _salted(self.port)
+
+    class App(base):
+        rate: Number = 1
+        db: Db = Field(default_factory=Db)
+
+    return App

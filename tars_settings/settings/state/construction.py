@@ -56,6 +56,14 @@ def routines_of(owner: type, *, is_nested: bool) -> Sequence[Routine]:
     ]
 
 
+def is_stored(owner: type, name: str) -> bool:
+    """Return whether a nested class has a statement that assigns a field while an object is built."""
+    stored: set[str] = set()
+    for routine in routines_of(owner, is_nested=True):
+        stored.update(store.name for store in routine.stores)
+    return name in stored
+
+
 @lru_cache(maxsize=1024)
 def fields_behind(model: type, name: str) -> frozenset[str]:
     """Return a field, and the fields that its validators and its factory read, directly or through other fields."""

@@ -11,8 +11,17 @@ from pydantic_core import SchemaValidator, core_schema
 from pydantic_settings import BaseSettings
 
 from tars_settings.settings.fields import fields_of
-from tars_settings.settings.state.dependencies import find_dependencies
-from tars_settings.settings.state.object_tree import PathSet, Tree, are_equal, children, detached
+from tars_settings.settings.state.construction import is_stored
+from tars_settings.settings.state.dependencies import find_dependencies, has_static_default
+from tars_settings.settings.state.object_tree import (
+    PathSet,
+    Tree,
+    are_equal,
+    children,
+    detached,
+    is_immutable,
+    is_owner,
+)
 
 
 def update_object(base: Any, changes: dict[str, Any]) -> Any:
@@ -37,22 +46,25 @@ def update_object(base: Any, changes: dict[str, Any]) -> Any:
         tags or has_extras or values.keys() >= changes.keys()
     ):
         return changes
+    changed = {field.name for field in fields if field.inputs[0] in changes}
+    made = {field.name for field in fields if _is_made_from(base, field.name, changed, values)}
+    passed_in = {field.inputs[0]: values[field.inputs[0]] for field in fields if field.name not in made}
     if not isinstance(base, BaseModel):
-        return values | changes
+        return passed_in | changes
     try:
-        return _replace(base, values, changes)
+        return _replace(base, values, changes, made)
     except KeyboardInterrupt:
         raise
     except BaseException:  # Validators can raise anything.
-        return values | changes
+        return passed_in | changes
 
 
-def _replace(default: BaseModel, values: dict[str, Any], changes: Mapping[str, Any]) -> BaseModel:
-    """Return a model as if the changes had been passed to the call that made *default*."""
+def _replace(default: BaseModel, values: dict[str, Any], changes: Mapping[str, Any], made: Set[str]) -> BaseModel:
+    """Return a model as if the changes had been passed to the call that made *default*. The *made* fields were not."""
     fields = fields_of(type(default))
     given = _given_fields(default, values)
     changed = {name for name, field in fields.items() if changes.keys() & field.inputs[:1]}
-    others = tuple(name for name in given if name not in changed and not _is_made_from(default, name, changed, values))
+    others = tuple(name for name in given if name not in changed and name not in made)
     before, after = _build(default, given, values, {}), _build(default, others, values, changes)
     for name in others:
         # A model validator may have converted this value a second time, independently of the changes.
@@ -62,24 +74,43 @@ def _replace(default: BaseModel, values: dict[str, Any], changes: Mapping[str, A
     return after
 
 
-def _is_made_from(default: BaseModel, name: str, changed: Set[str], values: Mapping[str, Any]) -> bool:
-    """Return whether the class generates a field from one of the *changed* fields, as it would a salted hash.
+def _is_made_from(default: Any, name: str, changed: Set[str], values: Mapping[str, Any]) -> bool:
+    """Return whether the class may have made a field of its default from one of the *changed* fields.
 
-    No rebuild reproduces such a value, so it looks as if it had been passed in.
+    Such a value, a salted hash for example, must be made again. It counts as passed in only if the class, left to
+    itself, makes another value, and the same one each time, or if it needs the value and has no code that stores it.
     """
-    field = fields_of(type(default))[name]
-    if field.info is None or field.info.is_required() or children(vars(default).get(name)):
+    value = getattr(default, name)
+    if name in changed or not is_owner(default) or children(value) or _is_required(default, name):
+        return False
+    if is_immutable(value) and has_static_default(default, name, value):
         return False
     tree = Tree({"nested": default})  # The `__init__` of a nested model gets the fields, unlike that of the root.
     sources = find_dependencies(tree, ("nested", name)).if_set
     if not PathSet(("nested", other) for other in changed).overlaps(*sources):
         return False
-    without = tuple(other for other in fields_of(type(default)) if other != name)
     try:
-        first, second = _build(default, without, values, {}), _build(default, without, values, {})
-    except Exception:  # Validators can raise anything.
-        return False
-    return not are_equal(vars(first)[name], vars(second)[name])
+        first, second = _made_value(default, name, values), _made_value(default, name, values)
+    except Exception:  # Validators can raise anything, for example because the old server is down.
+        return is_stored(type(default), name)
+    return are_equal(first, value) or not are_equal(first, second)
+
+
+def _is_required(default: Any, name: str) -> bool:
+    if info := fields_of(type(default))[name].info:
+        return info.is_required()
+    field = default.__dataclass_fields__[name]
+    return field.default is dataclasses.MISSING and field.default_factory is dataclasses.MISSING
+
+
+def _made_value(default: Any, name: str, values: Mapping[str, Any]) -> Any:
+    """Return the value that a field gets if only the other fields of a default are passed in."""
+    if isinstance(default, BaseModel):
+        others = tuple(other for other in fields_of(type(default)) if other != name)
+        return getattr(_build(default, others, values, {}), name)
+    own_names = fields_of(type(default))[name].inputs
+    arguments = {key: detached(value) for key, value in values.items() if key not in own_names}
+    return getattr(type(default)(**arguments), name)
 
 
 def _given_fields(default: BaseModel, values: Mapping[str, Any]) -> tuple[str, ...]:

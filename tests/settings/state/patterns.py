@@ -890,6 +890,27 @@ class NestedHashFromOuterFactory(Base):
     login: Login = Field(default_factory=lambda data: Login(digest=salted(data["url"])))
 
 
+@dataclasses.dataclass
+class DataclassLogin:
+    url: str = "old"
+    digest: str = ""
+    label: str = ""
+
+    def __post_init__(self):
+        self.digest = self.digest or salted(self.url)
+        self.label = self.label or f"label:{self.url}"
+
+
+@follows(lambda settings: settings.login.digest, "login.url", is_kept=True)
+class DataclassHash(Base):
+    login: DataclassLogin = Field(default_factory=DataclassLogin)
+
+
+@follows(lambda settings: settings.login.label, "login.url", is_kept=True)
+class DataclassDerivedField(DataclassHash):
+    pass
+
+
 class InitLogin(BaseModel):
     url: str = "old"
     digest: str = ""

@@ -20,6 +20,7 @@ from tests.settings.state.patterns import (
     Base,
     CachedPlain,
     Client,
+    DataclassLogin,
     HashAfter,
     HashSetBehindTheScenes,
     HashThenErase,
@@ -151,6 +152,40 @@ def test_a_client_whose_server_is_down_is_not_kept_for_a_new_url(tars_fleet):
         assert tars_fleet.push("app", {"rate": 2}).applied
         assert tars_fleet.push("app", {"url": "new"}, force=True).refused
         assert live.current.url == live.current.client.url == "old"
+
+
+@pytest.mark.parametrize(("reachable_now", "url"), [({"old"}, "old"), ({"new"}, "new"), (set(), "old")])
+def test_a_nested_default_never_lends_its_client_to_a_new_url(tars_fleet, reachable_now, url):
+    reachable = {"old"}
+
+    class Server(BaseModel):
+        url: str = "old"
+        client: Any = None
+
+        def model_post_init(self, context):
+            if self.client is None:
+                if self.url not in reachable:
+                    raise ValueError("unreachable")
+                self.client = Client(self.url)
+
+    class App(Base):
+        server: Server = Server()
+
+    with join(App) as live:
+        tars_fleet.settle()
+        reachable = reachable_now
+        result = tars_fleet.push("app", {"server.url": "new"}, force=True)
+        assert live.current.server.url == live.current.server.client.url == url
+        assert bool(result.applied) == (url == "new")
+
+
+def test_a_dataclass_default_keeps_an_argument_that_the_class_could_also_derive(tars_fleet):
+    class App(Base):
+        login: DataclassLogin = Field(default_factory=lambda: DataclassLogin(label="given"))
+
+    with join(App) as live:
+        tars_fleet.push("app", {"login.url": "new"})
+        assert (live.current.login.label, url_of(live.current.login.digest)) == ("given", "new")
 
 
 def test_a_kept_value_does_not_count_as_set(tars_fleet):
