@@ -120,8 +120,8 @@ class Scope:
         entries = [*(Entry(root, look_up(outside, root), is_restored=True) for root in roots), *inside]
         self.pushes.append(Push(revision, entries, self.log, is_rollback=True))
         # The earlier entries keep their order, which decides what an unset among them has removed.
-        earlier = [entry for entry in log if is_under(entry.key, *roots) or entry in self.log]
-        later = [entry for entry in self.log if not (is_under(entry.key, *roots) or entry in log)]
+        earlier = [entry for entry in log if is_under(entry.key, *roots) or any(entry is it for it in self.log)]
+        later = [entry for entry in self.log if not (is_under(entry.key, *roots) or any(entry is it for it in log))]
         self.log = [*earlier, *later, *entries]
 
     def tree(self, now):
