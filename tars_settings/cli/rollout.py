@@ -36,9 +36,8 @@ def run_rollout(
     fleet: Fleet, service: str, changes: Changes, findings: Findings, timeout_s: int, **options: Any
 ) -> Iterator[Result]:
     """Run a rollout and yield its result. *findings* come from `preflight`. See `Fleet.check_rollout` for *options*."""
-    for warning in fleet.check_rollout(service, changes.values, reason=changes.reason, **options):
-        warn(warning)
     display = _Display(fleet)
+    display.warn(fleet.check_rollout(service, changes.values, reason=changes.reason, **options))
     try:
         with _interrupt_once(), display.showing():
             result = fleet.roll_out(
@@ -55,6 +54,7 @@ def run_rollout(
         note = f"Stopped waiting. Revision {push.epoch} of {service} is published and stays in effect."
         yield _with_rollout(fleet, report(push, note), rollout)
         return
+    display.warn(result.warnings)
     display.finish(result.rollout, result.push)
     if result.error:
         if isinstance(result.error, ObjectionError):
@@ -113,6 +113,7 @@ class _Display:
         self._height = 0
         """The number of terminal rows that the next update replaces."""
         self._announced: set[str] = set()
+        self._warnings: set[str] = set()
         self._counts: dict[str, tuple[int | None, int]] = {}
         """The workers of each stage while its values were last in effect."""
 
@@ -128,8 +129,17 @@ class _Display:
         finally:
             self._draw([])
 
+    def warn(self, warnings: Sequence[str]) -> None:
+        """Print the warnings that have not been printed yet, above the live lines."""
+        for warning in warnings:
+            if warning not in self._warnings:
+                self._warnings.add(warning)
+                self._draw([])
+                warn(warning)
+
     def __call__(self, progress: RolloutResult) -> None:
         self.latest, rollout = progress, progress.rollout
+        self.warn(progress.warnings)
         self._counts |= {it.scope: (it.applied, it.total) for it in rollout.stages if it.applied is not None}
         if progress.bake_left_s is not None:
             self._announce(rollout, progress.push, is_baking=True)

@@ -63,6 +63,11 @@ def ask(
     return {worker.name: mask_answer(answer, snapshot.report(worker.service)) for worker, answer in answers.items()}
 
 
+def can_receive_responses(observer: Observer) -> bool:
+    """Return whether the broker lets this operator subscribe to the responses, as far as is known."""
+    return all(map(observer.client.may_read, observer.optional_topics()))
+
+
 def select_workers(observer: Observer, workers: Iterable[Worker], id_prefix: str = "") -> list[Worker]:
     """Return the first workers that accept queries, and do not owe a response to a query with this ID prefix."""
     with observer.client.signal.lock:

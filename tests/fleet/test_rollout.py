@@ -16,9 +16,8 @@ from pydantic import field_validator
 
 from tars_settings import Fleet, Live, PastPush, PushError, PushResult, join
 from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.rollout.canaries import Canaries, find_new_problems
+from tars_settings.fleet.rollout.canaries import Canaries
 from tars_settings.fleet.rollout.plan import Plan
-from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.reasons import is_canary
 from tars_settings.protocol.status import Status
 from tars_settings.testing import InMemoryFleet
@@ -269,14 +268,6 @@ def test_a_restart_after_a_crash_stops_it(
     output, _ = process.communicate(timeout=30)
     assert "stt-worker@kitchen  has restarted" in output
     assert ann.read("history", "stt-worker") == []
-
-
-def test_a_known_problem_with_another_number_is_not_a_new_one() -> None:
-    before, after = (
-        Worker("app", "pi", Status("ready", problems=problems))
-        for problems in [("disk: 91% full",), ("disk: 92% full", "fan: stopped")]
-    )
-    assert [str(note) for note in find_new_problems({before.name: before}, [after], {})] == ["fan: stopped"]
 
 
 def test_a_problem_that_clears_and_returns_during_the_bake_time_is_new(tars_fleet: InMemoryFleet) -> None:

@@ -119,7 +119,9 @@ def push(
         if dry_run:
             check_expected(fleet.snapshot(service).pushes, service, expect_epoch)
             if is_rollout:
-                fleet.check_rollout(service, values, canary=groups, bake_s=after_s, reason=reason, force=force)
+                options: dict[str, Any] = {"canary": groups, "bake_s": after_s, "reason": reason, "force": force}
+                for warning in fleet.check_rollout(service, values, **options):
+                    warn(warning)
             yield _preview(fleet, service, new)
         elif is_rollout:
             from tars_settings.cli.rollout import run_rollout  # Rarely needed, so imported lazily.

@@ -11,7 +11,7 @@ from tars_settings.errors import ObjectionError
 from tars_settings.fleet.observer import Observer
 from tars_settings.fleet.push.result import WorkerKey
 from tars_settings.fleet.push.shadowing import predict_shadowed
-from tars_settings.fleet.queries import MAX_ASKED, exchange, select_workers
+from tars_settings.fleet.queries import MAX_ASKED, can_receive_responses, exchange, select_workers
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.usage import overriding_source
@@ -66,7 +66,7 @@ class _Preflight:
 
     def run(self) -> tuple[WorkerKey, ...]:
         queue, skipped = deque[list[Worker]](), list[WorkerKey]()
-        can_receive = all(map(self._observer.client.may_read, self._observer.optional_topics()))
+        can_receive = can_receive_responses(self._observer)
         for kind in self._group_by_kind():
             if not can_receive:
                 skipped.append(WorkerKey(kind[0].name, "", "the broker denies access to responses"))

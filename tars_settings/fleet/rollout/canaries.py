@@ -3,19 +3,27 @@
 Each stage is a push with a TTL to a group's scope, so it expires even if the operator's host dies.
 """
 
-import math
-import re
 import time
-from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Literal, Self
 
-from msgspec.structs import asdict, replace
+from msgspec.structs import asdict
 
 from tars_settings.errors import BrokerError, ObjectionError, PushError, TarsSettingsError
+from tars_settings.fleet.credentials import require_writer_key
+from tars_settings.fleet.history.unfinished import find_open, find_retried_keys
 from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.rollout.ending import describe_failures, end_stages, find_rollout
+from tars_settings.fleet.rollout.evidence import (
+    choose_sample,
+    find_unhealthy,
+    find_unresponsive,
+    require_holders,
+    require_responses,
+)
+from tars_settings.fleet.rollout.exemptions import Exemptions
+from tars_settings.fleet.rollout.monitor import Monitor
 from tars_settings.fleet.rollout.operator import Operator
 from tars_settings.fleet.rollout.plan import Plan, require_testable
 from tars_settings.fleet.snapshot.notes import Note, status_notes
@@ -41,10 +49,12 @@ class Canaries:
         """The revision of each stage, by scope."""
         self._known: set[PushId] = set()
         """The pushes that had set these keys before the rollout. Any other push invalidates the canary."""
-        self._before: dict[str, Worker] = {}
-        """Each worker's state before it received the values, by name."""
-        self._applied_s: dict[str, float] = {}
-        """The workers that applied the values, with the start of their first stage on the monotonic clock."""
+        self._retried = KeySet(())
+        """The keys whose previous rollout failed. A problem that all canaries still report may be due to that one."""
+        self._monitor = Monitor()
+        self._exemptions = Exemptions()
+        self.warnings: list[str] = []
+        """What the rollout does not check, and what else the operator should know, in the order of discovery."""
         self._refused: list[Note] = []
         """Rejections from the push results. A worker with clock skew does not report its own rejection."""
         self._outcome = ""
@@ -76,6 +86,18 @@ class Canaries:
         """Raise PushError if a group cannot be a canary: it is unknown or offline, or overrides one of the keys."""
         for scope in self._plan.scopes:
             self._check_group(scope)
+        snapshot = self._fleet.snapshot(*self._plan.scopes)
+        workers = _workers_of(snapshot, self._plan.scopes)
+        require_responses(self._fleet._session.observer, workers)
+        rollouts = snapshot._rollouts(self._service, count_ended=False)
+        for other in find_open(snapshot.pushes, rollouts):
+            self.warnings.append(f"Meanwhile, {other.summary}. {other.remedy}.")
+        self.warnings += map(str, self._exemptions.grant(workers))
+        keys = [snapshot.current_names(self._service, [key]).get(key, key) for key in self._plan.changes.values]
+        retried = find_retried_keys(snapshot.pushes, rollouts, keys)
+        self._retried = KeySet(retried)
+        if retried and any(worker.is_online and worker.status.problems for worker in workers):
+            self.warnings.append(_describe_retry(retried))
 
     def _check_group(self, scope: str) -> None:
         self._fleet._session.require_readable(scope)
@@ -87,6 +109,7 @@ class Canaries:
         self._known.update(value.push for value in self._assignments(snapshot, scope))
         for value in snapshot.overrides(self._service):
             if self._keys.overlaps(value.key) and any(worker.belongs_to(value.scope) for worker in workers):
+                self._require_no_stage(snapshot, value)
                 name = "it" if value.scope == scope else scope
                 subject = scope if value.scope == scope else f"{scope} shares workers with {value.scope}, which"
                 raise PushError(
@@ -94,6 +117,12 @@ class Canaries:
                     f"Run `tars-settings unset {value.scope} {value.key}`, or choose another group",
                     separator=". ",
                 )
+
+    def _require_no_stage(self, snapshot: FleetSnapshot, value: Assignment) -> None:
+        """Raise PushError if a value belongs to another rollout."""
+        for other in find_open(snapshot.pushes, snapshot._rollouts(self._service, count_ended=False)):
+            if (value.scope, value.epoch) in other.rollout.pushes:
+                raise other.as_error()
 
     def push(self, stage: int, on_progress: Callable[[PushResult], object] = lambda _: None) -> PushResult:
         """Start a stage. The one after the last group is the push to the whole service.
@@ -122,15 +151,18 @@ class Canaries:
         return result
 
     def _push_canary(self, scope: str, push: Callable[[], PushResult]) -> PushResult:
-        self._before = {worker.name: worker for worker in self._fleet.snapshot().workers(scope)} | self._before
-        previous, start_s = self._stages.copy(), time.monotonic()
+        added = self._monitor.begin_stage(scope, self._fleet.snapshot().workers(scope), time.monotonic())
+        self.warnings += map(str, self._exemptions.grant(added))
+        previous = self._stages.copy()
         try:
             result = push()
         except PushError:
             if not self._is_own(scope):  # Nothing was pushed, so the revision may belong to another operator.
                 self._stages = previous
             raise
-        self._applied_s = dict.fromkeys(result.applied, start_s) | self._applied_s
+        if not result.online:
+            raise PushError(f"no worker of {scope} is online, so its stage would test nothing")
+        self._monitor.record_applied(scope, result.applied)
         self._refused += [note for note in result.notes if note.kind == "refused"]
         require_testable(scope, self._plan.changes.values, result.online, result.notes)
         return result
@@ -167,14 +199,14 @@ class Canaries:
         return [value for value in values if self._keys.overlaps(value.key)]
 
     def watch(self, duration_s: float, on_progress: Callable[[float], object]) -> list[Note]:
-        """Bake for *duration_s*, and return new problems as soon as any appear. Empty if all workers stay healthy.
+        """Bake for *duration_s*, and return new problems as soon as any appear. Empty if the stage has passed.
 
         *on_progress* is called with the remaining seconds. Raises BrokerError, or PushError as `require_stages_active`
-        does.
+        does, or if no worker uses a value at the end.
         """
         if not self._refused:
             on_progress(duration_s)
-        problems = self._refused or self._bake(duration_s, on_progress)
+        problems = self._refused or self._bake(duration_s, on_progress) or self._judge_stages()
         if problems:
             first = problems[0]  # A rejection message can quote a secret, so keep it out of the history.
             text = f"rejects {first.key or 'the whole push'}" if first.kind == "refused" else str(first)
@@ -184,42 +216,65 @@ class Canaries:
     def _bake(self, duration_s: float, on_progress: Callable[[float], object]) -> list[Note]:
         end_s, news = time.monotonic() + duration_s, None
         while (remaining_s := end_s - time.monotonic()) > 0:
-            snapshot = self.require_stages_active()
-            workers = self._workers(snapshot)
-            if problems := find_new_problems(self._before, workers, self._stages, self._clean_exits()):
+            if problems := self._find_new_problems(self.require_stages_active()):
                 return problems
-            self._forget_cleared_problems(workers)
             on_progress(remaining_s)
             news = self._fleet.wait_for_news(news, min(remaining_s, PROGRESS_INTERVAL_S))
+        return []
+
+    def _judge_stages(self) -> list[Note]:
+        """Return the problems that keep the stages so far from passing. Blocks while it queries their workers."""
         self._fleet.refresh()  # The connection may have dropped during the bake time.
         snapshot = self.require_stages_active()
-        workers = self._workers(snapshot)
-        online = {worker.name for worker in workers if worker.is_online}
-        lost = [name for name, worker in self._before.items() if worker.is_online and name not in online]
-        late = [worker.name for worker in workers if worker.is_online and not snapshot.is_up_to_date(worker)]
-        return [
-            *find_new_problems(self._before, workers, self._stages, self._clean_exits()),
-            *(Note(name, "disconnected") for name in lost),
-            *(Note(name, "late") for name in late),
-        ]
+        workers = _workers_of(snapshot, self._stages)
+        late = [worker for worker in workers if worker.is_online and not snapshot.is_up_to_date(worker)]
+        problems = self._find_new_problems(snapshot)
+        problems += self._monitor.find_disconnected(workers)
+        problems += [Note(worker.name, "late") for worker in late]
+        if problems:
+            return problems
 
-    def _forget_cleared_problems(self, workers: Iterable[Worker]) -> None:
-        """Stop excusing a worker's earlier problem once it has cleared, so that a recurrence aborts the rollout."""
+        unresponsive = []
+        for scope, epoch in self._stages.items():
+            holders = require_holders(snapshot, scope, epoch)
+            if problems := find_unhealthy(holders, filter(self._retried.overlaps, holders)):
+                return problems
+            if unresponsive := self._query(choose_sample(holders, snapshot.workers(scope))):
+                break
+        self.warnings += map(str, self._exemptions.grant_unqueried(workers))
+
+        snapshot = self.require_stages_active()  # The queries took time, and a status may explain a missing response.
+        problems = self._find_new_problems(snapshot)
+        problems += self._monitor.find_disconnected(_workers_of(snapshot, self._stages))
+        return problems or unresponsive
+
+    def _find_new_problems(self, snapshot: FleetSnapshot) -> list[Note]:
+        """Return the workers' restarts, new problems, and rejections of the stages."""
+        workers = _workers_of(snapshot, self._stages)
+        problems = self._monitor.find_problems(workers, self._fleet._session.observer.departures(0.0))
         for worker in workers:
-            if worker.is_online and (before := self._before.get(worker.name)):
-                remaining = set(map(_without_numbers, worker.status.problems))
-                problems = tuple(text for text in before.status.problems if _without_numbers(text) in remaining)
-                self._before[worker.name] = replace(before, status=replace(before.status, problems=problems))
+            if worker.is_online:
+                rejections = [note for note in status_notes(worker) if note.kind == "refused"]
+                problems += [note for note in rejections if self._stages.get(note.scope) == note.epoch]
+        return problems
 
-    def _clean_exits(self) -> set[str]:
-        """Return the workers that applied the values and then exited once, cleanly. More exits are a restart loop."""
-        departures = self._fleet._session.observer.departures(0.0)
-        exits = [it for it in departures if it.at_s > self._applied_s.get(it.worker.name, math.inf)]
-        counts = Counter(it.worker.name for it in exits)
-        return {it.worker.name for it in exits if it.is_clean and counts[it.worker.name] == 1}
+    def _query(self, workers: list[Worker]) -> list[Note]:
+        signer = require_writer_key(self._fleet.config)
+        return find_unresponsive(self._fleet._session.observer, signer, workers, self._plan.timeout_s)
 
-    def _workers(self, snapshot: FleetSnapshot) -> list[Worker]:
-        return sorted({worker for scope in self._stages for worker in snapshot.workers(scope)})
+
+def _workers_of(snapshot: FleetSnapshot, scopes: Iterable[str]) -> list[Worker]:
+    workers = set[Worker]()
+    for scope in scopes:
+        workers.update(snapshot.workers(scope))
+    return sorted(workers)
+
+
+def _describe_retry(keys: Iterable[str]) -> str:
+    return (
+        f"The previous rollout of {', '.join(keys)} failed. This one is aborted if every canary of a stage still "
+        "reports a problem when the bake time ends: clear the problems, or choose another group."
+    )
 
 
 def _describe_cause(cause: BaseException | None) -> str:
@@ -229,44 +284,3 @@ def _describe_cause(cause: BaseException | None) -> str:
     if isinstance(cause, TarsSettingsError):
         return str(cause)
     return f"it failed with {type(cause).__name__}" if isinstance(cause, Exception) else "the command was interrupted"
-
-
-def find_new_problems(
-    before: Mapping[str, Worker],
-    workers: Iterable[Worker],
-    pushes: Mapping[str, int],
-    may_restart: Collection[str] = (),
-) -> list[Note]:
-    """Return the workers' rejections of *pushes*, and the problems that they did not report *before*.
-
-    A restart is a problem unless the worker's name is in *may_restart*.
-    """
-    restarted = [worker.name for worker in workers if has_restarted(before.get(worker.name, worker), worker)]
-    known = {_fingerprint(note) for worker in before.values() for note in status_notes(worker)}
-    return [Note(name, "restarted") for name in restarted if name not in may_restart] + [
-        note
-        for worker in workers
-        if worker.is_online
-        for note in status_notes(worker)
-        if (note.kind == "refused" and pushes.get(note.scope) == note.epoch)
-        or (note.kind == "reported" and _fingerprint(note) not in known)
-    ]
-
-
-def has_restarted(before: Worker, worker: Worker) -> bool:
-    """Return whether a new process has replaced a worker.
-
-    Older versions do not report a run ID, so going offline counts as a restart for them.
-    """
-    if not before.is_online:
-        return False
-    return worker.status.run != before.status.run if worker.is_online else not before.status.run
-
-
-def _fingerprint(note: Note) -> tuple[str, str]:
-    """Return an identity for a problem that stays the same when `disk: 91% full` becomes `disk: 92% full`."""
-    return note.worker, _without_numbers(note.message)
-
-
-def _without_numbers(text: str) -> str:
-    return re.sub(r"\d+", "", text)

@@ -31,9 +31,10 @@ class RolloutMethods(Operator):
     ) -> RolloutResult:
         """Apply values to one canary group at a time, then to the whole service. Blocks until the rollout has ended.
 
-        If a canary worker reports a new problem, rejects a value or restarts, all stages are rolled back. Check `is_ok`
-        of the result: an aborted rollout does not raise. An exception, including KeyboardInterrupt or one from
-        *on_progress*, also rolls back the canary stages before it propagates. Thread-safe.
+        A stage passes if its workers use the values, report no new problem, do not restart, and respond to a query when
+        the bake time ends. Otherwise all stages are rolled back. Check `is_ok` of the result: an aborted rollout does
+        not raise. An exception, including KeyboardInterrupt or one from *on_progress*, also rolls back the canary
+        stages before it propagates. Thread-safe.
 
         Args:
             service: The service to change.
@@ -43,7 +44,7 @@ class RolloutMethods(Operator):
             reason: Shown in the history.
             seen_epoch: The latest revision of the service that the caller has seen, as for `push`.
             force: Skip the schema check, and the pre-flight validation before each stage after the first.
-            timeout_s: How long each push waits for acknowledgements.
+            timeout_s: How long each push waits for acknowledgements, and each query for responses.
             by: The author to record in the history. Defaults to the current user.
             on_progress: Called in this thread once the first stage is stored, then as workers acknowledge, and about
                 once a second during the bake time.
@@ -69,6 +70,8 @@ class RolloutMethods(Operator):
         force: bool = False,
     ) -> tuple[str, ...]:
         """Run the initial checks of `roll_out`, but do not push or query any worker. Return any warnings.
+
+        The warnings name the problems that canaries already report, and the canaries that take no queries.
 
         Raises PushError if a value is invalid or already in effect, if a group is unknown, is offline or cannot test
         one of the keys, or if this operator lacks a permission. A failed `seen_epoch` check raises ConflictError.

@@ -36,6 +36,8 @@ class RolloutResult(Struct, frozen=True):
     """The worker problems that aborted the rollout."""
     error: PushError | None = None
     """Any other cause of an abort, such as failed pre-flight validation or a change by another operator."""
+    warnings: tuple[str, ...] = ()
+    """Those of `Fleet.check_rollout`, followed by any that have come up since, such as a newly excused problem."""
 
     @property
     def is_ok(self) -> bool:
@@ -55,6 +57,7 @@ class Runner:
         self._canaries = Canaries(fleet, plan)
         self._latest: PushResult | None = None
         self._unvalidated: tuple[WorkerKey, ...] = ()
+        self._untested: tuple[str, ...] = ()
         self._reported: tuple[object, float] = (None, -math.inf)
         """The phase of the last report, and its time on the monotonic clock."""
 
@@ -74,7 +77,12 @@ class Runner:
             fleet.try_signing(plan.service, **asdict(plan.changes))
             for stage, scope in enumerate(plan.scopes):
                 fleet.try_signing(scope, **asdict(plan.canary_changes(stage)))
-        return describe_untested(snapshot, plan.service, values)
+        self._untested = describe_untested(snapshot, plan.service, values)
+        return self._warnings
+
+    @property
+    def _warnings(self) -> tuple[str, ...]:
+        return (*self._untested, *self._canaries.warnings)
 
     def run(self, seen_epoch: int | None) -> RolloutResult:
         """Implement `Fleet.roll_out`."""
@@ -91,7 +99,7 @@ class Runner:
         rollout = find_rollout(self._fleet, self._plan.service, self._plan.id)
         if rollout is None or self._latest is None:
             raise error or PushError("the rollout is not in the history: was your writer key removed?")
-        return RolloutResult(rollout, self._latest, None, tuple(problems), error)
+        return RolloutResult(rollout, self._latest, problems=tuple(problems), error=error, warnings=self._warnings)
 
     def _run_canaries(self) -> list[Note]:
         """Run the canary stages until one has problems, and return those."""
@@ -117,5 +125,5 @@ class Runner:
         if phase == self._reported[0] and time.monotonic() < self._reported[1] + MIN_INTERVAL_S:
             return
         if rollout := find_rollout(self._fleet, self._plan.service, self._plan.id):
-            self._on_progress(RolloutResult(rollout, self._latest, bake_left_s))
+            self._on_progress(RolloutResult(rollout, self._latest, bake_left_s, warnings=self._warnings))
             self._reported = phase, time.monotonic()

@@ -13,14 +13,14 @@ from tars_settings.protocol.store import JournalStore
 _OBSTACLES = ("refused", "hidden", "restart", "old version", "old key", "catching up")
 
 
-def count_adopters(
+def find_adopters(
     push: PastPush,
     workers: Sequence[Worker],
     store: JournalStore,
     assignments: Callable[[str], Sequence[Assignment]],
     notes: Callable[[Worker], Iterable[Note]],
-) -> int | None:
-    """Return how many of the online *workers* use all values of a push, or None unless they are all in effect.
+) -> list[Worker] | None:
+    """Return those of the online *workers* that use all values of a push, or None unless they are all in effect.
 
     *assignments* returns the effective assignments of a scope.
     """
@@ -41,14 +41,16 @@ def count_adopters(
         is_this_push = note.scope in ("", scope) and note.epoch in (0, push.epoch)
         return note.kind in _OBSTACLES and is_this_push and (not note.key or keys.overlaps(note.key))
 
-    return sum(
-        has_received(worker, store.journals(scope))
-        and not shadowed[_with_values(worker, store)]
-        and not (push.for_s and worker.status.at >= push.at + push.for_s)  # Expired by the worker's clock.
-        and not any(map(keys.overlaps, worker.status.unknown))
-        and not any(map(is_obstacle, notes(worker)))
-        for worker in workers
-    )
+    adopters = []
+    for worker in workers:
+        if not has_received(worker, store.journals(scope)) or shadowed[_with_values(worker, store)]:
+            continue
+        if push.for_s and worker.status.at >= push.at + push.for_s:  # Expired by the worker's clock.
+            continue
+        if any(map(keys.overlaps, worker.status.unknown)) or any(map(is_obstacle, notes(worker))):
+            continue
+        adopters.append(worker)
+    return adopters
 
 
 def _with_values(worker: Worker, store: JournalStore) -> tuple[str, ...]:

@@ -16,7 +16,8 @@ from tars_settings.fleet.history.journals import Journals
 from tars_settings.fleet.history.log import Changes, PastPush, is_complete_at, list_assignments, rename
 from tars_settings.fleet.history.rollback import RollbackPlanner
 from tars_settings.fleet.history.rollouts import Rollout, RolloutReader
-from tars_settings.fleet.snapshot.adoption import count_adopters
+from tars_settings.fleet.history.unfinished import require_no_rollout_to_undo
+from tars_settings.fleet.snapshot.adoption import find_adopters
 from tars_settings.fleet.snapshot.index import WorkerIndex
 from tars_settings.fleet.snapshot.notes import Note, describe_problems, find_notes, with_source
 from tars_settings.fleet.snapshot.old_versions import OldVersions
@@ -183,7 +184,9 @@ class FleetSnapshot:
         return self.pushes.history_gaps(scope)
 
     def plan_rollback(self, scope: str, epoch: int | None = None, to: int | None = None) -> Changes:
-        """Return the changes that `Fleet.roll_back` would push. Raises PushError if there is nothing to roll back."""
+        """Return the changes that `Fleet.roll_back` would push. Raises PushError as that method does."""
+        if epoch is None and to is None and scope == service_of(scope) != ALL:
+            require_no_rollout_to_undo(self.pushes, scope, self._rollouts(scope, count_ended=False))
         store = self.pushes.store
         past = self.pushes.past_journals(scope, store)
         assignments = list_assignments(store, scope, past)
@@ -213,8 +216,8 @@ class FleetSnapshot:
     def _count_workers(self, scope: str, push: PastPush | None) -> tuple[int | None, int]:
         """Return how many online workers of a scope use the values of a push, and how many are online."""
         online = [worker for worker in self.workers(scope) if worker.is_online]
-        applied = count_adopters(push, online, self.pushes.store, self.assignments, self.notes) if push else None
-        return applied, len(online)
+        adopters = find_adopters(push, online, self.pushes.store, self.assignments, self.notes) if push else None
+        return None if adopters is None else len(adopters), len(online)
 
     # Workers
 

@@ -33,7 +33,7 @@ from tests.support.waiting import wait_until
 
 KINDS_NOT_IN_STATUS = {
     "push": ("left", "waiting", "offline", "stronger", "own value", "own entries", "unknown"),
-    "push --canary": ("restarted", "disconnected"),
+    "push --canary": ("restarted", "disconnected", "unresponsive", "still reported"),
     "check": ("new", "still refused"),
     "explain": ("local",),
 }

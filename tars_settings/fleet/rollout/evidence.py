@@ -1,0 +1,85 @@
+"""The evidence that a stage needs to pass: workers that use its values, and that respond when the bake time ends.
+
+A retained status is no evidence that a worker is alive. The broker notices a dead link only after 1.5 keepalive
+intervals, which can be longer than the bake time.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
+
+from msgspec.structs import replace
+
+from tars_settings.errors import PushError
+from tars_settings.fleet.observer import Observer
+from tars_settings.fleet.queries import MAX_ASKED, can_receive_responses, exchange
+from tars_settings.fleet.snapshot.adoption import find_adopters
+from tars_settings.fleet.snapshot.notes import Note
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.crypto import Signer
+
+ATTEMPTS = 2
+PING_KEY = "_ping"
+"""No setting can have this name, so the response is empty, and none of the application's code runs."""
+
+Holders = Mapping[str, Sequence[Worker]]
+"""The online workers that use a stage's value, by key."""
+
+
+def require_holders(snapshot: FleetSnapshot, scope: str, epoch: int) -> Holders:
+    """Return the workers that use each value of a stage. Raises PushError if a value has none."""
+    push = next(push for push in snapshot.history(scope) if push.epoch == epoch)
+    online = [worker for worker in snapshot.workers(scope) if worker.is_online]
+    holders = {}
+    for key, value in push.values.items():
+        part = replace(push, values={key: value})
+        adopters = find_adopters(part, online, snapshot.pushes.store, snapshot.assignments, snapshot.notes)
+        if not adopters:
+            raise PushError(f"no worker of {scope} was using the new {key} when the bake time ended")
+        holders[key] = adopters
+    return holders
+
+
+def find_unhealthy(holders: Holders, keys: Iterable[str]) -> list[Note]:
+    """Return the problems of the workers that hold one of *keys*, if none of its holders is free of problems."""
+    for key in keys:
+        if all(worker.status.problems for worker in holders[key]):
+            return [Note(worker.name, "still reported", message=worker.status.problems[0]) for worker in holders[key]]
+    return []
+
+
+def choose_sample(holders: Holders, workers: Iterable[Worker]) -> list[Worker]:
+    """Return the workers of a stage to query: one holder of each value, then other holders, then the rest."""
+    first_holders = []
+    for adopters in holders.values():
+        first_holders += [worker for worker in adopters if worker.status.answers][:1]
+    sample: dict[str, Worker] = {}
+    for worker in chain(first_holders, *holders.values(), workers):
+        if worker.is_online and worker.status.answers:
+            sample[worker.name] = worker
+        if len(sample) == MAX_ASKED:
+            break
+    return list(sample.values())
+
+
+def find_unresponsive(observer: Observer, signer: Signer, workers: Sequence[Worker], timeout_s: float) -> list[Note]:
+    """Query workers, and return a note for each one that misses every attempt. Blocks."""
+    runtime = observer.client.runtime
+    timeout_s = max(timeout_s, runtime.query_timeout_s, runtime.preflight_timeout_s)  # A slow link is not a failure.
+    missing = list(workers)
+    for _ in range(ATTEMPTS):
+        if missing:
+            answers = exchange(observer, signer, missing, timeout_s, "", {"keys": (PING_KEY,)})
+            missing = [worker for worker in missing if worker not in answers]
+    return [Note(worker.name, "unresponsive") for worker in missing]
+
+
+def require_responses(observer: Observer, workers: Iterable[Worker]) -> None:
+    """Raise PushError if a stage would query workers whose responses this operator cannot receive."""
+    is_queried = any(worker.is_online and worker.status.answers for worker in workers)
+    if is_queried and not can_receive_responses(observer):
+        (topic,) = observer.optional_topics()
+        raise PushError(
+            "the broker denies access to the workers' responses, so no stage could pass",
+            f"allow this operator to read {topic.rpartition('/')[0]}/+",
+        )
