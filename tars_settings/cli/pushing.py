@@ -6,9 +6,9 @@ from typing import Any
 
 from msgspec import Struct, structs
 
-from tars_settings.cli.terminal.output import Result, Table, confirm, format_duration, progress
+from tars_settings.cli.terminal.output import Result, Table, confirm, format_duration, progress, warn
 from tars_settings.cli.terminal.style import Line, Span, Style
-from tars_settings.cli.views.common import format_note, notes_table
+from tars_settings.cli.views.common import describe_rollout_conflicts, format_note, notes_table
 from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.credentials import load_operator_config
@@ -86,6 +86,8 @@ def push_and_wait(
             "Press Ctrl-C to stop waiting."
         )
 
+    for conflict in describe_rollout_conflicts(fleet.snapshot(scope), scope, changes):
+        warn(conflict)
     try:
         with progress() as show_progress:
             result = fleet.push(scope, force=True, on_progress=on_progress, **(structs.asdict(changes) | options))

@@ -15,9 +15,12 @@ from tars_settings.fleet.preview.caveats import describe_caveats, summarize_impa
 from tars_settings.fleet.preview.display import format_value
 from tars_settings.fleet.preview.impact import KEEPING_KINDS
 from tars_settings.fleet.preview.plan import preview_push
+from tars_settings.fleet.rollout.exemptions import Exemptions
+from tars_settings.fleet.rollout.plan import parse_groups
 from tars_settings.fleet.snapshot.diff import parse_edits
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.mask import MASK
 from tars_settings.protocol.names import service_of
 from tars_settings.protocol.status import is_frozen
@@ -101,6 +104,15 @@ def describe_preview(snapshot: FleetSnapshot, scope: str, changes: Changes) -> P
     diff = describe_differences(snapshot, scope, preview.differences)
     is_complete = 0 < impact.workers == impact.online + impact.offline
     return PreviewAnswer(diff, preview.unchanged, summarize_impact(impact), is_complete, caveats)
+
+
+def describe_exemptions(snapshot: FleetSnapshot, service: str, canary: Sequence[str]) -> list[CaveatAnswer]:
+    """Return the problems that a rollout to these groups would excuse, and the canaries that it could not query."""
+    workers = set[Worker]()
+    for group in parse_groups(service, canary):
+        workers.update(snapshot.workers(f"{service}@{group}"))
+    exemptions = Exemptions().grant(sorted(workers))
+    return [CaveatAnswer(it.text, False, len(it.workers), it.workers[:MAX_NAMES]) for it in exemptions]
 
 
 def describe_rollback(snapshot: FleetSnapshot, scope: str, epoch: int) -> RollbackPlan:

@@ -42,6 +42,7 @@ from tars_settings.ui.page_state import MAX_WORKERS, check_text, describe_page
 from tars_settings.ui.review import (
     PreviewAnswer,
     RollbackPlan,
+    describe_exemptions,
     describe_preview,
     describe_rollback,
     parse_changes,
@@ -164,6 +165,7 @@ class Routes:
             if canary:
                 require_no_unset(changes)
             answer = describe_preview(snapshot, scope, changes)
+            answer = replace(answer, caveats=[*answer.caveats, *describe_exemptions(snapshot, scope, canary)])
         except (ConfigurationError, PushError) as error:  # An unfinished edit does not belong in the audit log.
             return PreviewAnswer(error=error.message)
         command = write_command(

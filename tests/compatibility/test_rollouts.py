@@ -39,3 +39,13 @@ def test_a_rollout_by_an_old_release_is_one_object(
     with patch.dict(os.environ, fleet.ann.environment), Fleet() as operator:
         (rollout,) = operator.snapshot().rollouts()
     assert (rollout.state, rollout.reason, rollout.bake_s, len(rollout.pushes)) == ("completed", "guests", 1, 3)
+
+
+@pytest.mark.parametrize("old", ["3abfe96"], indirect=True)
+def test_the_first_release_with_queries_responds_when_the_bake_time_ends(
+    old: OldRelease, fleet: ReleasedFleet, old_worker: OldWorker
+) -> None:
+    with patch.dict(os.environ, fleet.ann.environment), Fleet() as operator:
+        result = operator.roll_out("stt-worker", {"language": "en"}, canary=["attic"], bake_s=0)
+    assert (result.rollout.state, result.warnings) == ("completed", ())
+    assert old_worker.settings["language"] == "en"

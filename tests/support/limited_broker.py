@@ -35,6 +35,8 @@ class LimitedSession:
     """Whether a subscription with a wildcard finds no stored messages (RabbitMQ)."""
     denied: str = ""
     """Part of a topic. Reading or writing it closes the connection, without a reason (RabbitMQ)."""
+    unreadable: str = ""
+    """Part of a topic. A subscription to it is denied."""
     delay_s: float = 0.0
     """The time that a packet to the client takes."""
     late_s: float = 0.0
@@ -85,6 +87,8 @@ class LimitedSession:
             end = position + 2 + int.from_bytes(body[position : position + 2])
             topic = body[position:end]
             is_allowed = topic in self._topics or len(self._topics) < self.subscriptions
+            if self.unreadable and self.unreadable.encode() in topic:
+                is_allowed = False
             if is_allowed:
                 self._topics.add(topic)
             self._answers[packet_id].append(is_allowed)

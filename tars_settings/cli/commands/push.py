@@ -119,9 +119,7 @@ def push(
         if dry_run:
             check_expected(fleet.snapshot(service).pushes, service, expect_epoch)
             if is_rollout:
-                options: dict[str, Any] = {"canary": groups, "bake_s": after_s, "reason": reason, "force": force}
-                for warning in fleet.check_rollout(service, values, **options):
-                    warn(warning)
+                _check_rollout(fleet, service, new, groups, after_s, force=force)
             yield _preview(fleet, service, new)
         elif is_rollout:
             from tars_settings.cli.rollout import run_rollout  # Rarely needed, so imported lazily.
@@ -129,6 +127,14 @@ def push(
             yield from run_rollout(fleet, service, new, findings, timeout_s, canary=groups, bake_s=after_s, force=force)
         else:
             yield from push_and_wait(fleet, service, new, findings, expect_epoch=expect_epoch, timeout_s=timeout_s)
+
+
+def _check_rollout(
+    fleet: tars_settings.Fleet, service: str, new: Changes, groups: Sequence[str], bake_s: int, *, force: bool
+) -> None:
+    warnings = fleet.check_rollout(service, new.values, canary=groups, bake_s=bake_s, reason=new.reason, force=force)
+    for warning in warnings:
+        warn(warning)
 
 
 def _preview(fleet: tars_settings.Fleet, service: str, changes: Changes) -> Result:

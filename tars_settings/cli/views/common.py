@@ -10,13 +10,15 @@ from msgspec.structs import replace
 from tars_settings.cli.terminal.output import Table, format_duration, format_time
 from tars_settings.cli.terminal.style import Span, Style
 from tars_settings.cli.terminal.table import Column
-from tars_settings.fleet.history.log import PastPush, for_all_at
+from tars_settings.fleet.history.log import Changes, PastPush, for_all_at
+from tars_settings.fleet.history.unfinished import find_open
 from tars_settings.fleet.preview.display import format_value
 from tars_settings.fleet.snapshot.notes import Note, with_source
 from tars_settings.fleet.snapshot.revocation import Replacement
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import format_reason, is_canary
 from tars_settings.protocol.temporary import ends_at
 from tars_settings.schema.model import SettingInfo
@@ -158,3 +160,16 @@ def format_temporary_values(snapshot: FleetSnapshot, values: Sequence[Mapping[st
     table = Table(("TEMPORARY OVERRIDE", "KEY", "VALUE", "EXPIRES IN", "BY", "REASON"), rows)
     commands = dict.fromkeys(f"tars-settings rollback {value['scope']} {value['epoch']}" for value in values)
     return [table, f"To cancel now, run: {'; '.join(commands)}"] if values else []
+
+
+def describe_rollout_conflicts(snapshot: FleetSnapshot, scope: str, changes: Changes) -> list[str]:
+    """Return a warning for each rollout that is testing one of a push's keys on some of its workers."""
+    keys, stages = KeySet(changes.keys), set[tuple[str, int]]()
+    for related in snapshot.scopes(scope):
+        for value in snapshot.assignments(related):
+            if is_canary(value) and keys.overlaps(value.key):
+                stages.add((value.scope, value.epoch))
+    if not stages:  # Reading rollouts takes the whole history.
+        return []
+    rollouts = [rollout for rollout in snapshot.rollouts(scope) if not stages.isdisjoint(rollout.pushes)]
+    return [other.warning for other in find_open(snapshot.pushes, rollouts)]

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.terminal.style import Line, Span
+from tars_settings.cli.views.common import describe_rollout_conflicts
 from tars_settings.cli.views.diff import diff_lines
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.history.log import Changes
@@ -31,7 +32,8 @@ def preview(fleet: Fleet, scope: str, changes: Changes, together_with: Mapping[s
     lines += diff_lines(plan.differences, formatter)
     lines += [Line(Span(f"  = {key}: unchanged", "dim")) for key in plan.unchanged]
     lines += map(_caveat_line, describe_caveats(plan.impact, formatter))
-    return Result({"scope": scope, "changes": _whole_values(fleet, scope, changes), **to_builtins(plan)}, lines)
+    data = {"scope": scope, "changes": _whole_values(fleet, scope, changes), **to_builtins(plan)}
+    return Result(data, lines, describe_rollout_conflicts(snapshot, scope, changes))
 
 
 def with_differences(result: Result, before: FleetSnapshot, scope: str, changes: Changes) -> Result:

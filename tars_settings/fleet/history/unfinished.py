@@ -35,6 +35,11 @@ class OpenRollout(Struct, frozen=True):
         purpose = "abort it" if self.rollout.is_active else f"end it on {stage.scope}"
         return f"To {purpose}, run `tars-settings rollback {stage.scope} {stage.epoch}`"
 
+    @property
+    def warning(self) -> str:
+        """The warning for a command that runs beside this rollout."""
+        return f"Note that {self.summary}. {self.remedy}."
+
     def as_error(self) -> PushError:
         """Return the error for a command that cannot run beside this rollout."""
         return PushError(self.summary, self.remedy, separator=". ")

@@ -6,7 +6,7 @@ Each stage is a push with a TTL to a group's scope, so it expires even if the op
 import time
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Literal, Self
+from typing import Literal, NoReturn, Self
 
 from msgspec.structs import asdict
 
@@ -17,9 +17,9 @@ from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.rollout.ending import describe_failures, end_stages, find_rollout
 from tars_settings.fleet.rollout.evidence import (
     choose_sample,
+    find_holders,
     find_unhealthy,
     find_unresponsive,
-    require_holders,
     require_responses,
 )
 from tars_settings.fleet.rollout.exemptions import Exemptions
@@ -91,7 +91,7 @@ class Canaries:
         require_responses(self._fleet._session.observer, workers)
         rollouts = snapshot._rollouts(self._service, count_ended=False)
         for other in find_open(snapshot.pushes, rollouts):
-            self.warnings.append(f"Meanwhile, {other.summary}. {other.remedy}.")
+            self.warnings.append(other.warning)
         self.warnings += map(str, self._exemptions.grant(workers))
         keys = [snapshot.current_names(self._service, [key]).get(key, key) for key in self._plan.changes.values]
         retried = find_retried_keys(snapshot.pushes, rollouts, keys)
@@ -151,7 +151,8 @@ class Canaries:
         return result
 
     def _push_canary(self, scope: str, push: Callable[[], PushResult]) -> PushResult:
-        added = self._monitor.begin_stage(scope, self._fleet.snapshot().workers(scope), time.monotonic())
+        workers = self._fleet.snapshot().workers(scope)
+        added = self._monitor.begin_stage(scope, workers, time.monotonic())
         self.warnings += map(str, self._exemptions.grant(added))
         previous = self._stages.copy()
         try:
@@ -160,8 +161,8 @@ class Canaries:
             if not self._is_own(scope):  # Nothing was pushed, so the revision may belong to another operator.
                 self._stages = previous
             raise
-        if not result.online:
-            raise PushError(f"no worker of {scope} is online, so its stage would test nothing")
+        if not result.online and not any(worker.is_online for worker in workers):
+            self._abort(f"no worker of {scope} is online")
         self._monitor.record_applied(scope, result.applied)
         self._refused += [note for note in result.notes if note.kind == "refused"]
         require_testable(scope, self._plan.changes.values, result.online, result.notes)
@@ -181,9 +182,12 @@ class Canaries:
         causes = [f"{author(value)} changed {value.key} of {value.scope} during the rollout" for value in new]
         causes += [self._describe_end(snapshot, scope) for scope in ended]
         if causes:
-            self._outcome = causes[0]
-            raise PushError(f"rollout aborted, because {causes[0]}. Nothing was pushed to {self._service}")
+            self._abort(causes[0])
         return snapshot
+
+    def _abort(self, cause: str) -> NoReturn:
+        self._outcome = cause
+        raise PushError(f"rollout aborted, because {cause}. Nothing was pushed to {self._service}")
 
     def _describe_end(self, snapshot: FleetSnapshot, scope: str) -> str:
         """Return why a stage is no longer in effect."""
@@ -236,7 +240,9 @@ class Canaries:
 
         unresponsive = []
         for scope, epoch in self._stages.items():
-            holders = require_holders(snapshot, scope, epoch)
+            holders = find_holders(snapshot, scope, epoch)
+            if untested := [key for key, adopters in holders.items() if not adopters]:
+                self._abort(f"no worker of {scope} was using the new {untested[0]} when the bake time ended")
             if problems := find_unhealthy(holders, filter(self._retried.overlaps, holders)):
                 return problems
             if unresponsive := self._query(choose_sample(holders, snapshot.workers(scope))):

@@ -26,17 +26,15 @@ Holders = Mapping[str, Sequence[Worker]]
 """The online workers that use a stage's value, by key."""
 
 
-def require_holders(snapshot: FleetSnapshot, scope: str, epoch: int) -> Holders:
-    """Return the workers that use each value of a stage. Raises PushError if a value has none."""
+def find_holders(snapshot: FleetSnapshot, scope: str, epoch: int) -> Holders:
+    """Return the workers that use each value of a stage."""
     push = next(push for push in snapshot.history(scope) if push.epoch == epoch)
     online = [worker for worker in snapshot.workers(scope) if worker.is_online]
     holders = {}
     for key, value in push.values.items():
         part = replace(push, values={key: value})
         adopters = find_adopters(part, online, snapshot.pushes.store, snapshot.assignments, snapshot.notes)
-        if not adopters:
-            raise PushError(f"no worker of {scope} was using the new {key} when the bake time ended")
-        holders[key] = adopters
+        holders[key] = adopters or []
     return holders
 
 

@@ -20,7 +20,7 @@ export function getPreview(body) {
   const { scope, texts, unset, for_s: forS, canary } = body;
   const { fingerprint } = model.state;
   const request = JSON.stringify(body);
-  const change = JSON.stringify([scope, texts, unset, forS, Boolean(canary?.length)]);
+  const change = JSON.stringify([scope, texts, unset, forS, canary ?? []]);
   const isLoaded = change === latest.change;
   const isCurrent = isLoaded && fingerprint === latest.fingerprint;
   const isCommandCurrent = isCurrent && request === latest.request;

@@ -1,0 +1,122 @@
+"""What other commands do while a rollout is in effect, and after one that was never promoted."""
+
+import pytest
+
+from tars_settings import PushError, Settings
+from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.rollout.canaries import Canaries
+from tars_settings.fleet.rollout.plan import Plan
+from tests.support.command_line import Person
+
+ABORT = "To abort it, run `tars-settings rollback api@canary 1`"
+
+
+class Api(Settings, service="api"):
+    rate: int = 1
+    pool: int = 1
+
+
+@pytest.fixture
+def held(tars_fleet):
+    """Returns the rate and pool of a canary and of a worker in another group. The pool was pushed earlier."""
+    workers = [tars_fleet.join(Api, instance=f"{group}-1", groups=[group]) for group in ("canary", "berlin")]
+    tars_fleet.push("api", {"pool": 50})
+
+    def held():
+        tars_fleet.settle()
+        return [(live.current.rate, live.current.pool) for live in workers]
+
+    return held
+
+
+@pytest.fixture
+def stages(tars_fleet, held):
+    """A rollout in its first stage, whose process does nothing more."""
+    stages = Canaries(tars_fleet, Plan("api", Changes({"rate": 7}), ("canary",), by="ben"))
+    stages.push(0)
+    return stages
+
+
+@pytest.fixture
+def ann(tars_fleet, tmp_path):
+    return Person("ann", tmp_path)
+
+
+@pytest.mark.parametrize("options", [[], ["--yes"], ["--dry-run"]])
+def test_a_rollback_of_the_service_names_the_rollout_and_changes_nothing(ann, stages, held, options):
+    output = ann.type("rollback", "api", *options, exit_code=1)
+    assert "a rollout of rate by ben (test) is in effect on api@canary" in output
+    assert ABORT in output
+    assert held() == [(7, 50), (1, 50)]
+    ann.type("rollback", "api@canary", "1")
+    assert held() == [(1, 50), (1, 50)]
+
+
+def test_a_later_push_does_not_hide_the_stage(tars_fleet, stages, held):
+    tars_fleet.push("api", {"rate": 7})
+    with pytest.raises(PushError, match=ABORT):
+        tars_fleet.roll_back("api")
+    assert held() == [(7, 50), (7, 50)]
+
+
+def test_a_stage_that_a_promotion_left_behind_is_named(tars_fleet, ann, stages, held):
+    stages.push(1)
+    with pytest.raises(PushError, match="To end it on api@canary, run `tars-settings rollback api@canary 1`"):
+        tars_fleet.roll_back("api")
+    ann.type("rollback", "api@canary", "1")
+    tars_fleet.roll_back("api")
+    assert held() == [(1, 50), (1, 50)]
+
+
+@pytest.mark.parametrize("revision", [{"epoch": 1}, {"to": 0}])
+def test_a_rollback_with_a_revision_works_during_a_rollout(tars_fleet, stages, held, revision):
+    tars_fleet.roll_back("api", **revision)
+    assert held() == [(7, 1), (1, 1)]
+
+
+@pytest.mark.parametrize(
+    ("end", "ending"),
+    [(lambda fleet: fleet.abort_rollout("api"), "was aborted"), (lambda fleet: fleet.advance(901), "has expired")],
+)
+def test_a_failed_rollout_is_the_latest_change_until_the_next_push(tars_fleet, stages, held, end, ending):
+    end(tars_fleet)
+    with pytest.raises(PushError, match=f"a rollout of rate by ben .* which {ending}"):
+        tars_fleet.roll_back("api")
+    assert held() == [(1, 50), (1, 50)]
+    tars_fleet.push("api", {"pool": 60})
+    tars_fleet.roll_back("api")
+    assert held() == [(1, 50), (1, 50)]
+
+
+def test_a_completed_rollout_is_rolled_back_like_a_push(tars_fleet, stages, held):
+    tars_fleet.abort_rollout("api")
+    assert tars_fleet.roll_out("api", {"rate": 8}, canary=["berlin"], bake_s=0).is_ok
+    tars_fleet.roll_back("api")
+    assert held() == [(1, 50), (1, 50)]
+
+
+def test_a_second_rollout_on_the_same_group_is_told_about_the_first(ann, stages):
+    output = ann.type("push", "api", "rate=8", "--canary", "canary", exit_code=1)
+    assert output.count(ABORT) == 1
+    assert "unset" not in output
+
+
+@pytest.mark.parametrize(("values", "group"), [({"rate": 8}, "berlin"), ({"pool": 8}, "canary")])
+def test_a_rollout_that_can_run_beside_another_is_warned(tars_fleet, stages, values, group):
+    (warning,) = tars_fleet.check_rollout("api", values, canary=[group])
+    assert ABORT in warning
+
+
+@pytest.mark.parametrize(
+    ("command", "count"),
+    [
+        ("push api rate=8", 1),
+        ("push api rate=8 --dry-run", 1),
+        ("push _all rate=8", 1),
+        ("unset api@canary rate", 1),
+        ("push api pool=8", 0),
+        ("push api@berlin rate=8", 0),
+    ],
+)
+def test_a_push_of_the_same_setting_to_the_same_workers_is_warned(ann, stages, command, count):
+    assert ann.run(*command.split()).stderr.count(ABORT) == count

@@ -1,0 +1,260 @@
+"""A stage of a rollout passes only if its workers use the values, stay healthy and respond at the end."""
+
+import os
+from contextlib import ExitStack
+from unittest.mock import patch
+
+import pytest
+from pydantic import Field
+from starlette.testclient import TestClient
+
+from tars_settings import Fleet, PushError, Settings, SettingsConfigDict
+from tars_settings.testing import InMemoryFleet
+from tars_settings.ui import create_app
+from tests.support.command_line import Person
+from tests.support.limited_broker import limit
+from tests.support.runtimes import change_runtime
+
+VALUES = {"rate": 7}
+ALARM = "40% of requests failed"
+
+
+class Api(Settings, service="api"):
+    rate: int = 1
+    burst: int = 1
+    quotas: dict[str, int] = Field(default={"free": 1})
+
+
+class ApiWithoutQueries(Api, service="api"):
+    model_config = SettingsConfigDict(answers=False)
+
+
+@pytest.fixture
+def canary(tars_fleet):
+    return tars_fleet.join(Api, instance="c1", groups=["canary"])
+
+
+@pytest.fixture
+def other(tars_fleet):
+    return tars_fleet.join(Api, instance="p1")
+
+
+def roll_out(fleet, during_bake=lambda: None, values=VALUES, groups=("canary",), stage="canary"):
+    """Run a rollout without a bake time, and call *during_bake* once the workers of *stage* have the values."""
+    actions = [during_bake]
+
+    def on_progress(progress):
+        if actions and progress.push.scope == f"api@{stage}" and progress.bake_left_s is not None:
+            actions.pop()()
+            fleet.settle()
+
+    result = fleet.roll_out("api", values, canary=groups, bake_s=0, timeout_s=30, on_progress=on_progress)
+    fleet.settle()
+    return result
+
+
+def describe(result):
+    return [f"{note.worker} {note}" for note in result.problems]
+
+
+def lose_queries(fleet: InMemoryFleet, monkeypatch, instance, count):
+    """Make the broker lose the next *count* queries to a worker. Return the topics of all queries from now on."""
+    queries, publish = [], fleet.broker.publish
+
+    def publish_some(message):
+        if "/_ask/" in message.topic:
+            queries.append(message.topic)
+            if message.topic.endswith(f"/{instance}") and queries.count(message.topic) <= count:
+                return
+        publish(message)
+
+    monkeypatch.setattr(fleet.broker, "publish", publish_some)
+    return queries
+
+
+def with_short_queries(fleet, **options):
+    change_runtime(fleet, query_timeout_s=0.0, preflight_timeout_s=0.0)
+    result = fleet.roll_out("api", VALUES, bake_s=0, force=True, **options)
+    fleet.settle()
+    return result
+
+
+def test_a_canary_that_does_not_respond_aborts_it(tars_fleet, canary, other, monkeypatch):
+    queries = lose_queries(tars_fleet, monkeypatch, "c1", count=2)
+    result = with_short_queries(tars_fleet, canary=["canary"], timeout_s=1, on_progress=lambda _: tars_fleet.settle())
+    assert describe(result) == ["api@c1 did not respond when the bake time ended"]
+    assert (len(queries), canary.current.rate, other.current.rate) == (2, 1, 1)
+
+
+def test_a_lost_query_is_repeated(tars_fleet, canary, other, monkeypatch):
+    queries = lose_queries(tars_fleet, monkeypatch, "c1", count=1)
+    result = with_short_queries(tars_fleet, canary=["canary"], timeout_s=3)
+    assert result.is_ok
+    assert (len(queries), other.current.rate) == (2, 7)
+
+
+def test_eight_workers_are_queried_and_one_of_them_holds_the_value(tars_fleet, monkeypatch):
+    for number in range(9):
+        tars_fleet.join(Api(rate=3), instance=f"a{number}", groups=["canary"])
+    tars_fleet.join(Api, instance="holder", groups=["canary"])
+    queries = []
+
+    def count_queries(progress):
+        if progress.bake_left_s is not None and not queries:
+            queries.append(lose_queries(tars_fleet, monkeypatch, "nobody", count=0))
+        if progress.push.scope == "api":
+            queries.append(list(queries[0]))
+
+    assert tars_fleet.roll_out("api", VALUES, canary=["canary"], bake_s=0, force=True, on_progress=count_queries).is_ok
+    assert len(queries[1]) == 8
+    assert "system/config/api/_ask/holder" in queries[1]
+
+
+def test_the_status_counts_for_a_canary_that_takes_no_queries(tars_fleet, other):
+    tars_fleet.join(ApiWithoutQueries, instance="c1", groups=["canary"])
+    result = roll_out(tars_fleet)
+    assert result.is_ok
+    assert result.warnings == (
+        "api@c1: queries are disabled or unsupported, so the rollout relies on the last status.",
+    )
+
+
+def test_a_stage_without_workers_aborts_it(tars_fleet, canary, other):
+    berlin = tars_fleet.join(Api, instance="b1", groups=["berlin"])
+    result = roll_out(tars_fleet, berlin.close, groups=["canary", "berlin"])
+    assert (result.rollout.state, result.rollout.outcome) == ("aborted", "no worker of api@berlin is online")
+    assert (canary.current.rate, other.current.rate) == (1, 1)
+
+
+def test_a_stage_whose_workers_no_longer_use_the_value_aborts_it(tars_fleet, canary, other):
+    result = roll_out(tars_fleet, lambda: tars_fleet.join(Api(rate=3), instance="c1", groups=["canary"]))
+    assert result.rollout.outcome == "no worker of api@canary was using the new rate when the bake time ended"
+    assert other.current.rate == 1
+
+
+@pytest.mark.parametrize("values", [{"quotas.gpt-4": 2}, {"quotas": {"pro": 2}}, {"rate": 2, "burst": 2}])
+def test_each_value_needs_only_one_holder(tars_fleet, other, values):
+    tars_fleet.join(Api(rate=3), instance="c1", groups=["canary", "berlin"])
+    tars_fleet.join(Api(burst=3), instance="c2", groups=["berlin", "canary"])
+    assert roll_out(tars_fleet, values=values, groups=["canary", "berlin"]).is_ok
+
+
+def crash(live):
+    live.__exit__(RuntimeError, RuntimeError(), None)
+
+
+@pytest.mark.parametrize("was_known", [True, False])
+@pytest.mark.parametrize(
+    ("after_arrival", "problems"),
+    [
+        (lambda live, restart: None, []),
+        (lambda live, restart: restart(), []),
+        (lambda live, restart: (restart(), restart()), ["api@c2 has restarted"]),
+        (lambda live, restart: (crash(live), restart()), ["api@c2 has restarted"]),
+        (lambda live, restart: crash(live), ["api@c2 went offline during the rollout"]),
+        (lambda live, restart: live.set_problem("errors", "many"), ["api@c2 errors: many"]),
+    ],
+)
+def test_a_worker_is_monitored_from_its_arrival(tars_fleet, canary, other, was_known, after_arrival, problems):
+    def join():
+        return tars_fleet.join(Api, instance="c2", groups=["canary"])
+
+    if was_known:
+        join().close()
+        tars_fleet.settle()
+    result = roll_out(tars_fleet, lambda: after_arrival(join(), join))
+    assert describe(result) == problems
+    assert other.current.rate == (1 if problems else 7)
+
+
+def test_a_worker_that_left_before_its_stage_is_not_monitored(tars_fleet, canary, other):
+    tars_fleet.join(Api, instance="b1", groups=["berlin"])
+    leaver = tars_fleet.join(Api, instance="b2", groups=["berlin"])
+    assert roll_out(tars_fleet, lambda: crash(leaver), groups=["canary", "berlin"]).is_ok
+
+
+def test_a_chronic_problem_is_named_and_blocks_nothing(tars_fleet, canary, other):
+    canary.set_problem("disk", "91% full")
+    tars_fleet.settle()
+    result = roll_out(tars_fleet, lambda: canary.set_problem("disk", "92% full"))
+    assert result.is_ok
+    assert result.warnings == ('api@c1: "disk: 91% full" is already reported, so it does not count as a new problem.',)
+
+
+def test_a_problem_that_appears_before_a_later_stage_is_named(tars_fleet, canary, other):
+    berlin = tars_fleet.join(Api, instance="b1", groups=["berlin"])
+    result = roll_out(tars_fleet, lambda: berlin.set_problem("disk", "full"), groups=["canary", "berlin"])
+    assert result.is_ok
+    assert [warning.partition(" is ")[0] for warning in result.warnings] == ['api@b1: "disk: full"']
+
+
+@pytest.fixture
+def alarmed(tars_fleet, canary, other):
+    """A canary whose alarm has aborted a rollout, and is still on."""
+    assert not roll_out(tars_fleet, lambda: canary.set_problem("errors", ALARM)).is_ok
+    return canary
+
+
+def test_the_alarm_of_an_aborted_rollout_aborts_its_repetitions(tars_fleet, alarmed, other):
+    for _ in range(2):
+        result = roll_out(tars_fleet)
+        assert describe(result) == [f"api@c1 has not recovered since the previous rollout failed: errors: {ALARM}"]
+    assert other.current.rate == 1
+
+
+def test_a_healthy_worker_that_overrides_the_value_does_not_excuse_the_alarm(tars_fleet, alarmed):
+    tars_fleet.join(Api(rate=3), instance="c2", groups=["canary"])
+    assert not roll_out(tars_fleet).is_ok
+
+
+def test_a_repetition_passes_if_the_alarm_clears(tars_fleet, alarmed):
+    assert roll_out(tars_fleet, lambda: alarmed.set_problem("errors", None)).is_ok
+
+
+def test_a_repetition_passes_with_one_healthy_canary_and_ends_the_suspicion(tars_fleet, alarmed):
+    healthy = tars_fleet.join(Api, instance="c2", groups=["canary"])
+    assert roll_out(tars_fleet).is_ok
+    healthy.close()
+    tars_fleet.settle()
+    assert roll_out(tars_fleet, values={"rate": 8}).is_ok
+
+
+def test_the_alarm_does_not_block_other_settings(tars_fleet, alarmed):
+    assert roll_out(tars_fleet, values={"burst": 2}).is_ok
+    assert not roll_out(tars_fleet, values={"burst": 3, "rate": 7}).is_ok
+
+
+@pytest.mark.parametrize("option", ["--dry-run", "--bake=1s"])
+def test_the_command_names_excused_problems_once(tars_fleet, alarmed, tmp_path, option):
+    errors = Person("ann", tmp_path).run("push", "api", "rate=7", "--canary", "canary", option).stderr
+    assert errors.count(f'api@c1: "errors: {ALARM}" is already reported') == 1
+    assert errors.count("The previous rollout of rate failed.") == 1
+
+
+@pytest.mark.parametrize(("groups", "workers"), [(["canary"], [["api@c1"]]), ([], [])])
+def test_the_preview_of_the_web_ui_names_excused_problems(tars_fleet, alarmed, groups, workers):
+    with TestClient(create_app(tars_fleet, lambda _: "ann")) as client:
+        preview = client.post("/api/preview", json={"scope": "api", "values": VALUES, "canary": groups}).json()
+    assert [caveat["workers"] for caveat in preview["caveats"] if ALARM in caveat["text"]] == workers
+
+
+def test_a_healthy_rollout_completes_over_slow_links(ann, broker, join):
+    """Both the operator and the canary have a round trip of 600 ms, so a query takes more than a second."""
+    with ExitStack() as stack:
+        url = f"mqtt://127.0.0.1:{stack.enter_context(limit(broker.port, delay_s=0.6))}"
+        canary = join("c1", Api, TARS_SETTINGS_GROUPS="canary", TARS_SETTINGS_BROKER=url)
+        stack.callback(canary.close)
+        assert canary.wait_until_ready(30)
+        stack.enter_context(patch.dict(os.environ, ann.environment, TARS_SETTINGS_BROKER=url))
+        result = stack.enter_context(Fleet()).roll_out("api", VALUES, canary=["canary"], bake_s=0, force=True)
+    assert result.is_ok
+
+
+def test_it_does_not_start_if_the_operator_cannot_receive_responses(ann, broker, join):
+    join("c1", Api, TARS_SETTINGS_GROUPS="canary")
+    with limit(broker.port, unreadable="/_answer/") as port:
+        environment = {**ann.environment, "TARS_SETTINGS_BROKER": f"mqtt://127.0.0.1:{port}"}
+        with patch.dict(os.environ, environment), Fleet() as fleet:
+            with pytest.raises(PushError, match=r"allow this operator to read system/config/\+/_answer/\+"):
+                fleet.roll_out("api", VALUES, canary=["canary"], bake_s=0)
+            assert fleet.history("api@canary") == []
