@@ -108,24 +108,19 @@ class Live(Generic[S]):
     def close(self) -> None:
         """Leave the fleet. `current` keeps its last value, and `watch` iterators stop.
 
-        The next `start` assumes a crash if you call `close` while handling an exception, or from an `atexit` handler
-        after an uncaught exception.
+        Calling `close` while handling an exception, or from an `atexit` handler after an uncaught one, counts as a
+        crash: the worker reports the exception's type as a problem, and the next `start` waits for the broker.
+        Ctrl-C, cancellation and `sys.exit(0)` are not crashes.
         """
-        uncaught = None if threading.main_thread().is_alive() else getattr(sys, "last_value", None)
-        self._close(sys.exception() or uncaught)
+        self._close(sys.exception())
 
     def _close(self, error: BaseException | None) -> None:
         self._cancel_drop_warning()
-        is_success = error is None or (isinstance(error, SystemExit) and not error.code)
-        is_graceful = is_success or isinstance(error, KeyboardInterrupt)
-        if self._worker and (is_graceful or isinstance(error, asyncio.CancelledError | GeneratorExit)):
-            self._worker.process.record_exit()
         if self._binding:
             self._binding.close()
             self._notifier.notify()
             if self._worker:
-                # A crash elsewhere also cancels tasks, and runs `atexit` handlers after the main thread has stopped.
-                leave_worker(self._worker, self._binding, is_clean=is_graceful and threading.main_thread().is_alive())
+                leave_worker(self._worker, self._binding, error=error)
 
     def _warn_if_dropped(self, caller: FrameType) -> None:
         """Warn at the *caller*'s current line if this handle is garbage collected before `start` or `close`."""

@@ -2,12 +2,14 @@
 
 import logging
 import math
+import sys
+from asyncio import CancelledError
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace as replace_fields
 from itertools import chain, groupby, zip_longest
 from operator import attrgetter
 from secrets import token_hex
-from threading import Thread
+from threading import Thread, main_thread
 from typing import Any
 
 from msgspec.structs import replace
@@ -75,8 +77,10 @@ class LocalWorker(ClientHandler):
         """The bindings at the last update. Their rejections count even if they have left since."""
         self._outdated: set[Binding[Any]] = set()
         """Bindings that were closed before the last update reached them."""
-        self.is_exit_clean = True
+        self._is_exit_clean = True
         """Whether every class that has left did so in a clean shutdown."""
+        self._crash_type = ""
+        """The type of the exception that made a class leave, unless the application has recovered since."""
         self._logged_forged = 0
         self._responder = Responder()
         self._read_keys = config.fleet_key.read_key_ids if config.fleet_key else ()
@@ -148,6 +152,24 @@ class LocalWorker(ClientHandler):
             advice = "give each a unique name with TARS_SETTINGS_INSTANCE"
             yield f"another host is also named {self.config.instance}: {advice}"
 
+    def record_join(self) -> None:
+        """Record that a class has joined, so the application has survived any earlier exception."""
+        self._crash_type = ""
+
+    def record_leave(self, error: BaseException | None, *, is_last: bool) -> None:
+        """Record why a class has left. *error* is the exception in flight, if any."""
+        crash_type = _find_crash_type(error) or _find_crash_type(_find_uncaught_exception())
+        if crash_type:
+            self._is_exit_clean = False
+            self._crash_type = crash_type
+        elif _is_cancellation(error) or not main_thread().is_alive():
+            # A crash elsewhere also cancels tasks, and runs `atexit` handlers after the main thread has stopped.
+            self._is_exit_clean = False
+        else:
+            self._crash_type = ""  # The application has handled the exception that made another class leave.
+        if is_last and not self._crash_type:
+            self.process.record_exit()
+
     @property
     def helper(self) -> Thread | None:
         """The thread that responds to queries."""
@@ -203,10 +225,14 @@ class LocalWorker(ClientHandler):
         return self._offline_message(problems=("the connection was lost",))
 
     def closing_messages(self) -> Iterable[Publish]:
-        """Return the last messages of this process. After a clean exit, they acknowledge the latest pushes (H6)."""
+        """Return the last messages of this process. They report a crash, or acknowledge the latest pushes (H6)."""
         now = int(self.client.runtime.clock.time())
+        # An application that never calls `close` gets here from the library's `atexit` handler.
+        crash_type = _find_crash_type(_find_uncaught_exception()) or self._crash_type
+        if crash_type:
+            return [self._offline_message(at=now, problems=truncate_strings([f"exited with {crash_type}"]))]
         last = self._offline_message(at=now)
-        if not self.is_exit_clean or self._outdated or self._update_problem or not self._catch_ups:
+        if not self._is_exit_clean or self._outdated or self._update_problem or not self._catch_ups:
             return [last]
         bindings = dict.fromkeys((*self._updated, *self.bindings))
         status = self._offline_status(at=now, final=replace(self._status_of(bindings), at=now, local=None))
@@ -350,6 +376,44 @@ class FrozenWorker(LocalWorker):
         return [self._offline_message(at=int(self.client.runtime.clock.time()), problems=(FROZEN_MESSAGE,))]
 
 
+def _find_crash_type(error: BaseException | None) -> str:
+    """Return the name of an exception's type, or an empty string if the exception is an orderly way to stop.
+
+    The first crash in an exception group stands for the group. The message is never used: it may contain a secret.
+    """
+    if error is None or isinstance(error, KeyboardInterrupt | CancelledError | GeneratorExit):
+        return ""
+    if isinstance(error, SystemExit) and error.code in (None, 0):
+        return ""
+    if isinstance(error, BaseExceptionGroup):
+        for member in error.exceptions:
+            if crash_type := _find_crash_type(member):
+                return crash_type
+        return ""
+    return type(error).__name__
+
+
+def _is_cancellation(error: BaseException | None) -> bool:
+    """Return whether an exception, or any in its group, was thrown into a task or generator to end it."""
+    if isinstance(error, BaseExceptionGroup):
+        return any(_is_cancellation(member) for member in error.exceptions)
+    return isinstance(error, CancelledError | GeneratorExit)
+
+
+def _find_uncaught_exception() -> BaseException | None:
+    """Return the exception that has ended the main thread, if any. Python keeps no record of a `SystemExit`."""
+    if main_thread().is_alive():
+        return None
+    if hasattr(sys, "ps1"):
+        return None  # An interactive session survives its exceptions.
+    error: BaseException | None = getattr(sys, "last_value", None)
+    if error is None or error.__traceback__ is None:
+        return None
+    if error.__traceback__.tb_frame.f_back is not None:
+        return None  # It did not reach the outermost frame. Tkinter and pytest also store exceptions that they catch.
+    return error
+
+
 def _local_keys(binding: Binding[Any]) -> Iterator[LocalKey]:
     instance, snapshot = binding.instance, binding.snapshot
     assigned = () if instance is None else assigned_keys(type(instance), sorted(assigned_paths(instance)))
@@ -401,17 +465,19 @@ def join_worker(binding: Binding[Any]) -> LocalWorker:
         for other in worker.bindings:
             binding.disambiguate(other)
         worker.bindings = (*worker.bindings, binding)
+        worker.record_join()
         if key not in _workers:
             _workers[key] = worker
             worker.client.start(worker)  # Started last, so that the first status lists the class's schema.
         return worker
 
 
-def leave_worker(worker: LocalWorker, binding: Binding[Any], *, is_clean: bool) -> None:
-    """Remove a binding from its worker. Removing the last one closes the connection."""
+def leave_worker(worker: LocalWorker, binding: Binding[Any], *, error: BaseException | None) -> None:
+    """Remove a binding from its worker, with the exception in flight. Removing the last one closes the connection."""
     with process_lock:
-        worker.is_exit_clean &= is_clean
         others = tuple(other for other in worker.bindings if other is not binding)
+        if binding in worker.bindings and not worker.client.is_closed:  # Closing a class again changes nothing.
+            worker.record_leave(error, is_last=not others)
         if others:
             worker.bindings = others
             worker.client.wake()  # The status may have been held back for this class.
