@@ -185,6 +185,22 @@ def test_a_change_that_other_workers_tolerate_or_that_is_overridden_is_not_marke
     assert home(lamps).worker_problems.listed[0].change.scope != "gateway@porto"
 
 
+def test_a_crash_is_listed_and_counted_with_its_exception(lamps: InMemoryFleet) -> None:
+    crashed, stopped = lamps.join(LampSettings, instance="crashed"), lamps.join(LampSettings, instance="stopped")
+    lamps.push("lamp@crashed", {"level": 0})
+    stopped.close()
+    try:
+        _ = 1 / crashed.current.level
+    except ZeroDivisionError:
+        crashed.close()
+    lamps.settle()
+    state = home(lamps)
+    (problem,) = state.worker_problems.listed
+    assert (problem.text, problem.workers) == ("exited with ZeroDivisionError", ["lamp@crashed"])
+    assert problem.change.changes == ["level = 0"]
+    assert (state.worker_problems.affected, state.worker_problems.stopped, state.services[0].problems) == (1, 1, 1)
+
+
 def test_thousands_of_workers_are_all_counted_and_found() -> None:
     with ungrouped_thousands() as crowd:
         fleet = crowd.fleet

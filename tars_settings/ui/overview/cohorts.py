@@ -17,7 +17,7 @@ from tars_settings.protocol.temporary import ends_at
 from tars_settings.ui.answers import ServiceAnswer
 
 Health = Literal["problem", "lost", "stopped", "healthy"]
-"""`problem` and `lost` are unhealthy. A `stopped` worker has shut down gracefully."""
+"""`problem` and `lost` are unhealthy. A `stopped` worker has shut down gracefully. A `lost` one gave no reason."""
 
 CONNECTION_LOST = "connection lost"
 
@@ -44,7 +44,12 @@ class Cohort:
         """The health of each worker."""
         if not any(note.is_problem for note, _ in self.advice):
             return "healthy" if self.first.is_online else "stopped"
-        return "problem" if self.first.is_online or is_frozen(self.first.status) else "lost"
+        if self.first.is_online or is_frozen(self.first.status):
+            return "problem"
+        is_last_will = not self.first.status.at
+        if is_last_will or self.first.is_silent:
+            return "lost"
+        return "problem"  # The worker's last status says why it exited.
 
     @cached_property
     def problems(self) -> dict[str, Advice]:
