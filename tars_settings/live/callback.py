@@ -9,7 +9,8 @@ import inspect
 import logging
 import os
 import threading
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager, suppress
 from enum import Enum
 from typing import Any, Generic, TypeVar
 
@@ -24,6 +25,8 @@ POLL_S = 0.1
 """How often a waiting thread checks the event loop, which gives no notice when it stops."""
 SHUTDOWN_GRACE_S = 1.0
 """How long the settings may stay open after their event loop has ended. An application may close the loop first."""
+MAX_CALL_S = 60.0
+"""How long a call may run before it is reported as a problem. The call itself is never interrupted."""
 
 _log = logging.getLogger("tars_settings")
 
@@ -69,8 +72,9 @@ class Callback(Generic[S]):
             self._warn(f"cannot run: {_Obstacle.NO_LOOP.value}")
         for change in self._watch:
             try:
-                obstacle = self._call(change)
-            except Exception as error:  # One failed call must not prevent later ones.
+                with self._report_if_overdue():
+                    obstacle = self._call(change)
+            except BaseException as error:  # One failed call must not prevent later ones, even if it calls `sys.exit`.
                 log_error("a callback for changed settings failed", [self._binding])
                 self._report(f"failed with {type(error).__name__}, so new settings may have no effect: {SEE_LOG}")
                 continue
@@ -78,6 +82,24 @@ class Callback(Generic[S]):
                 self._report(None)
             elif not self._is_shutdown(obstacle):
                 self._report_obstacle(obstacle)
+
+    @contextmanager
+    def _report_if_overdue(self) -> Iterator[None]:
+        """Report a problem if the block runs for too long. The outcome of the call replaces that problem."""
+        problem = (
+            f"has been running for more than {MAX_CALL_S:g} seconds, so new settings may have no effect: "
+            "if it is stuck, fix the cause and restart the worker"
+        )
+        timer = threading.Timer(MAX_CALL_S, self._warn, [problem])
+        timer.name = "tars-settings-callback-timer"
+        with suppress(RuntimeError):  # The callback must run even if the OS cannot start another thread.
+            timer.start()
+        try:
+            yield
+        finally:
+            timer.cancel()
+            if timer.is_alive():
+                timer.join()  # Otherwise its report could follow the outcome, and never be cleared.
 
     def _call(self, change: Change[S]) -> _Obstacle | None:
         """Block until one call has finished, or return why it cannot. Raises what the callback raises."""

@@ -187,11 +187,19 @@ class Live(Generic[S]):
 
         The worker reports a problem if a call raises, or if its coroutine cannot finish: there was no event loop, the
         loop has stopped, the task was cancelled, or the process has forked. The next successful call clears it.
+        A call that runs for more than 60 seconds is also a problem, until it returns.
 
         Raises KeyError if the class has no such setting, and RuntimeError before `start`.
         """
         binding = self._require_binding()
-        binding.start_thread(Callback(callback, self.watch(*keys), binding, self._notifier, self.set_problem).start)
+        runner = Callback(callback, self.watch(*keys), binding, self._notifier, self._set_callback_problem)
+        binding.start_thread(runner.start)
+
+    def _set_callback_problem(self, subject: str, text: str | None) -> None:
+        """Report without batching, which would hide a recovery that the next push's failure follows closely."""
+        self._require_binding().set_problem(subject, text)
+        if self._worker:
+            self._worker.client.wake()
 
     def set_problem(self, subject: str, text: str | None) -> None:
         """Report a health problem to operators, such as `("microphone", "not connected")`. Pass None to clear it.
