@@ -74,6 +74,7 @@ def test_a_worker_that_exits_cleanly_has_applied_the_push(operator: Fleet, start
         IN_BLOCK + "sys.exit(1)",
         IN_BLOCK + "os._exit(0)",
         IN_BLOCK + "os.kill(os.getpid(), signal.SIGTERM)",
+        "live = join(Api).start()\nwait_for_push()\nraise ValueError",
         AT_EXIT + "raise ValueError",
         AT_EXIT + "sys.exit(1)",
     ],
