@@ -2,8 +2,6 @@
 
 import logging
 import math
-import sys
-from asyncio import CancelledError
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace as replace_fields
 from itertools import chain, groupby, zip_longest
@@ -22,6 +20,7 @@ from tars_settings.connection.handler import ClientHandler
 from tars_settings.connection.runtime import Runtime
 from tars_settings.limits import MAX_SHADOWS, MAX_STATUS_ITEMS, MAX_STATUS_KEYS
 from tars_settings.live.binding import SEE_LOG, Binding, log_error
+from tars_settings.live.exits import find_crash_type, find_uncaught_exception, is_cancellation
 from tars_settings.live.readback import Found, ReadBack
 from tars_settings.live.responder import Responder
 from tars_settings.live.startup import unsaved_messages
@@ -158,11 +157,11 @@ class LocalWorker(ClientHandler):
 
     def record_leave(self, error: BaseException | None, *, is_last: bool) -> None:
         """Record why a class has left. *error* is the exception in flight, if any."""
-        crash_type = _find_crash_type(error) or _find_crash_type(_find_uncaught_exception())
+        crash_type = find_crash_type(error) or find_crash_type(find_uncaught_exception())
         if crash_type:
             self._is_exit_clean = False
             self._crash_type = crash_type
-        elif _is_cancellation(error) or not main_thread().is_alive():
+        elif is_cancellation(error) or not main_thread().is_alive():
             # A crash elsewhere also cancels tasks, and runs `atexit` handlers after the main thread has stopped.
             self._is_exit_clean = False
         else:
@@ -228,7 +227,7 @@ class LocalWorker(ClientHandler):
         """Return the last messages of this process. They report a crash, or acknowledge the latest pushes (H6)."""
         now = int(self.client.runtime.clock.time())
         # An application that never calls `close` gets here from the library's `atexit` handler.
-        crash_type = _find_crash_type(_find_uncaught_exception()) or self._crash_type
+        crash_type = find_crash_type(find_uncaught_exception()) or self._crash_type
         if crash_type:
             return [self._offline_message(at=now, problems=truncate_strings([f"exited with {crash_type}"]))]
         last = self._offline_message(at=now)
@@ -374,44 +373,6 @@ class FrozenWorker(LocalWorker):
     def closing_messages(self) -> Iterable[Publish]:
         """Return an offline status that gives the reason."""
         return [self._offline_message(at=int(self.client.runtime.clock.time()), problems=(FROZEN_MESSAGE,))]
-
-
-def _find_crash_type(error: BaseException | None) -> str:
-    """Return the name of an exception's type, or an empty string if the exception is an orderly way to stop.
-
-    The first crash in an exception group stands for the group. The message is never used: it may contain a secret.
-    """
-    if error is None or isinstance(error, KeyboardInterrupt | CancelledError | GeneratorExit):
-        return ""
-    if isinstance(error, SystemExit) and error.code in (None, 0):
-        return ""
-    if isinstance(error, BaseExceptionGroup):
-        for member in error.exceptions:
-            if crash_type := _find_crash_type(member):
-                return crash_type
-        return ""
-    return type(error).__name__
-
-
-def _is_cancellation(error: BaseException | None) -> bool:
-    """Return whether an exception, or any in its group, was thrown into a task or generator to end it."""
-    if isinstance(error, BaseExceptionGroup):
-        return any(_is_cancellation(member) for member in error.exceptions)
-    return isinstance(error, CancelledError | GeneratorExit)
-
-
-def _find_uncaught_exception() -> BaseException | None:
-    """Return the exception that has ended the main thread, if any. Python keeps no record of a `SystemExit`."""
-    if main_thread().is_alive():
-        return None
-    if hasattr(sys, "ps1"):
-        return None  # An interactive session survives its exceptions.
-    error: BaseException | None = getattr(sys, "last_value", None)
-    if error is None or error.__traceback__ is None:
-        return None
-    if error.__traceback__.tb_frame.f_back is not None:
-        return None  # It did not reach the outermost frame. Tkinter and pytest also store exceptions that they catch.
-    return error
 
 
 def _local_keys(binding: Binding[Any]) -> Iterator[LocalKey]:
