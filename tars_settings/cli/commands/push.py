@@ -103,7 +103,7 @@ def push(
         if file:
             from tars_settings.cli.formats.load import read_value_files  # Rarely needed, so imported lazily.
 
-            values = read_value_files(snapshot, service, file)
+            values = read_value_files(snapshot, service, file, has_other_values=bool(parts))
         values |= parse_changes(snapshot, service, parts)
         if not values and not file:
             raise UsageError("there is nothing to change: pass KEY=VALUE or --file")

@@ -9,7 +9,8 @@ from functools import partial
 from io import StringIO
 from itertools import chain
 from pathlib import Path
-from typing import Any, ClassVar
+from shlex import quote
+from typing import Any, ClassVar, NamedTuple
 
 from dotenv.parser import parse_stream
 
@@ -19,7 +20,7 @@ from tars_settings.errors import PushError, StorageError
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_CONTENT_BYTES, MAX_FILE_BYTES
 from tars_settings.protocol.lines import is_nested_too_deeply
-from tars_settings.protocol.names import keys_above
+from tars_settings.protocol.names import ALL, keys_above, service_of
 from tars_settings.schema.lookup import resolve_variables
 from tars_settings.schema.model import Schema
 from tars_settings.schema.parsing import Number, parse_value
@@ -28,23 +29,65 @@ from tars_settings.storage.text_file import read_text_file
 _VARIABLE = re.compile(r"\$\{([^}:]*)(?::-([^}]*))?\}")
 
 
-def read_value_files(snapshot: FleetSnapshot, scope: str, names: Iterable[str]) -> dict[str, Any]:
-    """Merge the values of several files by key. Later files take precedence. Raises StorageError."""
+class ValueFile(NamedTuple):
+    """What a file holds for one scope."""
+
+    values: dict[str, Any]
+    has_skipped: bool
+    """Whether it also has keys or variables that cannot be pushed to the scope."""
+    has_sections: bool
+    """Whether its top-level keys include scopes, as in the files of `list --save` and `apply`."""
+
+
+def read_value_files(
+    snapshot: FleetSnapshot, scope: str, names: Iterable[str], *, has_other_values: bool = False
+) -> dict[str, Any]:
+    """Merge the values of several files by key. Later files take precedence.
+
+    Raises StorageError, or PushError if skipping keys leaves nothing to push: no value in any file, and no other
+    values in the same push.
+    """
+    files = [(name, read_value_file(snapshot, scope, name)) for name in names]
     values: dict[str, Any] = {}
-    for name in names:
-        layer = read_value_file(snapshot, scope, name)
+    for _, file in files:
+        layer = file.values
         # A whole dict also replaces the single entries that earlier files set.
         values = {key: value for key, value in values.items() if layer.keys().isdisjoint(keys_above(key))} | layer
+    is_empty_push = not (values or has_other_values)
+    for name, file in files:
+        if file.has_skipped and is_empty_push:
+            hint = f"Compare its keys with `tars-settings list {scope} --all`"
+            if file.has_sections:
+                hint = _suggest_apply(name)
+            raise PushError(f"nothing was pushed, because every key of {name} was skipped", hint, separator=". ")
+        if file.has_sections:
+            warn(f"{name} has a section for a service, which --file reads as a setting. {_suggest_apply(name)}")
     return values
 
 
-def read_value_file(snapshot: FleetSnapshot, scope: str, name: str) -> dict[str, Any]:
-    """Return a file's values by key. A .env file is interpreted as a worker would. Raises StorageError."""
+def _suggest_apply(name: str) -> str:
+    return f"To push a file with a section per service, run: tars-settings apply {quote(name)}"
+
+
+def _has_sections(snapshot: FleetSnapshot, scope: str, content: Mapping[str, Any]) -> bool:
+    """Return whether a top-level key names a scope, and is not also a known setting of *scope*."""
+    schema, keys = snapshot.schema(scope), snapshot.find_keys(scope, content)
+    services = {ALL, service_of(scope), *snapshot.services()}
+    for name, value in content.items():
+        is_setting = bool(schema.properties and schema.find(keys[name]))  # An empty schema matches every key.
+        if service_of(name) in services and isinstance(value, dict | None) and not is_setting:
+            return True
+    return False
+
+
+def read_value_file(snapshot: FleetSnapshot, scope: str, name: str) -> ValueFile:
+    """Read a file's values by key. A .env file is interpreted as a worker would. Raises StorageError."""
     schema, suffix = snapshot.schema(scope), Path(name).suffix.lower()
     encoding = schema.env.file_encoding if schema.env and suffix not in _PARSERS else "utf-8"
     text = read_text_file(name, encoding, MAX_FILE_BYTES)
     if suffix not in _PARSERS:
         suffix = "" if ".env" in Path(name).name.lower() else _guess_suffix(text)
+    skipped_variables: list[str] = []
     if suffix:
         duplicates: list[str] = []
         content = _parse(name, partial(_PARSERS[suffix], duplicates), text)
@@ -52,13 +95,18 @@ def read_value_file(snapshot: FleetSnapshot, scope: str, name: str) -> dict[str,
             warn(f"{name} has {key} twice: using the last value")
         values = read_values(snapshot, scope, content)
     else:
-        content = _parse(name, lambda text: snapshot.parse(scope, _read_variables(snapshot, schema, scope, text)), text)
+        read_variables = partial(_read_variables, skipped_variables, snapshot, schema, scope)
+        content = _parse(name, lambda text: snapshot.parse(scope, read_variables(text)), text)
         values = dict(_flatten(snapshot, scope, schema, content))
     # The file may be shared by several services, or be older than the settings class.
     skipped = [key for key in values if schema.properties and not any(not part.local for part in schema.find(key))]
     if skipped:
         warn(f"Skipped settings of {scope} that are unknown or local-only: {', '.join(skipped)}")
-    return {key: value for key, value in values.items() if key not in skipped}
+    return ValueFile(
+        {key: value for key, value in values.items() if key not in skipped},
+        has_skipped=bool(skipped or skipped_variables),
+        has_sections=bool(suffix) and _has_sections(snapshot, scope, content),
+    )
 
 
 def read_object_file(name: str) -> dict[str, Any]:
@@ -116,11 +164,14 @@ def _guess_suffix(text: str) -> str:
     return ".yaml" if lines and re.match(r"---|[^=\s]+:(\s|$)", lines[0]) else ""
 
 
-def _read_variables(snapshot: FleetSnapshot, schema: Schema, scope: str, content: str) -> dict[str, str]:
-    """Return a .env file's unparsed values by settings key. Raises ValueError."""
+def _read_variables(
+    skipped: list[str], snapshot: FleetSnapshot, schema: Schema, scope: str, content: str
+) -> dict[str, str]:
+    """Return a .env file's unparsed values by settings key, and add other variables to *skipped*. Raises ValueError."""
     texts = parse_dotenv(content)
     if schema.properties:
-        texts, skipped = resolve_variables(schema, texts)
+        texts, unmatched = resolve_variables(schema, texts)
+        skipped.extend(unmatched)
         if unclear := snapshot.find_ambiguous(scope, texts):
             raise ValueError(f"{unclear[0]} Remove its lines, and push the key itself")
         if skipped:

@@ -16,6 +16,7 @@ from pydantic.alias_generators import to_camel
 
 from tars_settings import Settings
 from tars_settings.cli.formats.load import parse_dotenv, parse_object
+from tests.support.command_line import Person, Workers
 
 Change = Callable[..., tuple[dict[str, Any], str]]
 
@@ -323,3 +324,36 @@ def test_a_file_may_have_what_the_fleet_does_not_set(change: Change, tmp_path: P
     values, output = change(LocalSettings, "push", "--file", tmp_path / name)
     assert values == {"title": "x"}
     assert all(f" {left_out}" in output.lower() for left_out in ("not_ours", "speaker"))
+
+
+@pytest.mark.in_memory
+@pytest.mark.parametrize("scope", ["stt-worker", "stt-worker@kitchen", "_all"])
+def test_a_saved_file_is_refused_with_the_command_that_pushes_it(
+    ann: Person, workers: Workers, tmp_path: Path, scope: str
+) -> None:
+    kitchen, file = workers.join("kitchen"), tmp_path / "saved.yaml"
+    ann.type("push", scope, "vad_threshold=0.6")
+    ann.type("list", scope, "--save", file)
+    file.write_text(file.read_text().replace("0.6", "0.7"))
+    output = ann.type("push", scope, "--file", file, exit_code=1)
+    ann.type(*output.partition("run: tars-settings ")[2].split())
+    assert kitchen.current.vad_threshold == 0.7
+
+
+@pytest.mark.in_memory
+@pytest.mark.parametrize(("name", "text"), [("old.env", "STT_GONE=1\n"), ("old.yaml", "gone: 1\n")])
+def test_skipped_keys_fail_only_if_nothing_else_is_pushed(
+    ann: Person, workers: Workers, tmp_path: Path, name: str, text: str
+) -> None:
+    kitchen, file = workers.join("kitchen"), tmp_path / name
+    file.write_text(text)
+    assert "tars-settings list stt-worker" in ann.type("push", "stt-worker", "--file", file, exit_code=1)
+    ann.type("push", "stt-worker", "--file", file, "silence_s=2")
+    ann.type("push", "stt-worker", "--file", file, "--file", "-", stdin="vad_threshold: 0.6")
+    assert (kitchen.current.silence_s, kitchen.current.vad_threshold) == (2, 0.6)
+    assert "Nothing to do" in ann.type("push", "stt-worker", "--file", "-", stdin="# empty")
+
+
+@pytest.mark.in_memory
+def test_a_section_is_pointed_out_if_no_worker_can_tell_it_from_a_setting(ann: Person) -> None:
+    assert "tars-settings apply" in ann.type("push", "app", "--file", "-", "--force", stdin="app:\n  rate: 5\n")
