@@ -1,17 +1,20 @@
 """Backup and restore of journals as JSON lines. A backup can also seed workers that are not yet online."""
 
 from collections.abc import Iterable, Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 from msgspec import Raw, Struct
 from msgspec.structs import replace
 
-from tars_settings.errors import ConfigurationError
+from tars_settings.errors import ConfigurationError, PushError
 from tars_settings.fleet.history.archive import JournalArchive
 from tars_settings.fleet.history.journals import Journals
+from tars_settings.fleet.snapshot.diff import diff_values, keys_to_prune
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.crypto import FleetKey
 from tars_settings.protocol.lines import parse_json, parse_lines, parse_with_source
+from tars_settings.protocol.merge import Assignment, effective
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.store import JournalStore
 from tars_settings.storage.replica import Replica
@@ -20,6 +23,25 @@ from tars_settings.storage.replica import Replica
 class _Entry(Struct):
     topic: str
     line: Raw
+
+
+class _Export(NamedTuple):
+    entries: list[_Entry]
+    store: JournalStore
+    """The fleet as it was at the time of the export."""
+    problems: list[str]
+    """One message per unusable line."""
+
+
+class ScopeComparison(NamedTuple):
+    """How the permanent values that an export has for one scope compare with the fleet's."""
+
+    scope: str
+    value_count: int
+    different_keys: list[str]
+    """The keys that have another value in the fleet, or none."""
+    revision: int | None
+    """The revision to roll back to for the export's values. None if none differ, or a rollback may not restore them."""
 
 
 def export_lines(pushes: Journals) -> Iterator[bytes]:
@@ -47,12 +69,59 @@ def restore_lines(
     Newer pushes in the replica stay in effect. Raises ConfigurationError if the export belongs to another fleet or
     predates the root key.
     """
+    export, known = _read_export(texts, fleet_key, topics), replica.load()
+    scopes = export.store.scopes.union(topics.scopes_in(known))
+    store = JournalStore(fleet_key, topics, scopes)
+    for messages in (known, _messages(export.store), known):  # Each source may need the other's trust document.
+        store.load(messages)
+    if store.trust.document is None:  # T7
+        raise ConfigurationError("this export is older than your root key: use a newer one")
+    replica.save(_messages(store))
+    for entry in export.entries:
+        for journal in store.parse_journals(entry.topic, bytes(entry.line)):
+            if journal.line not in store.lines(entry.topic):
+                archive.add(entry.topic, journal)
+    archive.save()
+    return export.problems
+
+
+def compare_export(texts: Iterable[bytes], fleet_key: FleetKey, snapshot: FleetSnapshot) -> list[ScopeComparison]:
+    """Compare an export with the fleet, for each scope in which the export has permanent values."""
+    store = _read_export(texts, fleet_key, snapshot.pushes.store.topics).store
+    comparisons = []
+    for scope in snapshot.sort_scopes(store.scopes):
+        exported = snapshot.with_current_names(store.assignments([scope]), scope)
+        values = keys_to_prune(effective(exported), wanted=())
+        if not values:
+            continue
+        different_keys = sorted(diff_values(snapshot.assignments(scope), values))
+        revision = _find_revision(snapshot, scope, exported) if different_keys else None
+        comparisons.append(ScopeComparison(scope, len(values), different_keys, revision))
+    return comparisons
+
+
+def _find_revision(snapshot: FleetSnapshot, scope: str, exported: list[Assignment]) -> int | None:
+    """Return the export's last revision of a scope, if a rollback can return to it."""
+    writers = snapshot.pushes.store.trust.writers
+    if any(assignment.writer_id not in writers for assignment in exported):
+        return None  # A rollback does not bring back the values of a revoked key.
+    revision = max(assignment.epoch for assignment in exported)
+    try:
+        snapshot.plan_rollback(scope, to=revision)
+    except PushError:
+        return None
+    return revision
+
+
+def _read_export(texts: Iterable[bytes], fleet_key: FleetKey, topics: Topics) -> _Export:
+    """Parse and verify an export. Raises ConfigurationError if it belongs to another fleet."""
     texts = [
         bytes(part) for text in texts for part in parse_json(text, list[Raw]) or [Raw(text)]
     ]  # `--json` is an array.
     entries = [(number, _parse_entry(text)) for number, text in enumerate(texts, 1) if text.strip()]
-    known, problems = replica.load(), []
-    scopes = topics.scopes_in((*(entry.topic for _, entry in entries if entry), *known))
+    parsed = [entry for _, entry in entries if entry]
+    problems = []
+    scopes = topics.scopes_in([entry.topic for entry in parsed])
     export = JournalStore(replace(fleet_key, later_roots=()), topics, scopes)
     # Load the trust documents first: they list the keys that verify the journals.
     for number, entry in sorted(entries, key=lambda item: item[1] is None or item[1].topic != topics.trust):
@@ -65,18 +134,7 @@ def restore_lines(
             )
     if export.trust.document is None:
         raise ConfigurationError("; ".join(problems[:3]) or "this export belongs to another fleet: use its fleet key")
-    store = JournalStore(fleet_key, topics, scopes)
-    for messages in (known, _messages(export), known):  # Each source may need the other's trust document.
-        store.load(messages)
-    if store.trust.document is None:  # T7
-        raise ConfigurationError("this export is older than your root key: use a newer one")
-    replica.save(_messages(store))
-    for entry in filter(None, (entry for _, entry in entries)):
-        for journal in store.parse_journals(entry.topic, bytes(entry.line)):
-            if journal.line not in store.lines(entry.topic):
-                archive.add(entry.topic, journal)
-    archive.save()
-    return problems
+    return _Export(parsed, export, problems)
 
 
 def _messages(store: JournalStore) -> dict[str, bytes]:

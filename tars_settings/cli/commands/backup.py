@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections.abc import Sequence
 from pathlib import Path
 
 import tars_settings
@@ -9,10 +10,14 @@ from tars_settings.cli.command import argument, command
 from tars_settings.cli.formats.budget import Budget
 from tars_settings.cli.terminal.output import Result, is_standard_output
 from tars_settings.errors import StorageError
+from tars_settings.fleet.backup import ScopeComparison, compare_export
 from tars_settings.limits import MAX_EXPANDED_BYTES
+from tars_settings.protocol.names import ALL, service_of
 from tars_settings.storage.private_files import write_private_file
 from tars_settings.storage.text_file import read_text_file
+from tars_settings.text import list_names, plural
 
+MAX_NAMES = 10
 _REMEDY = "It does not look like a backup: pass a file that `tars-settings export` wrote"
 _BACKUP_START = re.compile(r'\s*\[?\s*\{\s*"(topic|line)"\s*:')
 
@@ -24,12 +29,21 @@ _file_argument = argument("file", metavar="FILE", help="The backup file, or - fo
 def export(file: str) -> Result:
     """Write a backup to a file or to stdout."""
     with tars_settings.Fleet() as fleet:
-        lines = fleet.export()
+        lines, snapshot, notes = fleet.export(), fleet.snapshot(), list(fleet.problems)
+    service = fleet.config.require_fleet_key().service
+    if service != ALL:
+        notes.append(f"This fleet key reads only {service}. To back up all services, use the fleet-wide key.")
     if is_standard_output(file):
-        return Result([json.loads(line) for line in lines], lines, is_verbatim=True)
+        return Result([json.loads(line) for line in lines], lines, notes, is_verbatim=True)
     write_private_file(Path(file), b"".join(line + b"\n" for line in lines))
-    text = f"{file} contains all settings, including secrets in plain text: store it securely."
-    return Result({"file": file, "lines": len(lines)}, [text])
+    # The services are named because a broker's ACL can hide others without any error.
+    services = sorted({service_of(scope) for scope in snapshot.scopes()})
+    if services:
+        names = list_names(services, MAX_NAMES)
+        text = f"{file} contains the settings of {names}, including secrets in plain text: store it securely."
+    else:
+        text = f"{file} contains the list of operators, but no settings: no push was found."
+    return Result({"file": file, "lines": len(lines)}, [text], notes)
 
 
 @command(
@@ -43,11 +57,38 @@ def import_(file: str) -> Result:
     content = _read_backup(file)
     if not content.strip():
         raise StorageError(f"{file} is empty, so nothing was imported: use another backup")
-    with tars_settings.Fleet(backup=content.splitlines()) as fleet:
+    lines = content.splitlines()
+    with tars_settings.Fleet(backup=lines) as fleet:
         scopes, problems = fleet.scopes(), fleet.problems
-    names = ", ".join(scopes) or "no service"
-    text = f"Restored the settings of {names}. Any changes pushed after the export stay in effect."
-    return Result({"scopes": scopes, "problems": problems}, [text], problems, exit_code=3 if problems else 0)
+        comparisons = compare_export(lines, fleet.config.require_fleet_key(), fleet.snapshot())
+    different = [comparison for comparison in comparisons if comparison.different_keys]
+    not_restored = {comparison.scope: comparison.different_keys for comparison in different}
+    return Result(
+        {"scopes": scopes, "problems": problems, "not_restored": not_restored},
+        [_summarize(comparisons)],
+        [*map(_explain_difference, different), *problems],
+        exit_code=3 if problems else 0,
+    )
+
+
+def _summarize(comparisons: Sequence[ScopeComparison]) -> str:
+    """Say how many of a backup's values the fleet has. The broker may have had them before the import, too."""
+    total = sum(comparison.value_count for comparison in comparisons)
+    present = total - sum(len(comparison.different_keys) for comparison in comparisons)
+    if not total:
+        return "No permanent value was found in the backup."
+    if not present:
+        return "No value was restored: changes made after the export take precedence."
+    count = f"{present:,} of {plural(total, 'value')}"
+    return f"The fleet has {count} from the backup. Changes made after the export stay in effect."
+
+
+def _explain_difference(comparison: ScopeComparison) -> str:
+    scope = comparison.scope
+    text = f"Not restored in {scope}: {list_names(comparison.different_keys, MAX_NAMES)}."
+    if comparison.revision is None:
+        return f"{text} To see what was changed or revoked, run: tars-settings history {scope}"
+    return f"{text} To undo all later changes there, run: tars-settings rollback {scope} --to {comparison.revision}"
 
 
 def _read_backup(file: str) -> bytes:

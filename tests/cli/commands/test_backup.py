@@ -70,7 +70,11 @@ def test_a_backup_that_another_program_has_saved_is_complete(
 ) -> None:
     tars_fleet.push("app", {"room": "Küche"})
     (tmp_path / "backup").write_bytes(rewrite(b"\n".join(tars_fleet.export())))
-    assert Person("bob", tmp_path).read("import", tmp_path / "backup") == {"scopes": ["app"], "problems": []}
+    assert Person("bob", tmp_path).read("import", tmp_path / "backup") == {
+        "scopes": ["app"],
+        "problems": [],
+        "not_restored": {},
+    }
 
 
 def test_damaged_lines_of_a_backup_are_named(tars_fleet: InMemoryFleet, tmp_path: Path) -> None:
@@ -92,6 +96,53 @@ def test_import_never_replaces_newer_values(ann: Person, join: Join) -> None:
     ann.type("import", "-", stdin=export)
     assert ann.read("get", "stt-worker", "vad_threshold") == 0.7
     assert kitchen.current.vad_threshold == 0.7
+
+
+@pytest.mark.in_memory
+def test_import_says_when_no_value_came_back_and_how_to_get_them(ann: Person, join: Join) -> None:
+    kitchen = join("kitchen")
+    ann.type("push", "stt-worker", "vad_threshold=0.6", "audio.gain=2")
+    export = ann.type("export", "-")
+    assert "The fleet has 2 of 2 values" in ann.type("import", "-", stdin=export)
+    ann.type("unset", "stt-worker", "audio.gain")
+    assert "The fleet has 1 of 2 values" in ann.type("import", "-", stdin=export)
+    assert ann.read("import", "-", stdin=export)["not_restored"] == {"stt-worker": ["audio.gain"]}
+    ann.type("unset", "stt-worker", "--all")
+
+    output = ann.type("import", "-", stdin=export)
+    assert output.startswith("No value was restored")
+    assert (kitchen.current.vad_threshold, kitchen.current.audio.gain) == (0.5, 1)
+    ann.type(*output.partition("run: tars-settings ")[2].split())
+    assert (kitchen.current.vad_threshold, kitchen.current.audio.gain) == (0.6, 2)
+
+
+def test_import_does_not_suggest_a_rollback_to_revoked_values(ann: Person, tmp_path: Path) -> None:
+    bob = Person("bob", tmp_path, ann.fleet)
+    ann.type("keys", "add", "bob", bob.read("keys", "new")["public_key"])
+    bob.type("push", "app", "rate=5", "--force")
+    ann.type("push", "app", "size=1", "--force")
+    export = ann.type("export", "-")
+    ann.type("keys", "revoke", "bob")
+    ann.type("push", "app", "size=2", "--force")
+    output = ann.type("import", "-", stdin=export)
+    assert "Not restored in app: rate, size." in output
+    assert "rollback" not in output
+
+
+@pytest.mark.in_memory
+def test_a_backup_without_values_claims_none(ann: Person, tmp_path: Path) -> None:
+    assert "no settings" in ann.type("export", tmp_path / "backup")
+    ann.type("push", "app", "rate=5", "--force")
+    assert ann.type("import", tmp_path / "backup") == "No permanent value was found in the backup.\n"
+
+
+def test_export_with_a_service_key_says_that_it_is_partial(ann: Person, tmp_path: Path) -> None:
+    ann.type("push", "app", "rate=5", "--force")
+    ann.type("push", "other", "rate=5", "--force")
+    assert "contains the settings of app, other, including" in ann.type("export", tmp_path / "backup")
+    bob = Person("bob", tmp_path, ann.read("keys", "worker", "app")["environment"])
+    assert "contains the settings of app, including" in bob.type("export", tmp_path / "backup")
+    assert "reads only app" in bob.run("export", "-").stderr
 
 
 def test_a_new_computer_accepts_a_backup_if_it_is_as_new_as_the_root_key(ann: Person, tmp_path: Path) -> None:

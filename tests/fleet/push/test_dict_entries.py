@@ -130,7 +130,11 @@ def test_each_way_to_set_and_show_an_entry_takes_any_name(
     ann.type("edit", "app")
     assert worker.current.limits == wanted | {names[0]: 2000}
     ann.type("export", tmp_path / "backup")
-    assert Person("bob", tmp_path).read("import", tmp_path / "backup") == {"scopes": ["app"], "problems": []}
+    assert Person("bob", tmp_path).read("import", tmp_path / "backup") == {
+        "scopes": ["app"],
+        "problems": [],
+        "not_restored": {},
+    }
 
 
 def test_a_name_can_have_a_dot_an_at_sign_and_more_than_a_journal_has_space_for(
