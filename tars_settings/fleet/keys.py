@@ -20,7 +20,7 @@ from tars_settings.fleet.credentials import (
 )
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.history.roster import Removal, Roster
-from tars_settings.fleet.observer import MAX_NAMES, Observer
+from tars_settings.fleet.observer import MAX_NAMES, Observer, Recording
 from tars_settings.fleet.push.prepare import prepare_delta
 from tars_settings.fleet.push.signing import write_journal
 from tars_settings.fleet.snapshot.revocation import Revocation, plan_revocation
@@ -221,6 +221,8 @@ class Keys:
         The result still includes the old read key, so that members can read their local caches. If this host has the
         root key to sign the change, members with the transitional key switch automatically (T8). Older versions switch
         when they restart with the returned key.
+
+        Raises BrokerError if the broker does not accept every message. The rotation then stays in progress.
         """
         next_key = self._load_next_fleet_key()
         if next_key is None:
@@ -233,15 +235,35 @@ class Keys:
         with suppress(ConfigurationError, PushError):  # Without the root key, members switch on restart.
             old_keys = dict.fromkeys((*self._store.trust.old_read_keys, *next_key.read_key_ids[1:]))
             self._publish(replace(self._document, old_read_keys=tuple(old_keys)), "new fleet key")
-        store = self._store
-        cipher = Cipher(next_key, store.topics)
-        for topic in (store.topics.trust, *store.journal_topics()):
-            if lines := store.lines(topic):
-                self._client.publish(topic, cipher.encrypt(topic, join_lines(lines)))
-        self._client.catch_up(TIMEOUT_S)
+        self._encrypt_again(next_key)
         save_operator_config(dataclasses.replace(self._config, fleet_key=next_key))
         self._next_fleet_key_path.unlink()
         return next_key
+
+    def _encrypt_again(self, fleet_key: FleetKey) -> None:
+        """Publish all signed messages with the first read key of *fleet_key*, and block until they are read back."""
+        store = self._store
+        cipher = Cipher(fleet_key, store.topics)
+        topics = [topic for topic in (store.topics.trust, *store.journal_topics()) if store.lines(topic)]
+        recordings = [Recording(topic) for topic in topics]
+        with self._client.signal.lock:
+            self._observer.recordings.update(recordings)
+        for topic in topics:
+            self._client.publish(topic, cipher.encrypt(topic, join_lines(store.lines(topic))))
+        self._client.catch_up(TIMEOUT_S)
+
+        def unconfirmed_topics() -> list[str]:
+            with self._client.signal.lock:
+                return [recording.topic for recording in recordings if not _has_current_key(recording, cipher)]
+
+        self._client.signal.wait(lambda: not unconfirmed_topics(), TIMEOUT_S)
+        if unconfirmed := unconfirmed_topics():
+            names = list_names(unconfirmed, MAX_NAMES)
+            raise BrokerError(
+                f"the rotation is not finished: the broker did not accept the new key on {names}",
+                "Allow this user to write to these topics, and run `tars-settings keys rotate read --finish` again",
+                separator=". ",
+            )
 
     def is_old_key_signed(self, fleet_key: FleetKey) -> bool:
         """Return whether the trust document marks all but the first read key of *fleet_key* as retired (T8)."""
@@ -392,3 +414,8 @@ class Keys:
 
         if not self._client.signal.wait(is_in_effect, TIMEOUT_S):
             raise BrokerError("the broker did not return the new trust document", "run `tars-settings doctor`")
+
+
+def _has_current_key(recording: Recording, cipher: Cipher) -> bool:
+    """Return whether a recorded message was encrypted with the read key that *cipher* encrypts with."""
+    return any(cipher.find_read_key(recording.topic, payload) == cipher.read_key_id for payload in recording.payloads)

@@ -1,9 +1,12 @@
 """`init`: creates a fleet."""
 
+import os
+
 from tars_settings.cli.command import argument, command, option
 from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.views.common import LOGIN_NOTE
-from tars_settings.fleet.create import create_fleet
+from tars_settings.config import PREFIX
+from tars_settings.fleet.create import NewFleet, create_fleet
 
 
 @command("init", example="tars-settings init mqtt://localhost")
@@ -18,6 +21,9 @@ from tars_settings.fleet.create import create_fleet
 def init(broker: str, worker_broker: str) -> Result:
     """Create a fleet, and return the environment variables for its workers."""
     fleet = create_fleet(broker, worker_broker or None)
+    notes = [] if (worker_broker or broker) in fleet.environment.values() else [LOGIN_NOTE]
+    if names := _find_overriding_variables(fleet, broker):
+        notes.append(f"Your environment overrides the new fleet's configuration. To use it, unset {', '.join(names)}.")
     return Result(
         fleet,
         [
@@ -29,5 +35,17 @@ def init(broker: str, worker_broker: str) -> Result:
             "",
             *(f"{file}: {purpose}" for file, purpose in fleet.files.items()),
         ],
-        [] if (worker_broker or broker) in fleet.environment.values() else [LOGIN_NOTE],
+        notes,
     )
+
+
+def _find_overriding_variables(fleet: NewFleet, broker: str) -> list[str]:
+    """Return the environment variables that would make later commands ignore what `init` has saved."""
+    saved = {
+        **fleet.environment,
+        **fleet.operator,
+        f"{PREFIX}BROKER": broker,
+        f"{PREFIX}ROOT_ID": "",
+        f"{PREFIX}ROOT_KEY": "",
+    }
+    return [name for name, value in saved.items() if os.environ.get(name, "") not in ("", value)]

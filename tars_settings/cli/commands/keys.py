@@ -15,7 +15,7 @@ from tars_settings.cli.terminal.table import Column
 from tars_settings.cli.usage import UsageError
 from tars_settings.cli.views.common import LOGIN_NOTE, describe_loss, describe_push, format_loss
 from tars_settings.errors import PushError
-from tars_settings.fleet.credentials import login_name
+from tars_settings.fleet.credentials import load_operator_config, login_name
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.keys import Keys
 from tars_settings.fleet.snapshot.revocation import Replacement, find_replacement
@@ -27,6 +27,7 @@ from tars_settings.protocol.reasons import format_reason
 from tars_settings.text import author, list_names
 
 FLEET_KEY = "TARS_SETTINGS_FLEET_KEY"
+WRITER_KEY = "TARS_SETTINGS_WRITER_KEY"
 ROOT_ID = "TARS_SETTINGS_ROOT_ID"
 SET_VARIABLE = "Set this on all workers and operator workstations, and restart them:"
 ROOT_STEPS = (
@@ -59,7 +60,13 @@ def new() -> Result:
         "Your key is ready. Ask the fleet owner to run:",
         styled(f"tars-settings keys add {to_name(login_name(), 'user')} {key}", "strong"),
     ]
-    return Result({"public_key": key}, [f"You can already change settings: your key is {names[0]}."] if names else text)
+    if names:
+        text = [f"You can already change settings: your key is {names[0]}."]
+    notes = []
+    key_in_use = load_operator_config().writer_key
+    if key_in_use and key_in_use.public_key != key:
+        notes.append(f"{WRITER_KEY} in your environment holds a removed key, and overrides the new one: unset it.")
+    return Result({"public_key": key}, text, notes)
 
 
 @command("keys add", example="tars-settings keys add ben PUBLIC_KEY")

@@ -9,6 +9,7 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
+from dotenv import dotenv_values
 
 from tars_settings import Fleet, Settings
 from tars_settings.connection import client
@@ -480,3 +481,41 @@ def test_a_key_for_one_service_reads_nothing_else(ann: Person, join: Join, tmp_p
 
 def test_a_wrong_name_is_not_taken_for_the_own_key(ann: Person) -> None:
     assert "unknown operator 'carol'" in ann.type("keys", "revoke", "carol", exit_code=1)
+
+
+def test_a_rotation_is_not_finished_until_the_broker_has_every_message(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with Mosquitto(acl="topic readwrite #") as broker:
+        ann = Person("ann", tmp_path)
+        ann.type("init", broker.url)
+        ann.type("push", "app", "rate=5", "--force")
+        ann.type("keys", "rotate", "read")
+        broker.change_acl(f"topic read #\ntopic readwrite {TOPICS.trust}")
+        broker.restart()
+        with monkeypatch.context() as impatient:
+            impatient.setattr(keys, "TIMEOUT_S", 1.0)
+            assert "system/config/app/" in ann.type("keys", "rotate", "read", "--finish", exit_code=3)
+
+        broker.change_acl("topic readwrite #")
+        broker.restart()
+        both_keys = ann.read("keys", "rotate", "read", "--finish")["environment"]["TARS_SETTINGS_FLEET_KEY"]
+        variables = {"TARS_SETTINGS_BROKER": broker.url, "TARS_SETTINGS_FLEET_KEY": both_keys.partition(",")[0]}
+        assert Person("bob", tmp_path, variables).read("get", "app", "rate", "--reveal") == 5
+
+
+def test_init_names_the_variables_that_hide_the_new_fleet(ann: Person, broker: Mosquitto, tmp_path: Path) -> None:
+    bob = Person("bob", tmp_path, ann.fleet | {"TARS_SETTINGS_PREFIX": "bobs/settings"})
+    assert bob.run("init", broker.url).stderr.endswith("unset TARS_SETTINGS_FLEET_KEY.\n")
+    del bob.environment["TARS_SETTINGS_FLEET_KEY"]
+    bob.type("push", "app", "rate=5", "--force")
+
+
+def test_keys_new_names_the_variable_that_hides_the_new_key(ann: Person, tmp_path: Path) -> None:
+    bob = Person("bob", tmp_path, ann.fleet)
+    ann.type("keys", "add", "bob", bob.read("keys", "new")["public_key"])
+    saved = dotenv_values(bob.state_dir / "operator.env")
+    bob.environment["TARS_SETTINGS_WRITER_KEY"] = str(saved["TARS_SETTINGS_WRITER_KEY"])
+    assert not bob.run("keys", "new").stderr
+    ann.type("keys", "remove", "bob")
+    assert "TARS_SETTINGS_WRITER_KEY" in bob.run("keys", "new").stderr
