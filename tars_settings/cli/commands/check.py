@@ -64,7 +64,10 @@ def _report(service: str, workers: Mapping[str, Sequence[Finding]], exit_code: i
         notes = group_notes((worker, Span(finding.text, style)) for worker, finding in rows)
         text.append(Table((WORKER_COLUMN, heading), notes))
     data["not_set"] = sorted({finding.key for _, finding in found if finding.kind == "not set"})
-    if kinds.isdisjoint(_EXIT_CODES):
+    has_passed = kinds.isdisjoint(_EXIT_CODES)
+    if has_passed and "old problem" in kinds:
+        text.append(styled(f"This release adds no problem to {service}, but still rejects some values.", "warning"))
+    elif has_passed:
         text.append(styled(f"This release accepts the values of {service}.", "good"))
     hint = "Start the release on one worker first. To deploy without that proof, tolerate exit code 5."
     return Result(data, text, [hint] if exit_code == EXIT_UNVERIFIED and "unverified" in kinds else [], exit_code)

@@ -71,6 +71,7 @@ def test_a_value_that_workers_refuse_already_is_no_fault_of_the_release(check: C
     ann.type("push", "stt-worker@porch", "silence_s=11", "--yes", exit_code=1)
     output = check("    vad_threshold: float = 0.5\n    silence_s: float = Field(default=1, le=10)\n")
     assert "OLD PROBLEM" in output
+    assert output.endswith("This release adds no problem to stt-worker, but still rejects some values.\n")
     assert "stt-worker@porch  already rejects silence_s: Input should be less than or equal to 10" in output
 
 
