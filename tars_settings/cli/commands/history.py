@@ -16,7 +16,7 @@ from tars_settings.cli.options import (
     reveal_option,
     service_argument,
 )
-from tars_settings.cli.terminal.output import Result, Table, format_time
+from tars_settings.cli.terminal.output import Result, Table, format_time, warn
 from tars_settings.cli.terminal.style import Line, Span, terminal_width
 from tars_settings.cli.usage import UsageError
 from tars_settings.cli.views.common import (
@@ -141,8 +141,14 @@ def watch(service: str) -> Iterator[Result]:
         snapshot = require_snapshot(fleet, service)
         news, seen = None, {subject: state for subject, state, _ in _read_events(snapshot, service)}
         yield Result({"workers": len(snapshot.workers(service))}, notes=["Waiting for changes. Press Ctrl-C to stop."])
+        is_connected = True
         while True:
             news = fleet.wait_for_news(news)
+            was_connected, is_connected = is_connected, not fleet.disconnected_at
+            if was_connected and not is_connected:
+                warn("Lost the connection to the broker. No changes are shown until it is back.")
+            elif is_connected and not was_connected:
+                warn("Connected to the broker again.")
             previous, snapshot = snapshot, fleet.snapshot()
             for event, lost in _find_losses(previous, snapshot, service):
                 yield _describe_event(snapshot, event, lost)

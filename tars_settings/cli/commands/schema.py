@@ -14,6 +14,7 @@ from tars_settings.cli.options import (
 from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.usage import UsageError
 from tars_settings.cli.views.common import format_type
+from tars_settings.errors import PushError
 from tars_settings.fleet.fleet import require_snapshot
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import MASK
@@ -40,10 +41,21 @@ def schema(service: str, env: bool) -> Result:
             snapshot = fleet.snapshot(*snapshot.services())
     if env and not service:
         raise UsageError("--env requires a SERVICE")
+    if service not in ("", ALL) and not snapshot.report(service).schemas:
+        raise PushError(f"no worker of {service} has reported its settings", "start one, and run the command again")
+    notes = _describe_unreported(snapshot) if service in ("", ALL) else []
     if env:
-        return _describe_variables(snapshot, service)
+        return structs.replace(_describe_variables(snapshot, service), notes=notes)
     content = _describe_service(snapshot.schema(service)) if service else _describe_files(snapshot)
-    return Result(content, json.dumps(content, indent=2).splitlines(), is_verbatim=True)
+    return Result(content, json.dumps(content, indent=2).splitlines(), notes, is_verbatim=True)
+
+
+def _describe_unreported(snapshot: FleetSnapshot) -> list[str]:
+    """Return a warning for each service that has values, but whose settings are unknown."""
+    unreported = [name for name in snapshot.services() if not snapshot.report(name).schemas]
+    return [
+        f"The settings of {name} are missing, because no worker has reported them: start one." for name in unreported
+    ]
 
 
 def _describe_service(schema: Schema) -> dict[str, Any]:

@@ -272,6 +272,31 @@ def test_watch_shows_pushes_and_answers(ann: Person, join: Join) -> None:
     process.stdout.close()
 
 
+def test_watch_says_when_it_cannot_see_changes(ann: Person, broker: Mosquitto, tmp_path: Path) -> None:
+    log = tmp_path / "stderr"
+    with log.open("w") as stderr, ann.start("watch", stderr=stderr) as process:
+        try:
+            wait_until(lambda: "Waiting for changes" in log.read_text())
+            broker.stop()
+            wait_until(lambda: "Lost the connection" in log.read_text())
+            broker.start()
+            wait_until(lambda: "Connected to the broker again" in log.read_text())
+        finally:
+            process.kill()
+
+
+@pytest.mark.in_memory
+def test_schema_does_not_pass_off_unknown_settings_as_none(ann: Person, join: Join) -> None:
+    ann.type("push", "stt-worker@upstairs", "vad_threshold=0.6", "--force")
+    ann.type("push", "stt-worker", "vad_threshold=0.6", "--force")
+    assert "has reported its settings" in ann.type("schema", "stt-worker", exit_code=1)
+    assert "has reported its settings" in ann.type("schema", "stt-worker", "--env", exit_code=1)
+    assert "The settings of stt-worker are missing" in ann.run("schema").stderr
+    join("kitchen")
+    assert not ann.run("schema").stderr
+    assert "STT_VAD_THRESHOLD" in ann.type("schema", "stt-worker@upstairs", "--env")
+
+
 def test_history_shows_the_newest_push_first(ann: Person, join: Join) -> None:
     join("kitchen")
     ann.type("push", "stt-worker", "vad_threshold=0.6", "--reason", "noisy")
