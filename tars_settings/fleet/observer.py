@@ -1,5 +1,6 @@
 """Collecting the worker reports, schemas and scopes that an operator's process receives."""
 
+import math
 import time
 from collections import deque
 from collections.abc import Collection, Iterable, Mapping
@@ -9,15 +10,16 @@ from weakref import WeakSet
 from msgspec import Struct
 from msgspec.structs import replace
 
-from tars_settings.connection.client import Client
+from tars_settings.connection.client import MAX_WAIT_S, Client
 from tars_settings.connection.handler import ClientHandler
 from tars_settings.errors import NotOpenError
+from tars_settings.fleet.ages import MAX_SILENCE_S, StatusAges
 from tars_settings.fleet.history.journals import Journals, LocalHistory
 from tars_settings.fleet.snapshot.index import WorkerIndex
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker as Worker  # A released import path.
 from tars_settings.protocol.crypto import ReplyKey
-from tars_settings.protocol.events import Event, Publish, Received, ScopesAdded, Written
+from tars_settings.protocol.events import CatchUpRequested, Connected, Event, Publish, Received, ScopesAdded, Written
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.query import Answer, open_answer
 from tars_settings.protocol.status import hash_schema, parse_status
@@ -26,8 +28,8 @@ from tars_settings.text import plural
 
 MAX_MESSAGES = 50_000
 """Bounds memory, since any fleet member can forge workers. Further reports are dropped, and `problems` says so."""
-MAX_SILENCE_S = 1_500
-"""The age at which a report is stale. Workers report at least every 11 minutes."""
+MAX_PAUSE_S = 2 * MAX_WAIT_S
+"""If the client's thread has not run for this long, the process was suspended, and may have missed reports."""
 MAX_NAMES = 5
 MAX_RECORDED = 256
 """Bounds the memory of a recording, since anyone can publish to a topic."""
@@ -84,13 +86,20 @@ class Observer(ClientHandler):
         self._topics = client.peer.store.topics
         self._workers: dict[str, Worker] = {}
         """Keyed by status topic."""
+        self._ages = StatusAges()
+        self._aged: dict[str, Worker] = {}
+        """The workers that have become silent during this session, as they last reported, by status topic."""
+        self._last_step_s = client.runtime.clock.monotonic()
+        """When the client's thread last ran while connected."""
+        self._catch_ups_at_gap = 0
+        """How many catch-ups were complete when this process last may have missed reports."""
         self._schemas: dict[str, bytes] = {}
         self._snapshot = FleetSnapshot(
             Journals(client.peer.store, client.peer.ended, history, self._now), WorkerIndex(self._topics, (), {})
         )
         """The latest result of `snapshot`."""
         self._has_new_reports = False
-        """Whether a report has arrived since that snapshot."""
+        """Whether a report has arrived or become stale since that snapshot."""
         self.report_count = 0
         """How many statuses and schemas have arrived."""
         self._is_full = False
@@ -123,11 +132,34 @@ class Observer(ClientHandler):
             peer, pushes, reports = self.client.peer, self._snapshot.pushes, self._snapshot.reports
             if (pushes.store, pushes.ended) != (peer.store, peer.ended):
                 pushes = Journals(peer.store, peer.ended, self._history, self._now)
+            self._expire_statuses()
             if self._has_new_reports:
                 reports, self._has_new_reports = WorkerIndex(self._topics, self._workers.values(), self._schemas), False
             if (pushes, reports) != (self._snapshot.pushes, self._snapshot.reports):
                 self._snapshot = FleetSnapshot(pushes, reports)
             return self._snapshot
+
+    def _expire_statuses(self) -> None:
+        """Mark the workers whose status has become stale as silent. The caller holds the client's lock."""
+        if not self._is_listening():
+            return
+        stale = self._ages.pop_stale(self.client.runtime.clock.monotonic())
+        for topic in stale:
+            self._aged[topic] = self._workers[topic]
+            self._workers[topic] = _as_silent(self._workers[topic])
+        if stale:
+            self._has_new_reports = True
+            self.client.signal.notify()
+
+    def _is_listening(self) -> bool:
+        """Return whether a missing report is the worker's silence, and not an outage or a suspend of this process."""
+        peer = self.client.peer
+        if self.client.is_closed or not peer.is_connected or self._was_paused():
+            return False
+        return peer.completed_catch_ups > self._catch_ups_at_gap and not peer.is_truncated
+
+    def _was_paused(self) -> bool:
+        return self.client.runtime.clock.monotonic() - self._last_step_s > MAX_PAUSE_S
 
     @property
     def store(self) -> JournalStore:
@@ -173,6 +205,12 @@ class Observer(ClientHandler):
 
     # The client calls the following methods on its thread.
 
+    @property
+    def next_timer_s(self) -> float:
+        """When a status may become stale. No message announces that to those who wait for a change."""
+        with self.client.signal.lock:
+            return self._ages.next_expiry_s if self._is_listening() else math.inf
+
     def subscriptions(self) -> Collection[str]:
         """Return the wildcard topics that discover services and scopes.
 
@@ -188,7 +226,10 @@ class Observer(ClientHandler):
         return (self._topics.answer("+", self.reply_key.address),)
 
     def observe(self, event: Event) -> None:
-        """Add an event to the recordings of its topic, and let the archive see the cached journals of new scopes."""
+        """Note a new connection, let the archive see the cached journals of new scopes, and feed the recordings."""
+        if isinstance(event, Connected):
+            self._catch_ups_at_gap = self.client.peer.completed_catch_ups
+            self._last_step_s = self.client.runtime.clock.monotonic()
         if isinstance(event, ScopesAdded):  # The catch-up may replace them with journals that lack their pushes.
             self.update_settings()
         if isinstance(event, Received | Written):
@@ -224,6 +265,7 @@ class Observer(ClientHandler):
             self._has_new_reports = True
             self.report_count += 1
             previous = self._workers.pop(topic, None)
+            aged = self._aged.pop(topic, None)
             self.unresponsive = {
                 id_: w for id_, w in self.unresponsive.items() if not previous or w.name != previous.name
             }
@@ -232,26 +274,35 @@ class Observer(ClientHandler):
             self._is_full |= bool(content) and not has_room
             if content and has_room:
                 if place and status:
-                    is_new = previous is not None and (
-                        previous.status.at < status.at
-                        or (not message.retained and 0 < status.at != previous.status.at)  # Its clock was set back.
-                    )
-                    if is_new and not message.retained:
-                        self._clock_skews_s["@".join(place)] = status.at - self._now()
-                    # If the broker and a worker both lose power, no last will replaces the retained report.
-                    is_old = not is_new and 0 < status.at < self._now() - MAX_SILENCE_S
-                    is_silent = is_old and status.state != "offline"
                     # Older versions do not report their read keys.
                     read_keys = status.read_keys or (self._cipher.find_read_key(topic, message.payload),)
-                    state = "offline" if is_silent else status.state
-                    self._workers[topic] = Worker(*place, replace(status, state=state, read_keys=read_keys), is_silent)
+                    self._add_worker(message, Worker(*place, replace(status, read_keys=read_keys)), previous)
                 elif topic == self._topics.schema(self._topics.service(topic), hash_schema(content)):
                     self._schemas[topic] = content
+            if topic not in self._workers:
+                self._ages.remove(topic)
+            elif aged and self._workers[topic].is_silent and aged.status.run == self._workers[topic].status.run:
+                self._aged[topic] = aged
+            previous = aged or previous  # Silence is no departure, so the will or restart that follows it is one.
             run = status.run if status and status.state != "offline" else None
             if previous and previous.is_online and previous.status.run != run:
                 final = status.final if status and status.final and status.final.run == previous.status.run else None
                 worker = Worker(previous.service, previous.process, final) if final else previous
                 self._departures.append(Departure(time.monotonic(), worker, is_clean=final is not None))
+
+    def _add_worker(self, message: Received, worker: Worker, previous: Worker | None) -> None:
+        """Store a worker with the status in *message*, as silent if that is stale. The caller holds the lock."""
+        topic, at, now = message.topic, worker.status.at, self.client.runtime.now()
+        # A bridge forwards stored statuses like live ones, so only a change shows that a status was written just now.
+        is_changed = previous is not None and at != previous.status.at and not self._ages.is_repeat(topic, at)
+        if at and is_changed and not message.retained:
+            self._clock_skews_s[worker.name] = at - now.unix_s
+        if at and worker.is_online:
+            is_stale = self._ages.record(topic, at, now, self._clock_skews_s.get(worker.name, 0.0))
+            self._workers[topic] = _as_silent(worker) if is_stale else worker
+        else:
+            self._ages.stop_watching(topic)
+            self._workers[topic] = worker
 
     def update_settings(self) -> None:
         """Archive the pushes that have dropped out of the journals."""
@@ -263,12 +314,23 @@ class Observer(ClientHandler):
         self._history.log.save()
 
     def pending_messages(self) -> Iterable[Publish]:
-        """Subscribe to newly discovered scopes. An operator has no messages of its own to announce."""
+        """Age the statuses, and subscribe to newly discovered scopes. An operator has no messages to announce."""
         with self.client.signal.lock:
             scopes, self._new_scopes = self._new_scopes, set()
+            was_paused = self._was_paused()
+            if was_paused:
+                self._catch_ups_at_gap = self.client.peer.completed_catch_ups
+            self._last_step_s = self.client.runtime.clock.monotonic()
+            self._expire_statuses()
+        if was_paused:  # The connection may be dead, or hold reports that have not been read yet.
+            self.client.send(CatchUpRequested(()))
         if scopes:
             self.client.add_scopes(scopes)
         return ()
+
+
+def _as_silent(worker: Worker) -> Worker:
+    return replace(worker, status=replace(worker.status, state="offline"), is_silent=True)
 
 
 def describe_clock_skew(skews_s: Mapping[str, float]) -> str:
