@@ -2,7 +2,9 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
+
+from msgspec.structs import replace
 
 import tars_settings
 from tars_settings.cli.command import command, option
@@ -21,7 +23,8 @@ from tars_settings.cli.views.common import (
     note_style,
 )
 from tars_settings.cli.views.rollout import active_rollouts, describe_rollout, format_rollouts, without_stages
-from tars_settings.fleet.fleet import focused, require_snapshot
+from tars_settings.fleet.fleet import Fleet, find_gone_workers, focused, require_snapshot
+from tars_settings.fleet.forget import Verdict
 from tars_settings.fleet.snapshot.advice import Advice, advise
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import ALL, service_of
@@ -34,20 +37,37 @@ MAX_ADVICE = 10
 """The number of remedies on a terminal."""
 MAX_NAMES = 3
 STATE_COLUMN = Column("STATE", "keep", hides_repeats=True)
+VERDICTS = {
+    Verdict.OFFLINE: "Removed {names}: offline.",
+    Verdict.UNRESPONSIVE: "Removed {names}: missed a push and did not respond. A running worker will reappear.",
+    Verdict.RESPONSIVE: "Kept {names}: still running.",
+    Verdict.UNKNOWN: "Kept {names}: missed a push, but cannot be queried, and may still be running.",
+}
+
+
+class Removal(NamedTuple):
+    """What `--forget` has done."""
+
+    removed: Sequence[str] = ()
+    """The names of the workers that are no longer listed."""
+    lines: Sequence[str] = ()
+    problems: Sequence[str] = ()
 
 
 @command("status", example="tars-settings status")
 @service_argument(default="_all")
-@option("--forget", is_flag=True, help="Remove offline workers from the list.")
+@option("--forget", is_flag=True, help="Remove offline and unresponsive workers from the list.")
 @option("--prometheus", is_flag=True, help="Print metrics for Prometheus.")
 def status(service: str, forget: bool, prometheus: bool) -> Result:
     """Report worker health and temporary overrides. Exits with 1 if there is a problem."""
     focus = ALL if forget else service  # Forgetting also cleans up the schemas and the roster of all services.
-    snapshot, problems = _read(service, focus, forget=forget)
+    snapshot, problems, removal = _read(service, focus, forget=forget)
     if focus != ALL and any(value.for_s for value in snapshot.assignments(ALL)):
-        snapshot, problems = _read(service, ALL)  # These values are listed, and any service may declare them secret.
+        # These values are listed, and any service may declare them secret.
+        snapshot, problems, removal = _read(service, ALL)
     if prometheus:
-        return format_metrics(snapshot, service, problems)
+        metrics = format_metrics(snapshot, service, problems)
+        return replace(metrics, notes=[*metrics.notes, *removal.lines])
     advice = [advice for advice in advise(snapshot, snapshot.workers(service)) if advice.text]
     workers, temporary = _describe_workers(snapshot, service, advice), describe_temporary_values(snapshot, service)
     is_ok = not (problems or any(worker["problems"] for worker in workers))
@@ -58,8 +78,10 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
     rollouts = active_rollouts(snapshot, service)
     return Result(
         {"workers": workers, "temporary_values": temporary, "problems": problems}
-        | {"rollouts": [describe_rollout(snapshot, rollout) for rollout in rollouts]},
+        | {"rollouts": [describe_rollout(snapshot, rollout) for rollout in rollouts]}
+        | ({"forgotten": removal.removed} if forget else {}),
         [
+            *removal.lines,
             _summarise(workers) if workers else no_workers,
             *([_worker_table(shown)] if is_listed else _problem_tables(shown)),
             *_list_advice([it for it in advice if is_listed or it.note.is_problem]),
@@ -71,14 +93,38 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
     )
 
 
-def _read(service: str, focus: str, *, forget: bool = False) -> tuple[FleetSnapshot, list[str]]:
-    """Return a snapshot of the part of the fleet around *focus*, and the problems of that part."""
+def _read(service: str, focus: str, *, forget: bool = False) -> tuple[FleetSnapshot, list[str], Removal]:
+    """Return a snapshot of the part of the fleet around *focus*, the problems of that part, and what was removed."""
     with focused(tars_settings.Fleet(), focus) as fleet:
         snapshot = require_snapshot(fleet, service)
-        if forget:
-            fleet.forget(worker for worker in snapshot.workers(service) if not worker.is_online)
-            snapshot = fleet.snapshot()
-        return snapshot, list(fleet.problems)
+        if not forget:
+            return snapshot, list(fleet.problems), Removal()
+        removal = _forget(fleet, service)
+        return fleet.snapshot(), [*fleet.problems, *removal.problems], removal
+
+
+def _forget(fleet: Fleet, service: str) -> Removal:
+    """Remove the workers that are gone, and describe the outcome as the broker shows it afterwards."""
+    verdicts = find_gone_workers(fleet, service)
+    fleet.forget(worker for worker, verdict in verdicts.items() if verdict.is_removed)
+    listed = {worker.name: worker for worker in fleet.snapshot().workers(service)}
+    names = defaultdict[Verdict, list[str]](list)
+    removed, failed = [], []
+    for worker, verdict in verdicts.items():
+        if not verdict.is_removed:
+            names[verdict].append(worker.name)
+        elif worker.name not in listed:
+            names[verdict].append(worker.name)
+            removed.append(worker.name)
+        elif listed[worker.name] == worker:
+            failed.append(worker.name)
+        else:
+            names[Verdict.RESPONSIVE].append(worker.name)
+    lines = [text.format(names=list_names(names[it], MAX_NAMES)) for it, text in VERDICTS.items() if names[it]]
+    if not removed:
+        lines.append("No worker was removed.")
+    problem = f"the broker still has the status of {list_names(failed, MAX_NAMES)}: check that you may write to it"
+    return Removal(removed, lines, [problem] if failed else [])
 
 
 def _summarise(workers: Sequence[Mapping[str, Any]]) -> Line:

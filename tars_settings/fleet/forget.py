@@ -1,0 +1,101 @@
+"""Choosing the workers that `status --forget` removes.
+
+A worker that dies together with its broker looks online until its status is stale. It is removed earlier only on two
+pieces of evidence: it has missed a push, and it responds to none of several queries. A running worker that is removed
+all the same publishes its status again (H9).
+"""
+
+import secrets
+from collections.abc import Sequence
+from enum import Enum, auto
+
+from tars_settings.fleet.push.publisher import TIMEOUT_S
+from tars_settings.fleet.queries import MAX_ASKED, exchange
+from tars_settings.fleet.session import Session
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.progress import blocking_step
+from tars_settings.protocol.crypto import Signer
+from tars_settings.text import list_names
+
+QUERY_ATTEMPTS = 2
+
+
+class Verdict(Enum):
+    """Why a worker that is offline or has missed a push is removed or kept."""
+
+    OFFLINE = auto()
+    UNRESPONSIVE = auto()
+    RESPONSIVE = auto()
+    UNKNOWN = auto()
+    """It has missed a push, and cannot be queried."""
+
+    @property
+    def is_removed(self) -> bool:
+        """Whether the worker's status is to be deleted."""
+        return self in (Verdict.OFFLINE, Verdict.UNRESPONSIVE)
+
+
+def judge_workers(session: Session, scope: str) -> dict[Worker, Verdict]:
+    """Return a verdict on each worker of a scope that may be gone. Blocks while those that may be running are queried.
+
+    Raises BrokerError if the broker stops responding, because the silence of a worker then proves nothing.
+    """
+    snapshot, signer = session.snapshot(), _find_query_signer(session)
+    suspects = [worker for worker in snapshot.workers(scope) if not worker.is_online or _is_late(snapshot, worker)]
+    asked = [worker for worker in suspects if signer and _may_respond(worker)]
+    unresponsive = asked
+    for _ in range(QUERY_ATTEMPTS):
+        if signer and unresponsive:
+            unresponsive = _find_unresponsive(session, signer, unresponsive)
+
+    asked_names, unresponsive_names = {it.name for it in asked}, {it.name for it in unresponsive}
+    current = {worker.name: worker for worker in session.snapshot().workers(scope)}
+    verdicts = {}
+    for suspect in suspects:
+        worker = current.get(suspect.name)
+        if worker is None:
+            continue
+        if not worker.is_online and not worker.is_silent:
+            verdicts[worker] = Verdict.OFFLINE
+        elif worker.name in unresponsive_names:
+            verdicts[worker] = Verdict.OFFLINE if worker.is_silent else Verdict.UNRESPONSIVE
+        elif worker.name in asked_names or worker.status.at != suspect.status.at:
+            verdicts[worker] = Verdict.RESPONSIVE
+        else:
+            verdicts[worker] = Verdict.OFFLINE if worker.is_silent else Verdict.UNKNOWN
+    return verdicts
+
+
+def _is_late(snapshot: FleetSnapshot, worker: Worker) -> bool:
+    return any(note.kind == "late" for note in snapshot.notes(worker))
+
+
+def _may_respond(worker: Worker) -> bool:
+    """Return whether a query is worth sending. A silent worker may only have a slow clock."""
+    return worker.status.answers and (worker.is_online or worker.is_silent)
+
+
+def _find_query_signer(session: Session) -> Signer | None:
+    """Return this operator's key, unless workers would ignore its queries or the broker withholds their responses."""
+    if session.writer and all(map(session.client.may_read, session.observer.optional_topics())):
+        return session.config.writer_key
+    return None
+
+
+def _find_unresponsive(session: Session, signer: Signer, workers: Sequence[Worker]) -> list[Worker]:
+    """Query all *workers* at once, and return those that neither respond nor report in time."""
+    observer, client, id_prefix = session.observer, session.client, secrets.token_hex(4)
+    # Without a timeout, each query stays in `Observer.unresponsive` until its response arrives. One wait covers all.
+    for start in range(0, len(workers), MAX_ASKED):
+        exchange(observer, signer, workers[start : start + MAX_ASKED], 0.0, id_prefix, {})
+
+    def find_pending() -> list[Worker]:
+        return [worker for id_, worker in observer.unresponsive.items() if id_.startswith(id_prefix)]
+
+    timeout_s = max(client.runtime.query_timeout_s, client.runtime.preflight_timeout_s)
+    with blocking_step(f"Waiting for a response from {list_names([worker.name for worker in workers], 1)}"):
+        client.signal.wait(lambda: not find_pending(), timeout_s)
+    client.catch_up(TIMEOUT_S)
+    with client.signal.lock:
+        return find_pending()
