@@ -15,7 +15,10 @@ from tars_settings.protocol.status import is_frozen
 ADVICE = {
     "refused": "Push a valid value to {scope}",
     "catching up": "If this persists, check its connection to the broker, and restart it",
-    "late": "If this persists, check its log for a blocked validator or a connection error, and restart it",
+    "late": (
+        "If this persists, check its log for a blocked validator or a connection error, and restart it. "
+        "If its host is gone, run `tars-settings status --forget`"
+    ),
     "hidden": "To apply a pushed value, remove the local one and restart the worker",
     "forged": "Once the broker is secured, restart the worker to reset the count",
 }
@@ -52,7 +55,7 @@ def _describe_remedy(note: Note, worker: Worker) -> str:
     if is_frozen(worker.status):
         return "To resume live updates, remove TARS_SETTINGS_FOLLOW from its environment and restart it"
     if not worker.is_online:  # No push can change its last status.
-        return "To remove retired workers, run `tars-settings status --forget`"
+        return "Check its host, network and log, and start it. If it is retired, run `tars-settings status --forget`"
     return ADVICE.get(note.kind, "").format(scope=note.scope)
 
 

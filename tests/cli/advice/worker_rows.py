@@ -23,7 +23,7 @@ from tests.support.runtimes import SkewedClock, change_runtime
 from tests.support.waiting import wait_until
 
 Steps = Iterator[None]
-FORGET = "To remove retired workers, run `tars-settings status --forget`"
+FORGET = "Check its host, network and log, and start it. If it is retired, run `tars-settings status --forget`"
 SEE_LOG = "see the worker's log, fix the cause and restart the worker"
 
 
