@@ -102,6 +102,15 @@ def test_a_replayed_status_does_not_become_young_again(fleet: InMemoryFleet, ske
     assert not is_online(fleet)
 
 
+def test_a_replayed_status_is_no_sign_of_clock_skew(fleet: InMemoryFleet) -> None:
+    first = now(fleet)
+    report(fleet, first)
+    fleet.advance(30 * MINUTE_S)
+    report(fleet, now(fleet))
+    report(fleet, first)
+    assert fleet.problems == ()
+
+
 def test_a_running_worker_stays_online_however_far_the_clock_advances(fleet: InMemoryFleet) -> None:
     fleet.join(ApiSettings)
     for minutes in (24, 26, 10_000):
