@@ -5,20 +5,14 @@ pieces of evidence: it has missed a push, and it responds to none of several que
 all the same publishes its status again (H9).
 """
 
-import secrets
-from collections.abc import Sequence
 from enum import Enum, auto
 
 from tars_settings.fleet.push.publisher import TIMEOUT_S
-from tars_settings.fleet.queries import MAX_ASKED, exchange
+from tars_settings.fleet.queries import can_receive_responses, find_unresponsive
 from tars_settings.fleet.session import Session
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
-from tars_settings.progress import blocking_step
 from tars_settings.protocol.crypto import Signer
-from tars_settings.text import list_names
-
-QUERY_ATTEMPTS = 2
 
 
 class Verdict(Enum):
@@ -44,10 +38,9 @@ def judge_workers(session: Session, scope: str) -> dict[Worker, Verdict]:
     snapshot, signer = session.snapshot(), _find_query_signer(session)
     suspects = [worker for worker in snapshot.workers(scope) if not worker.is_online or _is_late(snapshot, worker)]
     asked = [worker for worker in suspects if signer and _may_respond(worker)]
-    unresponsive = asked
-    for _ in range(QUERY_ATTEMPTS):
-        if signer and unresponsive:
-            unresponsive = _find_unresponsive(session, signer, unresponsive)
+    unresponsive = find_unresponsive(session.observer, signer, asked) if signer else []
+    if unresponsive:
+        session.client.catch_up(TIMEOUT_S)
 
     asked_names, unresponsive_names = {it.name for it in asked}, {it.name for it in unresponsive}
     current = {worker.name: worker for worker in session.snapshot().workers(scope)}
@@ -58,9 +51,11 @@ def judge_workers(session: Session, scope: str) -> dict[Worker, Verdict]:
             continue
         if not worker.is_online and not worker.is_silent:
             verdicts[worker] = Verdict.OFFLINE
+        elif worker.status.at != suspect.status.at:
+            verdicts[worker] = Verdict.RESPONSIVE
         elif worker.name in unresponsive_names:
             verdicts[worker] = Verdict.OFFLINE if worker.is_silent else Verdict.UNRESPONSIVE
-        elif worker.name in asked_names or worker.status.at != suspect.status.at:
+        elif worker.name in asked_names:
             verdicts[worker] = Verdict.RESPONSIVE
         else:
             verdicts[worker] = Verdict.OFFLINE if worker.is_silent else Verdict.UNKNOWN
@@ -78,24 +73,6 @@ def _may_respond(worker: Worker) -> bool:
 
 def _find_query_signer(session: Session) -> Signer | None:
     """Return this operator's key, unless workers would ignore its queries or the broker withholds their responses."""
-    if session.writer and all(map(session.client.may_read, session.observer.optional_topics())):
+    if session.writer and can_receive_responses(session.observer):
         return session.config.writer_key
     return None
-
-
-def _find_unresponsive(session: Session, signer: Signer, workers: Sequence[Worker]) -> list[Worker]:
-    """Query all *workers* at once, and return those that neither respond nor report in time."""
-    observer, client, id_prefix = session.observer, session.client, secrets.token_hex(4)
-    # Without a timeout, each query stays in `Observer.unresponsive` until its response arrives. One wait covers all.
-    for start in range(0, len(workers), MAX_ASKED):
-        exchange(observer, signer, workers[start : start + MAX_ASKED], 0.0, id_prefix, {})
-
-    def find_pending() -> list[Worker]:
-        return [worker for id_, worker in observer.unresponsive.items() if id_.startswith(id_prefix)]
-
-    timeout_s = max(client.runtime.query_timeout_s, client.runtime.preflight_timeout_s)
-    with blocking_step(f"Waiting for a response from {list_names([worker.name for worker in workers], 1)}"):
-        client.signal.wait(lambda: not find_pending(), timeout_s)
-    client.catch_up(TIMEOUT_S)
-    with client.signal.lock:
-        return find_pending()

@@ -25,6 +25,9 @@ MAX_ASKED = 8
 """The maximum number of workers to query. In a larger fleet, the first ones serve as a sample."""
 CHECK_TIMEOUT_S = 10.0
 """How long the pre-deployment check waits for a response. A busy worker should not fail a CI job."""
+PING_ATTEMPTS = 2
+PING_KEY = "_ping"
+"""No setting can have this name, so the response is empty, and none of the application's code runs."""
 
 
 class Source(Enum):
@@ -58,7 +61,7 @@ def ask(
     class may predate their declaration.
     """
     timeout_s = observer.client.runtime.query_timeout_s if timeout_s is None else timeout_s
-    answers = exchange(observer, signer, select_workers(observer, workers), timeout_s, "", fields)
+    answers = exchange(observer, signer, select_workers(observer, workers)[:MAX_ASKED], timeout_s, "", fields)
     snapshot = observer.snapshot()
     return {worker.name: mask_answer(answer, snapshot.report(worker.service)) for worker, answer in answers.items()}
 
@@ -86,7 +89,7 @@ def exchange(
 ) -> dict[Worker, Answer]:
     """Send a query to each worker, and block until all have responded or left. The responses are not masked."""
     store, start_s = observer.store, time.monotonic()
-    asked = {id_prefix + secrets.token_hex(8): worker for worker in workers[:MAX_ASKED]}
+    asked = {id_prefix + secrets.token_hex(8): worker for worker in workers}
     with observer.client.signal.lock:
         observer.answers |= dict.fromkeys(asked)
     for id_, worker in asked.items():
@@ -106,6 +109,21 @@ def exchange(
         answers = {worker: answer for id_, worker in asked.items() if (answer := observer.answers.pop(id_))}
         observer.unresponsive |= {id_: worker for id_, worker in asked.items() if worker not in answers}
     return answers
+
+
+def find_unresponsive(
+    observer: Observer, signer: Signer, workers: Iterable[Worker], timeout_s: float = 0.0
+) -> list[Worker]:
+    """Query all *workers*, and return those that miss every attempt. *timeout_s* can extend each attempt."""
+    runtime = observer.client.runtime
+    timeout_s = max(timeout_s, runtime.query_timeout_s, runtime.preflight_timeout_s)  # A slow link is not a failure.
+    missing = list(workers)
+    for _ in range(PING_ATTEMPTS):
+        if not missing:
+            break
+        answers = exchange(observer, signer, missing, timeout_s, "", {"keys": (PING_KEY,)})
+        missing = [worker for worker in missing if worker not in answers]
+    return missing
 
 
 def ask_local_inputs(

@@ -14,12 +14,12 @@ from tars_settings.errors import BrokerError, ObjectionError, PushError, TarsSet
 from tars_settings.fleet.credentials import require_writer_key
 from tars_settings.fleet.history.unfinished import find_open, find_retried_keys
 from tars_settings.fleet.push.result import PushResult
+from tars_settings.fleet.queries import find_unresponsive
 from tars_settings.fleet.rollout.ending import describe_failures, end_stages, find_rollout
 from tars_settings.fleet.rollout.evidence import (
     choose_sample,
     find_holders,
     find_unhealthy,
-    find_unresponsive,
     require_responses,
 )
 from tars_settings.fleet.rollout.exemptions import Exemptions
@@ -266,7 +266,8 @@ class Canaries:
 
     def _query(self, workers: list[Worker]) -> list[Note]:
         signer = require_writer_key(self._fleet.config)
-        return find_unresponsive(self._fleet._session.observer, signer, workers, self._plan.timeout_s)
+        missing = find_unresponsive(self._fleet._session.observer, signer, workers, self._plan.timeout_s)
+        return [Note(worker.name, "unresponsive") for worker in missing]
 
 
 def _workers_of(snapshot: FleetSnapshot, scopes: Iterable[str]) -> list[Worker]:

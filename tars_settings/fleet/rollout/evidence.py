@@ -11,16 +11,11 @@ from msgspec.structs import replace
 
 from tars_settings.errors import PushError
 from tars_settings.fleet.observer import Observer
-from tars_settings.fleet.queries import MAX_ASKED, can_receive_responses, exchange
+from tars_settings.fleet.queries import MAX_ASKED, can_receive_responses
 from tars_settings.fleet.snapshot.adoption import find_adopters
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
-from tars_settings.protocol.crypto import Signer
-
-ATTEMPTS = 2
-PING_KEY = "_ping"
-"""No setting can have this name, so the response is empty, and none of the application's code runs."""
 
 Holders = Mapping[str, Sequence[Worker]]
 """The online workers that use a stage's value, by key."""
@@ -58,18 +53,6 @@ def choose_sample(holders: Holders, workers: Iterable[Worker]) -> list[Worker]:
         if len(sample) == MAX_ASKED:
             break
     return list(sample.values())
-
-
-def find_unresponsive(observer: Observer, signer: Signer, workers: Sequence[Worker], timeout_s: float) -> list[Note]:
-    """Query workers, and return a note for each one that misses every attempt. Blocks."""
-    runtime = observer.client.runtime
-    timeout_s = max(timeout_s, runtime.query_timeout_s, runtime.preflight_timeout_s)  # A slow link is not a failure.
-    missing = list(workers)
-    for _ in range(ATTEMPTS):
-        if missing:
-            answers = exchange(observer, signer, missing, timeout_s, "", {"keys": (PING_KEY,)})
-            missing = [worker for worker in missing if worker not in answers]
-    return [Note(worker.name, "unresponsive") for worker in missing]
 
 
 def require_responses(observer: Observer, workers: Iterable[Worker]) -> None:
