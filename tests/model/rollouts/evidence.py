@@ -1,0 +1,111 @@
+"""When a rollout must stop and when it must go on, judged by what really happened to the applications.
+
+Nothing here reads a status, a result or the history. In the few cases between the two, either answer is right.
+"""
+
+from collections import Counter
+from dataclasses import dataclass, field
+
+from tests.model.rollouts.applications import DEPARTURES, Application, Fault
+from tests.model.rollouts.ledger import Ending
+
+
+@dataclass
+class Verdict:
+    objections: list[str]
+    earlier_responses: dict[str, dict[Application, int]] = field(default_factory=dict)
+    """By group, the applications that held the value, and how many queries each had responded to until then."""
+
+
+class Evidence:
+    """What the test knows about the canaries of one rollout. Objections are text only for failure messages."""
+
+    def __init__(self, applications, key, value, previous_ending):
+        self._applications = applications
+        self._key, self._value = key, value
+        self._previous_ending = previous_ending
+        self._groups = []
+        """The groups that the rollout has reached."""
+        self._incidents = []
+        """What must abort the rollout, even if the canary recovers."""
+        self._departed = set()
+        self._clean_exits = Counter()
+        self._verdicts = {}
+        """By group, the state of all stages so far when its bake time ended."""
+
+    def begin_bake(self, group):
+        self._groups.append(group)
+
+    def record_interference(self, description):
+        self._incidents.append(description)
+
+    def record_fault(self, application, fault):
+        if application.group not in self._groups:
+            return  # It does not have the value yet, so the value is not the cause.
+        if fault in DEPARTURES:
+            self._departed.add(application)
+        if fault in (Fault.CRASH, Fault.KILL, Fault.REPORT_PROBLEM):
+            self._incidents.append(f"{application}: {fault.name}")
+        if fault is Fault.EXIT:
+            self._clean_exits[application] += 1
+            if self._clean_exits[application] > 1:
+                self._incidents.append(f"{application} exited more than once")
+
+    def end_bake(self):
+        """Judge the stages so far. Nothing happens to the canaries between this call and the operator's decision."""
+        verdict = Verdict(self._find_lasting_objections())
+        for group in self._groups:
+            holders = [it for it in self._running(group) if it.read(self._key) == self._value]
+            verdict.earlier_responses[group] = {holder: holder.link.responses for holder in holders}
+            for application in self._running(group):
+                if application.follows_pushes and application not in holders:
+                    verdict.objections.append(f"{application} has not received the value")
+                if application.takes_queries and not application.is_responsive:
+                    verdict.objections.append(f"{application} cannot respond")
+            if self._previous_ending is Ending.ABORTED and self._has_only_unhealthy_canaries(group):
+                verdict.objections.append(f"every holder in {group} still has a problem after an aborted rollout")
+        self._verdicts[self._groups[-1]] = verdict
+
+    def require_passed(self, group):
+        """Check the invariant. Call it as soon as the value has reached the stage after *group*."""
+        assert group in self._verdicts, f"the value went beyond {group} before the end of its bake time"
+        verdict = self._verdicts[group]
+        assert not verdict.objections, f"the value went beyond {group}, although {verdict.objections}"
+        for stage, holders in verdict.earlier_responses.items():
+            has_witness = False
+            for holder, earlier_responses in holders.items():
+                if not holder.takes_queries or holder.link.responses > earlier_responses:
+                    has_witness = True
+            assert has_witness, f"the value went beyond {group}, although no holder in {stage} responded at the end"
+
+    def justifies_abort(self, planned_groups):
+        """Return whether a rollout may stop now. Otherwise its canaries are healthy, and it must go on."""
+        if self._find_lasting_objections():
+            return True
+        if any(not application.follows_pushes for application in self._clean_exits):
+            return True  # A clean exit is allowed only after applying the value.
+        # An abandoned rollout can raise an alarm too, so an operator may distrust it like an aborted one.
+        may_distrust_problems = self._previous_ending in (Ending.ABORTED, Ending.ABANDONED)
+        for group in self._groups:
+            if may_distrust_problems and self._has_only_unhealthy_canaries(group):
+                return True
+            if not all(application.is_responsive for application in self._running(group)):
+                return True
+        return not all(map(self.can_test, planned_groups[: len(self._groups) + 1]))
+
+    def can_test(self, group):
+        """Return whether a group has a worker that would use the value."""
+        return any(application.follows_pushes for application in self._running(group))
+
+    def _find_lasting_objections(self):
+        """Return the objections that count for every group that the rollout has reached."""
+        offline = [application for application in self._departed if not application.is_running]
+        return [*self._incidents, *(f"{application} has left" for application in offline)]
+
+    def _has_only_unhealthy_canaries(self, group):
+        """A worker that overrides the value is no canary, so its health proves nothing."""
+        canaries = [application for application in self._running(group) if application.follows_pushes]
+        return all(application.has_problem for application in canaries)
+
+    def _running(self, group):
+        return [it for it in self._applications if it.group == group and it.is_running]

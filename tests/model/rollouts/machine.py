@@ -1,0 +1,100 @@
+"""Random histories of rollouts, faults and other commands. `World` and `Trial` check every step."""
+
+import math
+
+from hypothesis import event
+from hypothesis import strategies as st
+from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
+
+from tests.model.rollouts.applications import Fault, Kind
+from tests.model.rollouts.trial import STEPS_PER_STAGE, Action, Faults, Script, roll_out
+from tests.model.rollouts.world import World
+
+CANARIES = ("west-1", "west-2", "east-1", "east-2")
+SEQUENCES = (
+    (Fault.EXIT, Fault.RETURN),
+    (Fault.CRASH, Fault.RETURN),
+    (Fault.KILL, Fault.RETURN),
+    (Fault.RETURN, Fault.CRASH),
+    (Fault.RETURN, Fault.EXIT),
+    (Fault.RETURN, Fault.HANG),
+    (Fault.RETURN, Fault.REPORT_PROBLEM),
+)
+MAX_REQUESTS = 14
+"""More pushes and queries than a healthy rollout sends."""
+
+keys = st.sampled_from(["rate", "rate", "size"])
+targets = st.sampled_from([*CANARIES, "west", "east"])
+kinds = st.dictionaries(st.sampled_from(CANARIES), st.sampled_from(Kind), max_size=3)
+faults = st.builds(Faults, targets, st.sampled_from([*((fault,) for fault in Fault), *SEQUENCES]))
+steps = st.integers(0, 2 * STEPS_PER_STAGE - 1)
+
+
+def scripts(events, requests_until_kill=st.just(math.inf)):  # noqa: B008 - a strategy is immutable.
+    return st.builds(
+        Script,
+        key=keys,
+        groups=st.sampled_from([("west", "east"), ("west", "east"), ("west",)]),
+        events=st.dictionaries(steps, events, max_size=3),
+        requests_until_kill=requests_until_kill,
+        force=st.booleans(),
+    )
+
+
+class RolloutMachine(RuleBasedStateMachine):
+    world = None
+
+    @initialize(kinds=kinds)
+    def start(self, kinds):
+        self.world = World(kinds)
+
+    def teardown(self):
+        if self.world:
+            self.world.close()
+
+    @rule(script=scripts(faults))
+    def roll_out_with_faults(self, script):
+        self._roll_out(script)
+
+    @rule(script=scripts(faults | st.sampled_from(Action)))
+    def roll_out_beside_another_operator(self, script):
+        self._roll_out(script)
+
+    @rule(script=scripts(faults, st.integers(0, MAX_REQUESTS)))
+    def roll_out_until_killed(self, script):
+        self._roll_out(script)
+
+    @rule(key=keys, canary=targets, step=steps, repeat=scripts(faults))
+    def raise_an_alarm_and_repeat(self, key, canary, step, repeat):
+        self._roll_out(Script(key, events={step: Faults(canary, (Fault.REPORT_PROBLEM,))}))
+        self._roll_out(repeat)
+
+    @rule(faults=faults)
+    def inflict(self, faults):
+        self.world.inflict(faults.target, *faults.faults)
+
+    @rule()
+    def repair(self):
+        """Without this, few rollouts late in a history would have healthy canaries."""
+        for name in CANARIES:
+            self.world.inflict(name, Fault.RETURN)
+
+    @rule(key=keys)
+    def push(self, key):
+        self.world.push(key)
+
+    @rule()
+    def roll_back(self):
+        self.world.roll_back()
+
+    @precondition(lambda self: self.world.ledger.in_effect())
+    @rule(position=st.sampled_from([0, -1]))
+    def abort(self, position):
+        self.world.abort(self.world.ledger.in_effect()[position])
+
+    @rule(seconds=st.sampled_from([1, 350, 900]))
+    def wait(self, seconds):
+        self.world.wait(seconds)
+
+    def _roll_out(self, script):
+        event(roll_out(self.world, script).name)

@@ -1,0 +1,154 @@
+"""Each kind of failure in a rollout, and its harmless counterpart. The model checks every step as well."""
+
+from contextlib import ExitStack, closing
+from dataclasses import replace
+from itertools import count
+
+import pytest
+
+from tests.model.rollouts.applications import Fault, Kind
+from tests.model.rollouts.ledger import Ending
+from tests.model.rollouts.trial import Action, Faults, Script, roll_out
+from tests.model.rollouts.world import World
+
+WEST_BEGINS, WEST_MIDDLE, WEST_ENDS, EAST_BEGINS, EAST_MIDDLE, EAST_ENDS = range(6)
+LATE = {"west-2": Kind.STARTS_LATER}
+NO_QUERIES = {"west-1": Kind.TAKES_NO_QUERIES, "west-2": Kind.TAKES_NO_QUERIES}
+
+
+def hit(target, *faults):
+    return Faults(target, faults)
+
+
+def west_only(events=None, **options):
+    return Script(groups=("west",), events=events or {}, **options)
+
+
+ALARM = west_only({WEST_MIDDLE: hit("west", Fault.REPORT_PROBLEM)})
+KILLED = Script(events={EAST_BEGINS: Action.KILL_OPERATOR})
+
+FATAL = {
+    "crash": ({}, {WEST_MIDDLE: hit("west-1", Fault.CRASH)}),
+    "crash and restart": ({}, {WEST_ENDS: hit("west-1", Fault.CRASH, Fault.RETURN)}),
+    "kill in an earlier stage": ({}, {EAST_ENDS: hit("west-1", Fault.KILL)}),
+    "two clean exits": ({}, {WEST_BEGINS: hit("west-1", Fault.EXIT, Fault.RETURN, Fault.EXIT, Fault.RETURN)}),
+    "hang": ({}, {WEST_ENDS: hit("west", Fault.HANG)}),
+    "hang before the stage": ({}, {WEST_ENDS: hit("east-1", Fault.HANG)}),
+    "one silent canary": ({}, {EAST_ENDS: hit("east-2", Fault.GO_SILENT)}),
+    "silence in an earlier stage": ({}, {EAST_ENDS: hit("west", Fault.GO_SILENT)}),
+    "new problem": ({}, {WEST_ENDS: hit("west-2", Fault.REPORT_PROBLEM)}),
+    "group leaves before its stage": ({}, {WEST_MIDDLE: hit("east", Fault.EXIT)}),
+    "only holder leaves before its stage": ({"east-1": Kind.OVERRIDES_LOCALLY}, {WEST_ENDS: hit("east-2", Fault.EXIT)}),
+    "late canary crashes": (LATE, {WEST_BEGINS: hit("west-2", Fault.RETURN), WEST_ENDS: hit("west-2", Fault.CRASH)}),
+    "late canary crashes at once": (LATE, {WEST_ENDS: hit("west-2", Fault.RETURN, Fault.CRASH)}),
+    "late canary restarts at once": (LATE, {WEST_ENDS: hit("west-2", Fault.RETURN, Fault.KILL, Fault.RETURN)}),
+    "late canary leaves": (LATE, {WEST_MIDDLE: hit("west-2", Fault.RETURN, Fault.EXIT)}),
+    "late canary has a problem": (LATE, {WEST_MIDDLE: hit("west-2", Fault.RETURN, Fault.REPORT_PROBLEM)}),
+    "problem without queries": (NO_QUERIES, {WEST_ENDS: hit("west-1", Fault.REPORT_PROBLEM)}),
+    "conflicting push": ({}, {EAST_MIDDLE: Action.PUSH_SAME_KEY}),
+    "abort by another operator": ({}, {EAST_ENDS: Action.ABORT}),
+}
+HARMLESS = {
+    "nothing": ({}, Script()),
+    "one clean exit": ({}, west_only({WEST_BEGINS: hit("west-1", Fault.EXIT), WEST_ENDS: hit("west-1", Fault.RETURN)})),
+    "hang that ends": ({}, west_only({WEST_BEGINS: hit("west", Fault.HANG), WEST_ENDS: hit("west", Fault.RETURN)})),
+    "one lost query": ({}, west_only({WEST_ENDS: hit("west", Fault.LOSE_ONE_QUERY)})),
+    "silence before the stage": (
+        {},
+        Script(events={WEST_ENDS: hit("east", Fault.GO_SILENT), EAST_ENDS: hit("east", Fault.RETURN)}),
+    ),
+    "healthy late canary": (LATE, west_only({WEST_MIDDLE: hit("west-2", Fault.RETURN)})),
+    "no queries": (NO_QUERIES, west_only()),
+    "one local override": ({"west-1": Kind.OVERRIDES_LOCALLY}, west_only()),
+    "unrelated commands": ({}, west_only({WEST_BEGINS: Action.PUSH_OTHER_KEY, WEST_ENDS: Action.ROLL_BACK})),
+}
+
+
+@pytest.fixture
+def make_world():
+    with ExitStack() as stack:
+        yield lambda kinds: stack.enter_context(closing(World(kinds)))
+
+
+@pytest.fixture
+def world(make_world):
+    return make_world({})
+
+
+@pytest.mark.parametrize(("kinds", "events"), FATAL.values(), ids=FATAL)
+def test_a_failure_aborts_the_rollout(make_world, kinds, events):
+    assert roll_out(make_world(kinds), Script(events=events)) is Ending.ABORTED
+
+
+@pytest.mark.parametrize(("kinds", "script"), HARMLESS.values(), ids=HARMLESS)
+def test_a_rollout_with_healthy_canaries_completes(make_world, kinds, script):
+    assert roll_out(make_world(kinds), script) is Ending.COMPLETED
+
+
+def test_a_forced_rollout_still_needs_responses(world):
+    script = west_only({WEST_ENDS: hit("west", Fault.GO_SILENT)}, force=True)
+    assert roll_out(world, script) is Ending.ABORTED
+
+
+def test_a_chronic_problem_blocks_nothing(world):
+    world.inflict("west", Fault.REPORT_PROBLEM)
+    assert roll_out(world, west_only()) is Ending.COMPLETED
+
+
+def test_a_repeat_is_aborted_until_a_canary_has_recovered(world):
+    assert roll_out(world, ALARM) is Ending.ABORTED
+    assert roll_out(world, west_only()) is Ending.ABORTED
+    assert roll_out(world, west_only({WEST_ENDS: hit("west-1", Fault.CLEAR_PROBLEM)})) is Ending.COMPLETED
+
+
+def test_an_abort_does_not_block_a_rollout_of_another_key(world):
+    assert roll_out(world, ALARM) is Ending.ABORTED
+    assert roll_out(world, west_only(key="size")) is Ending.COMPLETED
+    assert roll_out(world, west_only(key="rate")) is Ending.ABORTED
+
+
+def test_a_rollback_is_refused_after_an_abort_until_the_next_push(world):
+    world.push("size")
+    assert roll_out(world, ALARM) is Ending.ABORTED
+    assert not world.roll_back()
+    world.push("size")
+    assert world.roll_back()
+
+
+def test_an_abandoned_stage_blocks_rollbacks_and_rollouts_until_it_expires(world):
+    assert roll_out(world, KILLED) is Ending.ABANDONED
+    world.push("size")
+    assert not world.roll_back()
+    assert roll_out(world, west_only()) is Ending.REFUSED
+    world.wait(900)
+    assert world.roll_back()
+    assert roll_out(world, west_only()) is Ending.COMPLETED
+
+
+def test_an_abandoned_rollout_can_be_aborted_and_repeated(world):
+    assert roll_out(world, KILLED) is Ending.ABANDONED
+    world.abort(*world.ledger.in_effect())
+    assert roll_out(world, west_only()) is Ending.COMPLETED
+
+
+@pytest.mark.parametrize(
+    ("script", "decision"),
+    [
+        (west_only(), Ending.COMPLETED),
+        (Script(events={EAST_BEGINS: hit("east-1", Fault.CRASH, Fault.RETURN)}, force=True), Ending.ABORTED),
+    ],
+    ids=["promotion", "abort"],
+)
+def test_an_operator_can_be_killed_before_any_of_its_messages(make_world, script, decision):
+    world = make_world({"west-2": Kind.STARTS_LATER, "east-2": Kind.STARTS_LATER})
+    world.push("size")
+    endings = set()
+    for requests in count():
+        ending = roll_out(world, replace(script, requests_until_kill=requests))
+        endings.add(ending)
+        if ending is decision and not world.ledger.in_effect():
+            break
+        if world.ledger.in_effect():
+            assert not world.roll_back()
+            world.wait(900)
+    assert endings == {Ending.REFUSED, Ending.ABANDONED, decision}
