@@ -61,6 +61,8 @@ def test_a_later_push_does_not_hide_the_stage(tars_fleet, stages, held):
 
 def test_a_stage_that_a_promotion_left_behind_is_named(tars_fleet, ann, stages, held):
     stages.push(1)
+    with pytest.raises(PushError, match="roll back revision 2 of api and revision 1 of api@canary"):
+        tars_fleet.abort_rollout("api", tars_fleet.snapshot().rollouts("api")[0].id)
     with pytest.raises(PushError, match="To end it on api@canary, run `tars-settings rollback api@canary 1`"):
         tars_fleet.roll_back("api")
     ann.type("rollback", "api@canary", "1")

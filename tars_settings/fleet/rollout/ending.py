@@ -10,6 +10,7 @@ from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.credentials import login_name
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.history.rollouts import Rollout
+from tars_settings.fleet.history.unfinished import find_open
 from tars_settings.fleet.rollout.operator import Operator
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.reasons import MAX_OUTCOME_LENGTH, with_note
@@ -76,9 +77,16 @@ def abort(fleet: Operator, service: str, rollout_id: str, reason: str, by: str) 
         ended |= stages
         fleet.refresh()
         rollout = find_rollout(fleet, service, rollout.id) or rollout
-    epoch = rollout.stages[-1].epoch
-    hint = f"To undo it, roll back revision {epoch} of {service}" if epoch else ""
-    raise PushError(f"rollout {rollout.id} has already completed", hint, separator=". ")
+    raise PushError(f"rollout {rollout.id} has already completed", _describe_undo(fleet, rollout), separator=". ")
+
+
+def _describe_undo(fleet: Operator, rollout: Rollout) -> str:
+    """Return how to undo a completed rollout. If its process died after the promotion, stages are still in effect."""
+    stages = [rollout.stages[-1]]
+    for left_behind in find_open(fleet.snapshot(rollout.service).pushes, [rollout]):
+        stages += left_behind.stages
+    revisions = [f"revision {stage.epoch} of {stage.scope}" for stage in stages if stage.epoch]
+    return f"To undo it, roll back {' and '.join(revisions)}" if revisions else ""
 
 
 def _own_name(fleet: Operator, by: str) -> str:

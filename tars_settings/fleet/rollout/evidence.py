@@ -16,6 +16,7 @@ from tars_settings.fleet.snapshot.adoption import find_adopters
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.reasons import is_canary
 
 Holders = Mapping[str, Sequence[Worker]]
 """The online workers that use a stage's value, by key."""
@@ -23,7 +24,8 @@ Holders = Mapping[str, Sequence[Worker]]
 
 def find_holders(snapshot: FleetSnapshot, scope: str, epoch: int) -> Holders:
     """Return the workers that use each value of a stage."""
-    push = next(push for push in snapshot.history(scope) if push.epoch == epoch)
+    concurrent = [push for push in snapshot.history(scope) if push.epoch == epoch]
+    push = max(concurrent, key=is_canary)
     online = [worker for worker in snapshot.workers(scope) if worker.is_online]
     holders = {}
     for key, value in push.values.items():
