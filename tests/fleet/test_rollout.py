@@ -258,15 +258,12 @@ def test_the_preflight_check_runs_if_there_is_nothing_to_roll_out(ann: Person, c
     assert "stt-worker@hall would reject vad_threshold" in output
 
 
-def test_a_restart_after_a_crash_stops_it(
-    ann: Person, canary: Live[Any], join: Join, start: Callable[..., subprocess.Popen[str]]
-) -> None:
+def test_a_crash_stops_it_at_once(ann: Person, canary: Live[Any], start: Callable[..., subprocess.Popen[str]]) -> None:
     process = start("canary", "--after", "10m")
     wait_until(lambda: canary.current.vad_threshold == 0.9)
     canary.__exit__(ValueError, ValueError(), None)
-    join("kitchen", TARS_SETTINGS_GROUPS="canary,berlin")
     output, _ = process.communicate(timeout=30)
-    assert "stt-worker@kitchen  has restarted" in output
+    assert "stt-worker@kitchen  exited with ValueError" in output
     assert ann.read("history", "stt-worker") == []
 
 

@@ -151,7 +151,8 @@ def crash(live):
         (lambda live, restart: restart(), []),
         (lambda live, restart: (restart(), restart()), ["api@c2 has restarted"]),
         (lambda live, restart: (crash(live), restart()), ["api@c2 has restarted"]),
-        (lambda live, restart: crash(live), ["api@c2 went offline during the rollout"]),
+        (lambda live, restart: crash(live), ["api@c2 exited with RuntimeError"]),
+        (lambda live, restart: live.close(), ["api@c2 went offline during the rollout"]),
         (lambda live, restart: live.set_problem("errors", "many"), ["api@c2 errors: many"]),
     ],
 )
@@ -167,10 +168,19 @@ def test_a_worker_is_monitored_from_its_arrival(tars_fleet, canary, other, was_k
     assert other.current.rate == (1 if problems else 7)
 
 
-def test_a_worker_that_left_before_its_stage_is_not_monitored(tars_fleet, canary, other):
+def test_a_worker_that_left_before_its_stage_is_only_named(tars_fleet, canary, other):
     tars_fleet.join(Api, instance="b1", groups=["berlin"])
     leaver = tars_fleet.join(Api, instance="b2", groups=["berlin"])
-    assert roll_out(tars_fleet, lambda: crash(leaver), groups=["canary", "berlin"]).is_ok
+    result = roll_out(tars_fleet, lambda: crash(leaver), groups=["canary", "berlin"])
+    assert result.is_ok
+    assert result.warnings == ('api@b2: offline with "exited with RuntimeError", which does not stop the rollout.',)
+
+
+def test_a_stage_that_turns_out_to_test_nothing_is_an_abort_and_no_refusal(tars_fleet, other):
+    canary = tars_fleet.join(Api(quotas={"pro": 3}), instance="c1", groups=["canary"])
+    result = roll_out(tars_fleet, values={"quotas": {"free": 7, "pro": 5}})
+    assert str(result.error).startswith("rollout aborted, because no worker of api@canary can apply quotas")
+    assert (result.rollout.state, canary.current.quotas) == ("aborted", {"pro": 3})
 
 
 def test_a_chronic_problem_is_named_and_blocks_nothing(tars_fleet, canary, other):

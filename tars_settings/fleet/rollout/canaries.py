@@ -96,7 +96,7 @@ class Canaries:
         keys = [snapshot.current_names(self._service, [key]).get(key, key) for key in self._plan.changes.values]
         retried = find_retried_keys(snapshot.pushes, rollouts, keys)
         self._retried = KeySet(retried)
-        if retried and any(worker.is_online and worker.status.problems for worker in workers):
+        if retried and any(worker.status.problems for worker in workers):
             self.warnings.append(_describe_retry(retried))
 
     def _check_group(self, scope: str) -> None:
@@ -144,13 +144,15 @@ class Canaries:
         options = {"force": True, "timeout_s": plan.timeout_s, "by": plan.by, "on_progress": follow}
         push = partial(self._fleet._signing(step).push, scope, **options)
         if not is_final:
-            return self._push_canary(scope, partial(push, **asdict(plan.canary_changes(stage))))
+            return self._push_canary(scope, partial(push, **asdict(plan.canary_changes(stage))), on_progress)
         result = push(**asdict(plan.changes), seen_epoch=self.require_stages_active().last_epoch(scope))
         if not result.is_ok:
             self._outcome = f"{promotion_note(scope)} with problems: {result.summary}"
         return result
 
-    def _push_canary(self, scope: str, push: Callable[[], PushResult]) -> PushResult:
+    def _push_canary(
+        self, scope: str, push: Callable[[], PushResult], on_progress: Callable[[PushResult], object]
+    ) -> PushResult:
         workers = self._fleet.snapshot().workers(scope)
         added = self._monitor.begin_stage(scope, workers, time.monotonic())
         self.warnings += map(str, self._exemptions.grant(added))
@@ -161,11 +163,15 @@ class Canaries:
             if not self._is_own(scope):  # Nothing was pushed, so the revision may belong to another operator.
                 self._stages = previous
             raise
+        on_progress(result)  # The caller must learn of the push, even if the stage fails now.
         if not result.online and not any(worker.is_online for worker in workers):
             self._abort(f"no worker of {scope} is online")
         self._monitor.record_applied(scope, result.applied)
         self._refused += [note for note in result.notes if note.kind == "refused"]
-        require_testable(scope, self._plan.changes.values, result.online, result.notes)
+        try:
+            require_testable(scope, self._plan.changes.values, result.online, result.notes)
+        except PushError as error:
+            self._abort(str(error))
         return result
 
     def _is_own(self, scope: str) -> bool:
@@ -232,8 +238,7 @@ class Canaries:
         snapshot = self.require_stages_active()
         workers = _workers_of(snapshot, self._stages)
         late = [worker for worker in workers if worker.is_online and not snapshot.is_up_to_date(worker)]
-        problems = self._find_new_problems(snapshot)
-        problems += self._monitor.find_disconnected(workers)
+        problems = self._find_new_problems(snapshot) or self._monitor.find_disconnected(workers)
         problems += [Note(worker.name, "late") for worker in late]
         if problems:
             return problems
@@ -250,9 +255,8 @@ class Canaries:
         self.warnings += map(str, self._exemptions.grant_unqueried(workers))
 
         snapshot = self.require_stages_active()  # The queries took time, and a status may explain a missing response.
-        problems = self._find_new_problems(snapshot)
-        problems += self._monitor.find_disconnected(_workers_of(snapshot, self._stages))
-        return problems or unresponsive
+        workers = _workers_of(snapshot, self._stages)
+        return self._find_new_problems(snapshot) or self._monitor.find_disconnected(workers) or unresponsive
 
     def _find_new_problems(self, snapshot: FleetSnapshot) -> list[Note]:
         """Return the workers' restarts, new problems, and rejections of the stages."""

@@ -26,8 +26,8 @@ class Exemptions:
     """The exemptions of one rollout. Each is returned only once, although the stages look for them again."""
 
     def __init__(self) -> None:
-        self._excused: dict[str, set[str]] = {}
-        """The names of the workers, by the fingerprint of their problem."""
+        self._excused: dict[tuple[str, bool], set[str]] = {}
+        """The names of the workers, by the fingerprint of their problem and by whether they may take part."""
         self._unqueried: set[str] = set()
 
     def grant(self, workers: Sequence[Worker]) -> list[Exemption]:
@@ -46,20 +46,21 @@ class Exemptions:
 
     def _excuse_problems(self, workers: Iterable[Worker]) -> list[Exemption]:
         """Return one exemption for each problem, where problems that differ only in numbers count as one."""
-        names: dict[str, list[str]] = {}
-        examples: dict[str, str] = {}
+        names: dict[tuple[str, bool], list[str]] = {}
+        examples: dict[tuple[str, bool], str] = {}
         for worker in workers:
-            if not (worker.is_online or worker.is_silent):
-                continue
+            may_take_part = worker.is_online or worker.is_silent
             for problem in worker.status.problems:
-                kind = fingerprint(problem)
+                kind = fingerprint(problem), may_take_part
                 excused = self._excused.setdefault(kind, set())
                 if worker.name not in excused:
                     excused.add(worker.name)
                     names.setdefault(kind, []).append(worker.name)
-                    examples.setdefault(kind, problem)
-        exemptions = []
-        for kind, problem in examples.items():
-            text = f'"{problem}" is already reported, so it does not count as a new problem'
-            exemptions.append(Exemption(tuple(names[kind]), text))
-        return exemptions
+                    examples.setdefault(kind, _describe_excuse(problem, may_take_part=may_take_part))
+        return [Exemption(tuple(names[kind]), text) for kind, text in examples.items()]
+
+
+def _describe_excuse(problem: str, *, may_take_part: bool) -> str:
+    if may_take_part:
+        return f'"{problem}" is already reported, so it does not count as a new problem'
+    return f'offline with "{problem}", which does not stop the rollout'

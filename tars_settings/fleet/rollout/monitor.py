@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from tars_settings.fleet.observer import Departure
 from tars_settings.fleet.snapshot.notes import Note, status_notes
-from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.fleet.snapshot.workers import Worker, has_reported_exit
 
 
 @dataclass
@@ -39,13 +39,12 @@ class Monitor:
         for worker in workers:
             if worker.name in self._canaries or worker.name in self._silent:
                 continue
+            added.append(worker)
             problems = set(map(fingerprint, worker.status.problems))
             if worker.is_online:
                 self._canaries[worker.name] = _Canary(worker.status.run, problems)
-                added.append(worker)
             elif worker.is_silent:
                 self._silent[worker.name] = problems
-                added.append(worker)
         return added
 
     def record_applied(self, scope: str, names: Iterable[str]) -> None:
@@ -69,6 +68,7 @@ class Monitor:
             if worker.is_online:
                 # A problem that clears is no longer excused, so that a recurrence aborts the rollout.
                 canary.excused &= set(map(fingerprint, worker.status.problems))
+            if worker.is_online or has_reported_exit(worker):  # After a lost connection, a worker may still return.
                 problems += _find_new_reports(canary, worker)
         return problems
 

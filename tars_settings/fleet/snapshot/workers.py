@@ -54,6 +54,12 @@ class Worker(Struct, frozen=True, order=True, dict=True):
         return scope in self.scopes
 
 
+def has_reported_exit(worker: Worker) -> bool:
+    """Return whether a worker published its offline status itself, so that any problem in it says why it left."""
+    is_last_will = not worker.status.at
+    return not (worker.is_online or worker.is_silent or is_last_will)
+
+
 def has_received(worker: Worker, journals: Iterable[Journal]) -> bool:
     """Return whether a worker has applied all the journals, ignoring those that this version cannot interpret."""
     return {journal.id for journal in journals if journal.is_used}.issubset(worker.status.journals)

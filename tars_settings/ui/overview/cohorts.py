@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from tars_settings.fleet.snapshot.advice import Advice, advise
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.fleet.snapshot.workers import Worker, has_reported_exit
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.status import is_frozen
 from tars_settings.protocol.temporary import ends_at
@@ -44,12 +44,9 @@ class Cohort:
         """The health of each worker."""
         if not any(note.is_problem for note, _ in self.advice):
             return "healthy" if self.first.is_online else "stopped"
-        if self.first.is_online or is_frozen(self.first.status):
+        if self.first.is_online or is_frozen(self.first.status) or has_reported_exit(self.first):
             return "problem"
-        is_last_will = not self.first.status.at
-        if is_last_will or self.first.is_silent:
-            return "lost"
-        return "problem"  # The worker's last status says why it exited.
+        return "lost"
 
     @cached_property
     def problems(self) -> dict[str, Advice]:
