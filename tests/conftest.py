@@ -1,19 +1,22 @@
 """Settings and fixtures for all tests."""
 
 import signal
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import hypothesis
 import pytest
 
+from tars_settings import Fleet, Settings
 from tars_settings.connection import backoff
 from tars_settings.connection.runtime import resolve_runtime, use_runtime
 from tars_settings.protocol.gossip import repair
 from tests.support.brokers import Mosquitto
 from tests.support.defects import collect_defects
+from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.package_warnings import fail_on_package_warnings
 from tests.support.runtimes import SetRuntime
 
@@ -41,8 +44,9 @@ def pytest_xdist_auto_num_workers() -> Generator[None, int, int]:
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Let one process run all tests of a file that share a browser. `--dist loadgroup` reads the marker."""
     for item in items:
-        if item.path.parent.name in ("answers", "ui"):
-            item.add_marker(pytest.mark.xdist_group(item.path.stem))
+        path = item.path.relative_to(Path(__file__).parent)
+        if path.parts[0] in ("answers", "ui"):
+            item.add_marker(pytest.mark.xdist_group("-".join(path.with_suffix("").parts)))
 
 
 @pytest.fixture(autouse=True)
@@ -81,3 +85,32 @@ def broker(set_runtime: SetRuntime) -> Iterator[Mosquitto]:
         set_runtime(running.url, query_timeout_s=10.0)  # On a busy machine, workers need seconds to respond.
         set_runtime(running.url, cached_connect_wait_s=10.0)
         yield running
+
+
+@pytest.fixture
+def fleet(broker: Mosquitto, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, short_waits: None) -> BrokerFleet:
+    """A fleet on mosquitto. Its variables are set in this process, so that `join` and `Settings()` use it."""
+    fleet = BrokerFleet(broker, tmp_path)
+    for name, value in fleet.environment().items():
+        monkeypatch.setenv(name, value)
+    return fleet
+
+
+@pytest.fixture
+def operator(fleet: BrokerFleet) -> Iterator[Fleet]:
+    with fleet.operator() as operator:
+        yield operator
+
+
+@pytest.fixture
+def start_worker(fleet: BrokerFleet) -> Iterator[Callable[..., WorkerProcess]]:
+    """Start a worker in a process of its own, on any host."""
+    workers = []
+
+    def start(model: type[Settings], host: str = "pi-3", **environment: str) -> WorkerProcess:
+        workers.append(WorkerProcess(fleet, model, fleet.environment(host) | environment))
+        return workers[-1]
+
+    yield start
+    for worker in workers:
+        worker.kill()

@@ -1,6 +1,6 @@
 """The limits of brokers that the library stays below, and the pages that state them.
 
-`tests/live/test_broker_limits.py` has those that depend on the size of a fleet.
+`tests/connection/test_broker_limits.py` has those that depend on the size of a fleet.
 """
 
 import pytest

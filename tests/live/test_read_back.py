@@ -14,7 +14,7 @@ from tars_settings import Fleet, Live, Settings, join
 from tars_settings.connection.mqtt import Connection
 from tars_settings.protocol.events import Event, Received
 from tars_settings.protocol.status import Status, encode_status, parse_status
-from tests.live.test_bridges import SkippingClock
+from tests.connection.test_bridges import SkippingClock
 from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet
 from tests.support.runtimes import SetRuntime, change_runtime

@@ -10,7 +10,7 @@ from tars_settings.protocol.reasons import encode_field, parse_rollback, parse_r
 from tars_settings.protocol.writing.compaction import Entry, compact
 from tars_settings.protocol.writing.journal_writer import sign_journal
 from tars_settings.protocol.writing.takeover import take_over
-from tests.protocol.test_journal_writer import TOPIC, journals_of
+from tests.protocol.writing.test_journal_writer import TOPIC, journals_of
 from tests.simulator.fleet import COLLEAGUE, LEAVER, OPS
 from tests.simulator.world import SERVICE
 from tests.support.journals import message, new_store

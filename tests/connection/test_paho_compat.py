@@ -8,6 +8,8 @@ import pytest
 from tars_settings import Settings, join
 from tests.support.fleets import BrokerFleet
 
+pytestmark = pytest.mark.usefixtures("short_waits")
+
 
 class SttSettings(Settings, service="stt-worker"):
     volume: int = 5

@@ -15,6 +15,8 @@ from tests.support.command_line import invent_worker
 from tests.support.fleets import BrokerFleet
 from tests.support.servers import packet, read_packet, serve
 
+pytestmark = pytest.mark.usefixtures("short_waits")
+
 WORKERS = 60
 
 

@@ -28,6 +28,8 @@ from tests.support.fleets import BrokerFleet
 from tests.support.servers import serve
 from tests.support.waiting import assert_fast, wait_until
 
+pytestmark = pytest.mark.usefixtures("short_waits")
+
 
 class SttSettings(Settings, service="stt-worker"):
     volume: int = 5

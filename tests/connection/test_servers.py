@@ -26,6 +26,8 @@ from tests.support.fleets import BrokerFleet
 from tests.support.servers import _forward, packet, read_packet, serve
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.usefixtures("short_waits")
+
 FOREVER_S = 3600
 Records = dict[str, list[tuple[str, int]]]
 

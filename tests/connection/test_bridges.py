@@ -12,6 +12,8 @@ from tests.support.fleets import BrokerFleet
 from tests.support.runtimes import SetRuntime
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.usefixtures("short_waits")
+
 JOURNALS = "system/config/robot/+"
 
 

@@ -26,6 +26,8 @@ from tests.support.fleets import BrokerFleet
 from tests.support.limited_broker import limit
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.usefixtures("short_waits")
+
 OPERATORS = range(1, 6)
 NO_ORDER = {"delay_s": 0.02, "late_s": 0.05}
 

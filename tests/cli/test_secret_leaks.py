@@ -95,7 +95,7 @@ TYPED = {
     "PUBLIC_KEY": ["x"],
     "root|read": ["read"],
     "REVISION": ["1"],
-    "MODULE:CLASS": ["tests.cli.test_ways_out:AppSettings"],
+    "MODULE:CLASS": ["tests.cli.test_secret_leaks:AppSettings"],
     "PATH": ["app.yaml"],
     "URL": ["mqtt://127.0.0.1:1"],
     "FILE": ["-"],

@@ -23,6 +23,8 @@ from tests.support.fleets import BrokerFleet
 from tests.support.runtimes import SetRuntime
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.usefixtures("short_waits")
+
 DAY_S = 86_400
 HEADER_BYTES = 52
 """IPv4 and TCP with timestamps."""
