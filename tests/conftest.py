@@ -17,6 +17,7 @@ from tars_settings.protocol.gossip import repair
 from tests.support.brokers import Mosquitto
 from tests.support.defects import collect_defects
 from tests.support.fleets import BrokerFleet, WorkerProcess
+from tests.support.fork_server.client import ForkServers
 from tests.support.package_warnings import fail_on_package_warnings
 from tests.support.runtimes import SetRuntime
 
@@ -27,12 +28,22 @@ hypothesis.settings.load_profile("tests")
 # A shell starts background jobs with SIGINT ignored. The programs that tests end with Ctrl-C would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
+_fork_servers = ForkServers()
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    text = "also run the tests marked `release`, and start every program in a new interpreter"
+    parser.addoption("--release", action="store_true", help=text)
+
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "in_memory: the fixtures `ann` and `join` use `tars_fleet`, not mosquitto")
+    config.addinivalue_line("markers", "new_interpreter: the test is about startup, so it bypasses the fork server")
+    config.addinivalue_line("markers", "release: the test is too slow for each run, and needs `--release`")
     config.addinivalue_line("markers", "posix: the test needs functions, file modes or programs that Windows lacks")
     config.addinivalue_line("markers", "provokes_defects: the test makes the library log a defect on purpose")
     fail_on_package_warnings(config)
+    config.add_cleanup(_fork_servers.close)
 
 
 @pytest.hookimpl(wrapper=True, optionalhook=True)
@@ -41,12 +52,29 @@ def pytest_xdist_auto_num_workers() -> Generator[None, int, int]:
     return 2 * (yield)
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Let one process run all tests of a file that share a browser. `--dist loadgroup` reads the marker."""
+@pytest.hookimpl(tryfirst=True)  # xdist reads the groups in the same hook.
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Leave out the tests for a release, and let one process run all tests of a file that share a browser."""
+    if not config.getoption("release"):
+        config.hook.pytest_deselected(items=[item for item in items if _is_only_for_a_release(item)])
+        items[:] = [item for item in items if not _is_only_for_a_release(item)]
     for item in items:
         path = item.path.relative_to(Path(__file__).parent)
         if path.parts[0] in ("answers", "ui"):
             item.add_marker(pytest.mark.xdist_group("-".join(path.with_suffix("").parts)))
+
+
+def _is_only_for_a_release(item: pytest.Item) -> bool:
+    return item.get_closest_marker("release") is not None
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    """Start the Python programs of a test and of its fixtures from a fork server."""
+    if item.config.getoption("release") or item.get_closest_marker("new_interpreter"):
+        return (yield)
+    with _fork_servers.installed():
+        return (yield)
 
 
 @pytest.fixture(autouse=True)
