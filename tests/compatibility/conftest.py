@@ -7,23 +7,41 @@ import pytest
 
 from tars_settings import Live
 from tests.compatibility.released_fleet import HERE, ReleasedFleet
+from tests.compatibility.releases import is_in_default_run
 from tests.compatibility.settings import SttSettings
-from tests.support.old_release import COMMIT, OldRelease, OldWorker
+from tests.support.old_release import COMMIT, OldRelease, OldWorker, extract_release
+from tests.support.runtimes import SetRuntime
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Mark each test as `release` whose fixture `old` is a release that the default run leaves out."""
+    parameters = item.callspec.params if hasattr(item, "callspec") else {}
+    if not is_in_default_run(parameters.get("old", COMMIT)):
+        item.add_marker(pytest.mark.release)
 
 
 @pytest.fixture(scope="session")
-def old(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> OldRelease:
+def sources(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A directory for the sources of old releases. All processes of a test run share it, and so their bytecode."""
+    directory = tmp_path_factory.getbasetemp()
+    is_xdist_worker = hasattr(request.config, "workerinput")
+    return (directory.parent if is_xdist_worker else directory) / "old-releases"
+
+
+@pytest.fixture
+def old(request: pytest.FixtureRequest, sources: Path) -> OldRelease:
     """The first release, or another one that a test names."""
     try:
-        return OldRelease(tmp_path_factory.mktemp("old-release"), getattr(request, "param", COMMIT))
+        return extract_release(sources, getattr(request, "param", COMMIT))
     except (LookupError, FileNotFoundError) as error:
         pytest.skip(f"this needs the source of an old release: {error}")
 
 
 @pytest.fixture
-def fleet(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ReleasedFleet]:
+def fleet(request: pytest.FixtureRequest, tmp_path: Path, set_runtime: SetRuntime) -> Iterator[ReleasedFleet]:
     """What the old release left behind, or what is in another folder that a test names."""
     with ReleasedFleet(getattr(request, "param", HERE / COMMIT), tmp_path) as fleet:
+        set_runtime(fleet.broker.url, query_timeout_s=30.0)  # On a busy machine, workers need seconds to respond.
         yield fleet
 
 

@@ -12,7 +12,7 @@ from tests.compatibility.released_fleet import HERE, ReleasedFleet, read_fleet
 from tests.compatibility.settings import SttSettings
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, Workers
-from tests.support.old_release import OldRelease
+from tests.support.old_release import OldRelease, extract_release
 
 
 def record_fleet(release: OldRelease, folder: Path) -> None:
@@ -50,7 +50,7 @@ def record_fleet(release: OldRelease, folder: Path) -> None:
 def record(commit: str) -> None:
     """Write the folder of a release, and replace interface.json."""
     with TemporaryDirectory() as directory:
-        release = OldRelease(Path(directory), commit)
+        release = extract_release(Path(directory), commit)
         folder = HERE / commit
         if not folder.exists():
             record_fleet(release, folder)

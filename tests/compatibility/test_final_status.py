@@ -6,14 +6,15 @@ import subprocess
 import pytest
 
 from tars_settings import Live
-from tests.compatibility.released_fleet import FOLDERS, ReleasedFleet
+from tests.compatibility.released_fleet import ReleasedFleet
+from tests.compatibility.releases import commits_before, commits_since
 from tests.compatibility.settings import SttSettings
 from tests.support.old_release import OldRelease
 from tests.support.runtimes import change_runtime
 from tests.support.waiting import wait_until
 
 
-@pytest.mark.parametrize("old", [folder.name for folder in FOLDERS[:4]], indirect=True)
+@pytest.mark.parametrize("old", commits_before("adde6cc"), indirect=True)
 def test_an_old_operator_sees_a_worker_that_exited_cleanly_as_offline(
     old: OldRelease, fleet: ReleasedFleet, new_worker: Live[SttSettings]
 ) -> None:
@@ -30,7 +31,7 @@ def test_an_old_operator_sees_a_worker_that_exited_cleanly_as_offline(
     assert not any(worker.get("problems") for worker in workers)
 
 
-@pytest.mark.parametrize("old", [folder.name for folder in FOLDERS[4:]], indirect=True)
+@pytest.mark.parametrize("old", commits_since("adde6cc"), indirect=True)
 def test_an_operator_since_0_5_0_sees_that_a_worker_applied_a_push_before_it_exited(
     old: OldRelease, fleet: ReleasedFleet, new_worker: Live[SttSettings]
 ) -> None:

@@ -14,7 +14,8 @@ import pytest
 
 from tars_settings import Live, join
 from tests.compatibility.later_release import LaterRelease
-from tests.compatibility.released_fleet import FOLDERS, ReleasedFleet, read_fleet
+from tests.compatibility.released_fleet import ReleasedFleet, read_fleet
+from tests.compatibility.releases import each_release
 from tests.compatibility.settings import SttSettings
 from tests.support.brokers import Mosquitto
 from tests.support.clocks import fixed_clock
@@ -22,10 +23,6 @@ from tests.support.command_line import Person
 from tests.support.fleets import BrokerFleet
 from tests.support.old_release import OldRelease, OldWorker
 from tests.support.waiting import wait_until
-
-each_release = pytest.mark.parametrize(
-    ("old", "fleet"), [(folder.name, folder) for folder in FOLDERS], indirect=True, ids=lambda value: Path(value).name
-)
 
 
 def test_the_old_release_runs_its_own_source(old: OldRelease) -> None:

@@ -8,7 +8,7 @@ from tars_settings.protocol.gossip.rebroadcast import Rebroadcasts
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.store import JournalStore
 from tests.compatibility.released_fleet import ReleasedFleet
-from tests.compatibility.test_mixed_fleet import each_release
+from tests.compatibility.releases import each_release
 from tests.support.old_release import OldRelease, OldWorker
 
 

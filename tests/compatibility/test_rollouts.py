@@ -9,7 +9,7 @@ from msgspec import Raw
 from tars_settings import Fleet
 from tars_settings.fleet.push import prepare
 from tests.compatibility.released_fleet import ReleasedFleet
-from tests.compatibility.test_mixed_fleet import each_release
+from tests.compatibility.releases import commits_since, each_release
 from tests.support.old_release import OldRelease, OldWorker
 
 MALFORMED = [b'"x"', b"1e999", b'{"id":7,"undo":-1}', b'{"id":"a","groups":[],"stage":3,"bake_s":1}']
@@ -31,7 +31,7 @@ def test_old_releases_apply_the_fields_whatever_they_contain(
         assert latest["rollback"] is latest["rollout"] is None
 
 
-@pytest.mark.parametrize("old", ["839e3d8", "adde6cc"], indirect=True)
+@pytest.mark.parametrize("old", commits_since("839e3d8"), indirect=True)
 def test_a_rollout_by_an_old_release_is_one_object(
     old: OldRelease, fleet: ReleasedFleet, old_worker: OldWorker
 ) -> None:

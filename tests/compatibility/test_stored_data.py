@@ -10,6 +10,8 @@ from tests.compatibility.released_fleet import ENTRIES_FOLDER, FOLDERS, ROLLOUT_
 from tests.compatibility.settings import SttSettings, SttSettingsWithQuotas
 from tests.support.command_line import Person
 
+pytestmark = pytest.mark.usefixtures("short_waits")
+
 each_fleet = pytest.mark.parametrize(
     "fleet", [*FOLDERS, ENTRIES_FOLDER, ROLLOUT_FOLDER], indirect=True, ids=lambda folder: folder.name
 )

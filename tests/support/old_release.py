@@ -1,6 +1,6 @@
 """An earlier release beside today's. Its source comes from git, its libraries are those of this environment.
 
-old = OldRelease(directory)
+old = extract_release(directory, "73ce17e")
 old.type(ann, "push", "stt-worker", "language=de")      # as `ann.type(...)`, with the old release on Ann's computer
 with old.start_worker(SttSettings, environment) as worker:
     worker.settings                                     # {"language": "de", "vad_threshold": 0.5, ...}
@@ -13,6 +13,7 @@ import subprocess
 import sys
 from collections.abc import Iterable, Mapping
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, Self
 
 from tars_settings import Settings
@@ -21,7 +22,7 @@ from tests.support.command_line import Person
 COMMIT = "73ce17e"
 ROOT = Path(__file__).parents[2]
 COMMAND = [sys.executable, "-m", "tars_settings"]
-TIMEOUT_S = 30
+TIMEOUT_S = 60
 
 WORKER = """
 import runpy, sys
@@ -36,19 +37,35 @@ with join(model) as live:
 """
 
 
-class OldRelease:
-    """The source of a release in a directory, and processes that run it.
+def extract_release(parent: Path, commit: str) -> "OldRelease":
+    """Return a release whose source is in a folder of *parent*. Idempotent, and safe in concurrent processes.
 
     Raises LookupError if git does not have the source, for example after a shallow clone.
     """
+    directory = parent / commit
+    if directory.exists():
+        return OldRelease(directory)
+    archive = subprocess.run(["git", "archive", commit, "tars_settings"], cwd=ROOT, capture_output=True, check=False)
+    if archive.returncode:
+        raise LookupError(f"git does not have the release {commit}: {archive.stderr.decode().strip()}")
+    parent.mkdir(exist_ok=True)
+    with TemporaryDirectory(dir=parent) as temporary:
+        extracted = Path(temporary, commit)
+        extracted.mkdir()
+        subprocess.run(["tar", "x", "-C", extracted], input=archive.stdout, check=True)
+        try:
+            extracted.rename(directory)
+        except OSError:
+            if not directory.exists():  # Otherwise another process was faster.
+                raise
+    return OldRelease(directory)
 
-    def __init__(self, directory: Path, commit: str = COMMIT) -> None:
+
+class OldRelease:
+    """The source of a release in a directory, and processes that run it."""
+
+    def __init__(self, directory: Path) -> None:
         self.directory = directory
-        command = ["git", "archive", commit, "tars_settings"]
-        archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
-        if archive.returncode:
-            raise LookupError(f"git does not have the release {commit}: {archive.stderr.decode().strip()}")
-        subprocess.run(["tar", "x", "-C", directory], input=archive.stdout, check=True)
 
     def start_worker(self, model: type[Settings], environment: Mapping[str, str]) -> "OldWorker":
         """Start a worker. The file of its class may import only what the old release has, too."""
@@ -74,6 +91,7 @@ class OldRelease:
         # `python -m` and `python -c` look into the working directory first, and scripts never do.
         variables = {**os.environ, **environment, "PYTHONPATH": str(self.directory)}
         variables.pop("PYTHONWARNINGS", None)  # Warnings in released code cannot be fixed.
+        variables.pop("PYTHONDONTWRITEBYTECODE", None)  # Otherwise each process would compile the release again.
         return {"cwd": self.directory, "env": variables, "text": True}
 
     def _run(self, person: Person, arguments: Iterable[object], exit_code: int, stdin: str) -> tuple[str, str]:
