@@ -3,6 +3,9 @@
 Importing them is most of the cost of a short program. The result is an ordinary child process with its own ID,
 streams, signals and exit code. Anything unusual, such as an option of the interpreter, gets a new interpreter. So does
 every program of a test that is marked `new_interpreter`, and of `pytest --release`.
+
+Two differences remain: the programs of one server share a hash seed, and `/proc` shows the server's command line and
+environment for them.
 """
 
 import ctypes
@@ -17,7 +20,7 @@ import threading
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 from unittest.mock import patch
 
 SERVER = Path(__file__).with_name("server.py")
@@ -44,11 +47,24 @@ _execute_child = subprocess.Popen._execute_child
 _signature = inspect.signature(_execute_child)
 
 
+class Startup(NamedTuple):
+    """What a process gets only when it starts, so that a forked program has it from its server."""
+
+    variables: frozenset[tuple[str, str]]
+    inherited: tuple[str, ...]
+    """The umask, user, ignored signals and resource limits of the test's process."""
+
+
+def is_installed() -> bool:
+    """Return whether `subprocess` uses a fork server at this moment."""
+    return subprocess.Popen._execute_child is not _execute_child
+
+
 class ForkServers:
-    """One server for each combination of the variables that Python reads only when it starts."""
+    """One server for each `Startup`."""
 
     def __init__(self) -> None:
-        self._servers: dict[frozenset[tuple[str, str]], tuple[subprocess.Popen[bytes], socket.socket]] = {}
+        self._servers: dict[Startup, tuple[subprocess.Popen[bytes], socket.socket]] = {}
         self._owner = os.getpid()
         self._lock = threading.Lock()
 
@@ -68,20 +84,26 @@ class ForkServers:
 
     def close(self) -> None:
         """End the servers. The programs that they have forked are not affected."""
-        for server, control in self._servers.values():
-            control.close()
-            server.kill()
-            server.wait()
+        for startup in list(self._servers):
+            self._stop(startup)
+
+    def _stop(self, startup: Startup) -> None:
+        server, control = self._servers.pop(startup)
+        control.close()
+        server.kill()
+        server.wait()
 
     def _try_to_fork(self, process: subprocess.Popen[Any], options: Mapping[str, Any]) -> bool:
         if os.getpid() != self._owner or any(options[name] != value for name, value in DEFAULT_OPTIONS.items()):
             return False
         environment = os.environ if options["env"] is None else options["env"]
-        environment = {name: os.fsdecode(value) for name, value in environment.items()}
+        environment = {os.fsdecode(name): os.fsdecode(value) for name, value in environment.items()}
         arguments = _find_python_arguments(options["args"], environment)
         if not arguments:
             return False
         directory = os.path.abspath(options["cwd"] or os.curdir)
+        if not os.path.isdir(directory) or _has_startup_hook(environment, directory):
+            return False
         request = json.dumps({"arguments": arguments, "environment": environment, "directory": directory}).encode()
         if len(request) > MAX_REQUEST_BYTES:
             return False
@@ -89,29 +111,52 @@ class ForkServers:
         pipes = options["p2cread"], options["c2pwrite"], options["errwrite"]
         streams = [inherited if pipe == -1 else pipe for inherited, pipe in enumerate(pipes)]
         with self._lock:
-            control = self._connect(environment)
-            with _adopting_orphans():
-                socket.send_fds(control, [request], streams)
-                process.pid = int(control.recv(32))
+            process.pid = self._fork(_describe_startup(environment), request, streams)
         process._child_created = True
         process._close_pipe_fds(*(options[name] for name in PIPES))
         return True
 
-    def _connect(self, environment: Mapping[str, str]) -> socket.socket:
-        variables = {name: value for name, value in environment.items() if _is_read_at_startup(name)}
-        key = frozenset(variables.items())
-        if key not in self._servers:
+    def _fork(self, startup: Startup, request: bytes, streams: list[int]) -> int:
+        """Return the ID of a new child of this process."""
+        control = self._connect(startup)
+        try:
+            with _adopting_orphans():
+                socket.send_fds(control, [request], streams)
+                return int(control.recv(32))
+        except BaseException:
+            # After a test's timeout, the next request would otherwise get the response to this one.
+            self._stop(startup)
+            raise
+
+    def _connect(self, startup: Startup) -> socket.socket:
+        if startup not in self._servers:
+            variables = dict(startup.variables)
             control, other_end = socket.socketpair(type=socket.SOCK_SEQPACKET)
             with other_end:
                 command = [sys.executable, "-P", SERVER, str(other_end.fileno())]
                 streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL}
                 server = subprocess.Popen(command, env=variables, pass_fds=[other_end.fileno()], cwd="/", **streams)
-            self._servers[key] = server, control
-        return self._servers[key][1]
+            self._servers[startup] = server, control
+        return self._servers[startup][1]
+
+
+def _describe_startup(environment: Mapping[str, str]) -> Startup:
+    variables = frozenset((name, value) for name, value in environment.items() if _is_read_at_startup(name))
+    status = Path("/proc/self/status").read_text().splitlines()
+    inherited = [line for line in status if line.startswith(("Umask:", "Uid:", "Gid:", "SigIgn:"))]
+    return Startup(variables, (*inherited, Path("/proc/self/limits").read_text()))
 
 
 def _is_read_at_startup(name: str) -> bool:
-    return name != "PYTHONPATH" and name.startswith(("PYTHON", "LANG", "LC_", "TZ"))
+    if name in ("PYTHONPATH", "PYTHONUNBUFFERED"):  # Each child applies these itself.
+        return False
+    return name.startswith(("PYTHON", "PYDANTIC_", "LANG", "LC_", "LD_", "TZ"))
+
+
+def _has_startup_hook(environment: Mapping[str, str], directory: str) -> bool:
+    """Return whether a new interpreter would import a `sitecustomize` from PYTHONPATH."""
+    folders = environment.get("PYTHONPATH", "").split(os.pathsep)
+    return any(Path(directory, folder, "sitecustomize.py").exists() for folder in folders if folder)
 
 
 def _find_python_arguments(command: Any, environment: Mapping[str, str]) -> list[str]:
