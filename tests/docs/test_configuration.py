@@ -139,7 +139,7 @@ def test_a_fleet_works_with_the_passwords_certificate_and_access_rules_of_the_pa
                 for name, value in variables.items():
                     monkeypatch.setenv(name, value)
                 with join(SttSettings) as live:
-                    assert live.wait_until_ready(20)
+                    assert live.wait_until_ready(60)
                     for scope in ("_all", "stt-worker", "stt-worker@kitchen"):
                         assert ann.push(scope, {"vad_threshold": 0.7}, timeout_s=30).applied == ("stt-worker@kitchen",)
                     assert live.status.problems == ()

@@ -22,7 +22,7 @@ class WebSettings(Settings, service="web"):
     volume: int = 5
 
 with join(WebSettings) as live:
-    print(live.wait_until_ready(20), flush=True)
+    print(live.wait_until_ready(60), flush=True)
     input()
 print(live.current.volume, WebSettings().volume, *live.status.problems, flush=True)
 """

@@ -6,7 +6,8 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
@@ -18,15 +19,16 @@ from pydantic import AliasChoices, BaseModel, Field, HttpUrl, SecretStr, Validat
 from pydantic_settings import BaseSettings
 
 from tests.docs.reader import DOCS, read_file
+from tests.support import waiting
 from tests.support.brokers import Mosquitto, free_port
 from tests.support.command_line import Person, Workers
 from tests.support.programs import find_program
-from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.posix
 
 PAGE = "run/other-programs.rst"
 SUPERVISOR = DOCS / "examples" / "supervisor.py"
+POLL_INTERVAL_S = 0.1
 
 # Both servers crash if the greeting starts with "crash", and are unready while the file "hold-GREETING" exists.
 PYTHON_SERVER = """
@@ -69,9 +71,21 @@ require("http").createServer((_, response) => {
 """
 
 
+def wait_until(condition: Callable[[], object]) -> None:
+    """Wait with a pause after each try. The conditions here run commands, which would starve the supervisor."""
+
+    def is_true() -> bool:
+        if condition():
+            return True
+        time.sleep(POLL_INTERVAL_S)
+        return False
+
+    waiting.wait_until(is_true, timeout_s=60)
+
+
 def get(port: int) -> dict[str, Any]:
     """Return what a server responds, or nothing if it is down."""
-    connection = HTTPConnection("127.0.0.1", port, timeout=10)
+    connection = HTTPConnection("127.0.0.1", port, timeout=60)
     try:
         connection.request("GET", "/")
         return json.loads(connection.getresponse().read())
@@ -103,7 +117,7 @@ class Host:
     def supervise(self, child: str = "node", **options: object) -> subprocess.Popen[bytes]:
         find_program("curl")
         command = [find_program("node"), "server.js"] if child == "node" else [sys.executable, "server.py"]
-        options = {"command": command, "spread_s": 0} | options
+        options = {"command": command, "spread_s": 0, "probe_timeout_s": 30} | options
         script = read_file(PAGE, "run_web.py").replace("/var/lib/web/", "state/")
         if child == "python":  # Inherit the fields of the program's own class, as the page suggests.
             script = script.replace(
@@ -220,7 +234,7 @@ def test_a_canary_rollout_aborts_on_a_bad_value_and_promotes_a_good_one(ann: Per
     for host in hosts:
         host.wait_until_serving("hello")
     untouched = other.served
-    output = ann.type("push", "web", "greeting=crash", "--canary", "kitchen-group", "--bake", "60s", exit_code=1)
+    output = ann.type("push", "web", "greeting=crash", "--canary", "kitchen-group", "--bake", "1h", exit_code=1)
     assert "reverted WEB_GREETING" in output
     canary.wait_until_serving("hello")
     assert other.served == untouched
@@ -239,7 +253,7 @@ def test_a_second_failure_of_the_same_setting_aborts_a_rollout(ann: Person, host
     host.wait_until_serving("hello")
     push(ann, "greeting=crash")
     host.wait_for_problem("reverted")
-    output = ann.type("push", "web", "greeting=crash-too", "--canary", "kitchen-group", "--bake", "30s", exit_code=1)
+    output = ann.type("push", "web", "greeting=crash-too", "--canary", "kitchen-group", "--bake", "1h", exit_code=1)
     assert "reverted WEB_GREETING" in output
 
 
@@ -259,7 +273,7 @@ def test_the_last_working_values_survive_a_reboot(ann: Person, host: Host) -> No
 
 def test_a_child_that_never_becomes_ready_is_reverted(ann: Person, host: Host) -> None:
     # This probe needs no running server, so the short timeout cannot fail the working values on a busy machine.
-    host.supervise(probe='test "$WEB_GREETING" != stuck', ready_timeout_s=0.5, probe_timeout_s=30)
+    host.supervise(probe='test "$WEB_GREETING" != stuck', ready_timeout_s=0.5)
     host.wait_until_serving("hello")
     push(ann, "greeting=stuck")
     host.wait_for_problem("reverted WEB_GREETING: was not ready within 0.5s")

@@ -36,6 +36,7 @@ def test_the_push_prints_what_the_readme_shows(broker: Mosquitto, tmp_path: Path
                 arguments, env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
             )
             processes.append(stack.enter_context(process))
+        for host in HOSTS:
             workers.wait_for(host)
         shown = ann.run(*shlex.split(command.removeprefix("$ tars-settings "))).output
         values = [process.communicate("\n")[0].strip() for process in processes]

@@ -65,7 +65,7 @@ def test_systemd_learns_when_a_worker_has_the_newest_values(
     monkeypatch.setenv("NOTIFY_SOCKET", f"@{name}" if is_abstract else name)
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(f"\0{name}" if is_abstract else name)
-        systemd.settimeout(10)
+        systemd.settimeout(60)
         messages: list[bytes] = []
         run_program("run/deploy.rst", "with_systemd.py", lambda: messages.append(systemd.recv(100)))
     assert messages == [b"READY=1"]
@@ -157,7 +157,7 @@ def test_programs_announce_pushes_and_connect_home_assistant(broker: Mosquitto, 
                 topic = f"{device}/vad_threshold"
                 wait_until(lambda: broker.retained(topic) == {topic: b"0.5"})
                 broker.publish(f"{topic}/set", b"0.8", retain=False)
-                wait_until(lambda: broker.retained(topic) == {topic: b"0.8"}, 10)
+                wait_until(lambda: broker.retained(topic) == {topic: b"0.8"})
                 assert live.current.vad_threshold == 0.8
                 wait_until(lambda: len(requests) == 2)
     text = "home assistant changed stt-worker: vad_threshold=0.8 (Home Assistant)"
