@@ -75,6 +75,7 @@ def test_only_a_few_modules_are_imported_late() -> None:
     assert {getattr(node, "module", node.names[0].name) for node in imports} == LATE
 
 
+@pytest.mark.new_interpreter
 def test_declaring_settings_loads_no_library_except_pydantic_settings() -> None:
     program = """
 from tars_settings import Settings, SettingsConfigDict
@@ -88,6 +89,7 @@ class SttSettings(Settings):
     assert libraries.isdisjoint(libraries_after(program))
 
 
+@pytest.mark.new_interpreter
 def test_a_push_loads_no_library_that_it_does_not_need() -> None:
     libraries = {
         "asyncio",

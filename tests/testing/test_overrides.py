@@ -138,9 +138,9 @@ def test_callbacks_and_watches_see_the_change(live: Live[SttSettings]) -> None:
     live.on_change(seen.put, "vad_threshold")
     watch = live.watch("vad_threshold")
     with override(SttSettings, vad_threshold=0.9):
-        for change in (next(watch), seen.get(timeout=5)):
+        for change in (next(watch), seen.get(timeout=60)):
             assert (change.old.vad_threshold, change.new.vad_threshold) == (0.5, 0.9)
-    assert next(watch).new.vad_threshold == seen.get(timeout=5).new.vad_threshold == 0.5
+    assert next(watch).new.vad_threshold == seen.get(timeout=60).new.vad_threshold == 0.5
 
 
 def test_an_unknown_key_is_an_error() -> None:

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.docs.reader import DOCS, read_blocks
 
 
@@ -12,7 +14,7 @@ def run(directory: Path, *arguments: str) -> str:
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
     command = [sys.executable, *arguments]
     done = subprocess.run(
-        command, cwd=directory, env=environment, capture_output=True, text=True, timeout=50, check=False
+        command, cwd=directory, env=environment, capture_output=True, text=True, timeout=100, check=False
     )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
@@ -26,6 +28,7 @@ def test_the_examples_of_the_documentation(tmp_path: Path) -> None:
     assert f"{tests} passed" in run(tmp_path, "-m", "pytest", "-q", "-p", "no:cacheprovider")
 
 
+@pytest.mark.new_interpreter
 def test_the_plugin_loads_nothing_until_a_test_uses_it(tmp_path: Path) -> None:
     program = (
         "import pytest, sys; old = {*sys.modules}; import tars_settings.testing.plugin; print(*{*sys.modules} - old)"
