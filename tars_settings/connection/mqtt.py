@@ -16,7 +16,7 @@ from paho.mqtt.properties import Properties
 from paho.mqtt.subscribeoptions import SubscribeOptions
 
 from tars_settings.connection.address import BrokerAddress, HostContext, tls_context, websocket_headers
-from tars_settings.connection.paho_compat import LegacyClient, create_client
+from tars_settings.connection.paho_compat import LegacyClient, close_leaked_sockets, create_client
 from tars_settings.connection.servers import SlowServerError, TransientError, connect_to_any, not_reached
 from tars_settings.connection.transport import AcceptServer
 from tars_settings.errors import BrokerError, LoginRefusedError
@@ -263,7 +263,8 @@ class Connection:
         try:
             client.connect(host, port, self._keepalive_s, properties=properties)
         except Exception as error:  # paho raises many exception types for a malformed response.
-            return error.with_traceback(None)  # The traceback would keep paho's socket open.
+            close_leaked_sockets(error)
+            return error.with_traceback(None)  # The traceback would keep paho's client alive.
         return None
 
     def _check_connack(self) -> None:

@@ -5,6 +5,7 @@ Other MQTT libraries in the same application may require 1.6.
 
 import socket
 from collections.abc import Mapping
+from traceback import walk_tb
 from types import MappingProxyType, SimpleNamespace
 from typing import Any
 
@@ -22,6 +23,20 @@ def create_client(client_id: str, version: int, transport: str) -> Client:
     if transport == "unix":
         options["transport"] = "tcp"  # `_create_socket_connection` opens the Unix socket instead.
     return LegacyClient(client_id, **options)  # type: ignore[arg-type]
+
+
+def close_leaked_sockets(error: Exception) -> None:
+    """Close the socket that paho had opened when its `connect()` raised *error*.
+
+    paho hands a socket over only after the TLS and WebSocket handshakes, and does not close it if an earlier step
+    fails. The only references to it are then the local variables in the traceback.
+    """
+    for frame, _ in walk_tb(error.__traceback__):
+        if frame.f_globals.get("__name__") not in (paho.__name__, __name__):
+            continue  # A wrapper that the application has installed may refer to its own sockets.
+        for value in frame.f_locals.values():
+            if isinstance(value, socket.socket):
+                value.close()
 
 
 class LegacyClient(Client):
