@@ -3,7 +3,8 @@
 Opening a diskcache cache writes to disk, waits up to a minute for locks, and applies configuration from the file
 itself. A stored file is therefore never opened in place: its seal is verified, and diskcache opens a temporary copy.
 
-Opening is also slow, so a process that saves keeps one cache open and stores copies of its database file.
+Creating a cache is also slow, so a process that saves keeps one and stores copies of its database file. It connects
+only while it writes: a connection belongs to one thread, and the thread that saves is replaced at every fork.
 
 A stored file consists of the seal, the database and a keyed fingerprint of the content. The fingerprint tells the other
 processes on a host that they need not save the same content. SQLite ignores bytes after its last page, so versions that
@@ -61,6 +62,17 @@ class BytesDisk(Disk):  # type: ignore[misc]  # diskcache has no types
         return key
 
 
+class _TemporaryCache(Cache):  # type: ignore[misc]  # diskcache has no types
+    """A cache of bytes that is never synced. It connects on demand, and leaving a `with` block disconnects it."""
+
+    def __init__(self, directory: Path) -> None:
+        try:
+            super().__init__(directory, disk=BytesDisk, **_SETTINGS)
+        except BaseException:
+            self.close()  # diskcache leaves its connection open, for example on a full disk.
+            raise
+
+
 class LastKnownGood:
     """Stores last-known-good settings in one file per name.
 
@@ -113,9 +125,10 @@ class LastKnownGood:
                     if self._read(name, self._keys[:1]) == content:
                         return
                 private_directory(self._directory)
-                self._cache = Cache(self._create_directory(self._own_name), disk=BytesDisk, **_SETTINGS)
-            # This runs on every push, so favor speed over size.
-            self._cache[_KEY] = encrypt(self._keys[0], _topic(name), content, compression_level=1)
+                self._cache = _TemporaryCache(self._create_directory(self._own_name))
+            with self._cache:
+                # This runs on every push, so favor speed over size.
+                self._cache[_KEY] = encrypt(self._keys[0], _topic(name), content, compression_level=1)
             data = Path(self._cache.directory, DBNAME).read_bytes() + fingerprint
         except Exception as error:  # diskcache also lets sqlite3 errors through.
             self.close()
@@ -149,7 +162,7 @@ class LastKnownGood:
         temporary = self._create_directory(f"tars-settings-{os.urandom(16).hex()}")
         try:
             (temporary / DBNAME).write_bytes(data)
-            with Cache(temporary, disk=BytesDisk, **_SETTINGS) as cache:
+            with _TemporaryCache(temporary) as cache:
                 content = decrypt(keys, _topic(name), cache[_KEY])
         finally:
             shutil.rmtree(temporary, ignore_errors=True)

@@ -194,7 +194,8 @@ def test_settings_of_another_service_are_not_used(directory: Path, store: LastKn
 
 
 def test_the_old_key_can_read_until_settings_are_saved_with_the_new_key(directory: Path) -> None:
-    LastKnownGood(directory, [OLD_KEY]).save("stt", SETTINGS)
+    with closing(LastKnownGood(directory, [OLD_KEY])) as before_rotation:
+        before_rotation.save("stt", SETTINGS)
     during_rotation = LastKnownGood(directory, [KEY, OLD_KEY])
     assert during_rotation.load("stt") == SETTINGS
     assert LastKnownGood(directory, [KEY]).load("stt") is None
