@@ -16,7 +16,7 @@ from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.backoff import Backoff
 from tars_settings.connection.mqtt import Connection
 from tars_settings.connection.runtime import Runtime
-from tars_settings.connection.servers import TransientError, has_several_servers, resolve_servers
+from tars_settings.connection.servers import TransientError, connect_to_any, has_several_servers, resolve_servers
 from tars_settings.errors import BrokerError, ConfigurationError, LoginRefusedError
 from tars_settings.fleet.credentials import without_credentials
 from tars_settings.mask import MASK, mask_passwords
@@ -75,7 +75,7 @@ def sick_server(kind: str) -> Iterator[int]:
 
 def reach(url: str) -> BrokerAddress:
     with closing(Connection(BrokerAddress.parse(url), "test")) as connection:
-        connection.open(5)
+        connection.open(30)
         return connection.server
 
 
@@ -125,7 +125,50 @@ def test_the_server_that_failed_last_is_tried_last() -> None:
             assert reach(url).port == up.port
 
 
-@pytest.mark.filterwarnings("ignore::ResourceWarning")  # paho leaves the socket of a failed handshake open.
+def test_the_dns_record_that_failed_last_is_tried_last(dns: Records) -> None:
+    dns["all.test"] = [("127.0.0.1", 1), ("127.0.0.1", 2), ("127.0.0.1", 3)]
+    ports = []
+
+    def connect(server: BrokerAddress, _is_first_round: bool) -> None:
+        ports.append(server.endpoint[1])
+        if ports[-1] == 1:
+            raise BrokerError("the server is down")
+
+    for _ in range(2):
+        connect_to_any(BrokerAddress.parse("mqtt://all.test"), connect)
+    assert ports == [1, 2, 2]
+
+
+@pytest.mark.parametrize("has_list", [False, True])
+def test_only_a_server_on_a_slow_link_gets_a_second_attempt_with_more_time(
+    broker: Mosquitto, monkeypatch: pytest.MonkeyPatch, has_list: bool
+) -> None:
+    attempts, create_connection = [], socket.create_connection
+
+    def connect_in_two_seconds(address: tuple[str, int], timeout: float, **options: Any) -> socket.socket:
+        attempts.append(address[1])
+        if address[1] != broker.port:
+            raise ConnectionRefusedError
+        if timeout < 2:
+            raise TimeoutError
+        return create_connection(address, timeout, **options)
+
+    monkeypatch.setattr(socket, "create_connection", connect_in_two_seconds)
+    ports = [broker.port, free_port()] if has_list else [broker.port]
+    assert reach(url_of(*ports)).port == broker.port
+    assert attempts == [*ports, broker.port]
+
+
+@pytest.mark.parametrize(("other_host", "is_transient"), [("down.test", True), ("typo.test", False)])
+def test_an_unknown_host_is_a_permanent_error_only_if_no_other_server_can_recover(
+    dns: Records, other_host: str, is_transient: bool
+) -> None:
+    dns["down.test"] = [("127.0.0.1", free_port())]
+    with pytest.raises(BrokerError, match="unknown host") as raised:
+        reach(f"mqtt://unknown.test,{other_host}")
+    assert isinstance(raised.value, TransientError) is is_transient
+
+
 @pytest.mark.parametrize("scheme", ["mqtts", "wss"])
 def test_each_server_is_verified_against_its_own_name(scheme: Scheme, dns: Records, tmp_path: Path) -> None:
     certificate = Authority(tmp_path).issue(host="DNS:two.test, IP:127.0.0.1")
@@ -138,7 +181,6 @@ def test_each_server_is_verified_against_its_own_name(scheme: Scheme, dns: Recor
         assert not isinstance(raised.value, TransientError)
 
 
-@pytest.mark.filterwarnings("ignore::ResourceWarning")
 def test_a_websocket_handshake_carries_the_host_name(dns: Records) -> None:
     requests = []
     with serve(lambda client: requests.append(client.recv(4096))) as port:

@@ -13,9 +13,11 @@ from pydantic import ValidationError
 from tars_settings import Fleet, Settings, fetch, join
 from tars_settings.live import fetch as fetch_module
 from tars_settings.live import startup
+from tars_settings.protocol.gossip import catchup
 from tars_settings.testing import InMemoryFleet, override
 from tests.support.fleets import BrokerFleet
 from tests.support.runtimes import SetRuntime
+from tests.support.servers import packet, serve
 from tests.support.waiting import wait_for_worker, wait_until
 
 FOREVER_S = 3600
@@ -127,6 +129,56 @@ def test_the_env_file_argument_can_name_the_fleet(
         wait_for_worker(operator, "api")
         operator.push("api", {"api_key": "second"})
         assert (settings.api_key, settings.model) == ("second", "file")
+
+
+def test_stale_values_do_not_replace_the_last_known_good_values(fleet: BrokerFleet, operator: Fleet) -> None:
+    operator.push("api", {"model": "old"}, force=True)
+    fetch(ApiSettings, 30)
+    backup = fleet.replica().read_bytes()
+    operator.push("api", {"model": "new"}, force=True)
+    fetch(ApiSettings, 30)
+    fleet.broker.kill()
+
+    fleet.replica().write_bytes(backup)
+    assert fetch(ApiSettings, 0).model == "old"
+    fleet.replica().unlink()
+    assert fetch(ApiSettings, 0).model == "new"
+
+
+def test_a_truncated_read_is_reported_as_stale(
+    operator: Fleet, monkeypatch: pytest.MonkeyPatch, set_runtime: SetRuntime, caplog: pytest.LogCaptureFixture
+) -> None:
+    def accept_and_stall(client):
+        client.recv(4096)
+        client.sendall(packet(0x20, b"\0\0\0"))
+        while client.recv(4096):
+            pass
+
+    operator.push("api", {"model": "cached"}, force=True)
+    fetch(ApiSettings, 30)
+    operator.close()
+    monkeypatch.setattr(catchup, "TIMEOUT_S", 0.01)
+    with serve(accept_and_stall) as port:
+        url = f"mqtt://127.0.0.1:{port}"
+        monkeypatch.setenv("TARS_SETTINGS_BROKER", url)
+        set_runtime(url, cached_connect_wait_s=FOREVER_S)
+        assert fetch(ApiSettings, FOREVER_S).model == "cached"
+    assert "the settings of api may be stale" in caplog.text
+
+
+@pytest.mark.posix
+def test_a_host_with_only_last_known_good_values_gives_up_early_on_a_silent_network(
+    fleet: BrokerFleet, operator: Fleet, monkeypatch: pytest.MonkeyPatch, set_runtime: SetRuntime
+) -> None:
+    """Only giving up early records a stale start. Waiting for the whole timeout does not."""
+    operator.push("api", {"api_key": "pushed"}, force=True)
+    fetch(ApiSettings, 30)
+    fleet.replica().unlink()
+    set_runtime(fleet.broker.url, cached_connect_wait_s=0.01)
+    monkeypatch.setattr("tars_settings.connection.client.CONNECT_TIMEOUT_S", FOREVER_S)
+    fleet.broker.pause()
+    assert fetch(ApiSettings, 1).api_key == "pushed"
+    assert fleet.replica().with_name("api.stale-start").exists()
 
 
 def test_the_last_known_good_values_replace_a_lost_replica(fleet: BrokerFleet, operator: Fleet) -> None:
