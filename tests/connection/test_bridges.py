@@ -1,7 +1,5 @@
 """Two bridged mosquitto instances reconverge after a power loss at one site."""
 
-import time
-from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
@@ -9,7 +7,7 @@ import pytest
 from tars_settings import Settings, join
 from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet
-from tests.support.runtimes import SetRuntime
+from tests.support.runtimes import SetRuntime, SkippingClock
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.usefixtures("short_waits")
@@ -19,19 +17,6 @@ JOURNALS = "system/config/robot/+"
 
 class RobotSettings(Settings, service="robot"):
     speed: int = 0
-
-
-@dataclass
-class SkippingClock:
-    """The real clock, plus the time that a test has skipped."""
-
-    skipped_s: float = 0.0
-
-    def time(self) -> float:
-        return time.time() + self.skipped_s
-
-    def monotonic(self) -> float:
-        return time.monotonic() + self.skipped_s
 
 
 def test_the_office_recovers_from_a_power_loss_at_a_bridged_site(

@@ -13,6 +13,7 @@ import pytest
 
 from tars_settings import Fleet, Settings, join
 from tars_settings.errors import BrokerError
+from tars_settings.fleet.push import publisher
 from tars_settings.mask import MASK
 from tars_settings.protocol.crypto import Cipher
 from tars_settings.protocol.gossip import peer
@@ -51,9 +52,14 @@ def fleet(broker: Mosquitto, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
 
 
 @pytest.fixture(autouse=True)
-def _patience(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Wait longer for late messages, because a busy machine delays them too."""
-    monkeypatch.setattr("tars_settings.fleet.push.publisher.LATE_FACTOR", 25)
+def _no_late_messages(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Only with `NO_ORDER` is it worth waiting for a missing journal."""
+    monkeypatch.setattr(publisher, "LATE_FACTOR", 0)
+
+
+def expect_late_messages(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Wait longer than usual for late messages, because a busy machine delays them too."""
+    monkeypatch.setattr(publisher, "LATE_FACTOR", 25)
 
 
 def random_text(seed: int, length: int) -> str:
@@ -65,16 +71,20 @@ def use_proxy(monkeypatch: pytest.MonkeyPatch, port: int) -> None:
     monkeypatch.setenv("TARS_SETTINGS_BROKER", f"mqtt://127.0.0.1:{port}")
 
 
-@pytest.mark.parametrize("limits", [{"unconfirmed": 10}, {"subscriptions": 50}, NO_ORDER], ids=str)
+@pytest.mark.parametrize(
+    "limits", [{"unconfirmed": 10}, {"subscriptions": 50}, pytest.param(NO_ORDER, marks=pytest.mark.release)], ids=str
+)
 @fixed_clock()  # Elapsed time would hide that an operator missed a push.
 def test_five_operators_and_a_worker_with_two_groups_work_with(
     limits: dict[str, Any], fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("TARS_SETTINGS_GROUPS", "berlin,rev-b")
+    if limits == NO_ORDER:
+        expect_late_messages(monkeypatch)
     with limit(fleet.broker.port, **limits) as port:
         use_proxy(monkeypatch, port)
         with join(SttSettings) as live:
-            assert live.wait_until_ready(10)
+            assert live.wait_until_ready(30)
             for number in OPERATORS:
                 with fleet.operator(f"laptop-{number}", port, number) as operator:
                     result = operator.push("stt-worker@berlin", {"text": str(number)}, force=True)
@@ -96,7 +106,7 @@ def test_a_worker_and_an_operator_need_as_many_subscriptions_as_the_manual_says(
     with limit(fleet.broker.port, subscriptions=for_worker) as port:
         use_proxy(monkeypatch, port)
         with join(SttSettings) as live, fleet.operator("new") as operator:
-            assert live.wait_until_ready(10)
+            assert live.wait_until_ready(30)
             wait_until(lambda: any(worker.status.answers for worker in operator.workers()))
             assert operator.ask(operator.workers())
             assert live.status.problems == ()
@@ -120,19 +130,25 @@ def read_number(member: str, number: int) -> int:
 
 
 @fixed_clock()  # Elapsed time would hide that the operator missed a push.
-def test_a_new_computer_continues_the_pushes_although_the_broker_keeps_no_order(fleet: BrokerFleet) -> None:
+def test_a_new_computer_continues_the_pushes_although_the_broker_keeps_no_order(
+    fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
     with fleet.operator("old") as operator:
         for number in range(5):
             operator.push("stt-worker", {"text": str(number)}, force=True)
+    expect_late_messages(monkeypatch)
     with limit(fleet.broker.port, **NO_ORDER) as port, fleet.operator("new", port) as operator:
         assert operator.push("stt-worker", {"text": "new"}, force=True).epoch == 6
 
 
-def test_an_old_computer_does_not_replace_newer_pushes_although_the_broker_keeps_no_order(fleet: BrokerFleet) -> None:
+def test_an_old_computer_does_not_replace_newer_pushes_although_the_broker_keeps_no_order(
+    fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
     for host in ("old", "new"):
         with fleet.operator(host) as operator:
             operator.push("stt-worker", {"text": host}, force=True)
     before = fleet.broker.retained()
+    expect_late_messages(monkeypatch)
     with limit(fleet.broker.port, **NO_ORDER) as port, fleet.operator("old", port):
         pass
     assert fleet.broker.retained() == before
@@ -174,7 +190,7 @@ def test_old_pushes_make_room_if_the_broker_accepts_only_small_messages(tmp_path
     ("limits", "problem"),
     [
         ({"subscriptions": 10}, "allow more subscriptions per client"),
-        ({"subscribes_per_s": 5}, "Message rate too high. Raise this limit"),
+        ({"subscribes_per_s": 5, "second_s": 3600}, "Message rate too high. Raise this limit"),
         ({"denied": "/_trust"}, "let this user read .*system/config/_trust"),
     ],
     ids=str,

@@ -6,13 +6,20 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from itertools import count
+from typing import Any
 
 import pytest
 
-from tars_settings import BrokerError, Fleet
+from tars_settings import BrokerError
+from tars_settings.connection import notifier
+from tars_settings.connection.mqtt import Connection
+from tars_settings.protocol.events import Event, Received
+from tars_settings.protocol.gossip import catchup
 from tars_settings.protocol.status import Status
+from tars_settings.testing.clock import FakeClock
 from tests.support.command_line import invent_worker
 from tests.support.fleets import BrokerFleet
+from tests.support.runtimes import SetRuntime, SkippingClock, call_when_idle
 from tests.support.servers import packet, read_packet, serve
 
 pytestmark = pytest.mark.usefixtures("short_waits")
@@ -48,6 +55,21 @@ def proxy(
         yield port
 
 
+def is_status(event: Event) -> bool:
+    return isinstance(event, Received) and "/worker-" in event.topic
+
+
+def time_out_once(has_stalled: Callable[[Connection], object]) -> dict[str, Any]:
+    """Return the fields of a runtime in which the first read that stalls times out at once."""
+    clock = SkippingClock()
+
+    def skip(connection: Connection) -> None:
+        if has_stalled(connection):
+            clock.skipped_s = catchup.TIMEOUT_S
+
+    return {"clock": clock, "transport": call_when_idle(skip)}
+
+
 @pytest.fixture(autouse=True)
 def _workers(fleet: BrokerFleet) -> None:
     for number in range(WORKERS):
@@ -56,21 +78,59 @@ def _workers(fleet: BrokerFleet) -> None:
         pass
 
 
-def test_a_new_host_asks_again_for_a_trust_document_that_a_backlog_held_back(fleet: BrokerFleet) -> None:
+def test_a_new_host_asks_again_for_a_trust_document_that_a_backlog_held_back(
+    fleet: BrokerFleet, set_runtime: SetRuntime
+) -> None:
     """While a client's socket is full, mosquitto 2.0.11 keeps retained messages until the next subscription."""
-    backlog_end_s = [time.monotonic() + 3]
+    clock = SkippingClock()
 
-    def extend_backlog() -> bool:
-        backlog_end_s.append(time.monotonic() + 3)
-        return True
+    def end_backlog(connection: Connection) -> None:
+        if len(statuses) >= WORKERS and not connection.unanswered:
+            clock.skipped_s = catchup.TIMEOUT_S
 
-    with (
-        proxy(fleet.broker.port, extend_backlog, lambda: time.monotonic() > backlog_end_s[-1]) as port,
-        fleet.operator("new", port) as operator,
-    ):
-        assert len(operator.workers()) == WORKERS
+    class Counting(call_when_idle(end_backlog)):
+        def poll(self, timeout_s: float) -> list[Event]:
+            events = super().poll(timeout_s)
+            statuses.extend(filter(is_status, events))
+            return events
+
+    statuses: list[Event] = []
+    with proxy(fleet.broker.port, lambda: True, lambda: clock.skipped_s > 0) as port:
+        set_runtime(f"mqtt://127.0.0.1:{port}", clock=clock, transport=Counting)
+        with fleet.operator("new", port) as operator:
+            assert len(operator.workers()) == WORKERS
 
 
+def test_a_read_outlasts_every_timeout_while_messages_keep_arriving(
+    fleet: BrokerFleet, set_runtime: SetRuntime, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock, monotonic = FakeClock(stopped_at=0), time.monotonic
+    pending: list[Event] = []
+
+    class OneStatusPerSecond(Connection):
+        has_paused = False
+
+        def poll(self, timeout_s: float) -> list[Event]:
+            if not pending:
+                pending.extend(super().poll(timeout_s))
+            if not pending:
+                return []
+            self.has_paused = is_status(pending[0]) and not self.has_paused
+            if self.has_paused:
+                clock.advance(1)
+                time.sleep(0.002)  # The waiting thread reads the clock meanwhile.
+                return []
+            return [pending.pop(0)]
+
+    monkeypatch.setattr(time, "monotonic", lambda: monotonic() + clock.monotonic())
+    monkeypatch.setattr(notifier, "MAX_WAIT_S", 0.002)
+    set_runtime(fleet.broker.url, transport=OneStatusPerSecond)
+    with fleet.operator() as operator:
+        assert (len(operator.workers()), operator.problems) == (WORKERS, ())
+    assert clock.monotonic() >= WORKERS
+
+
+@pytest.mark.release
 def test_an_operator_on_a_slow_link_sees_every_worker(fleet: BrokerFleet) -> None:
     def throttle() -> bool:
         time.sleep(0.2)  # The link's bandwidth: the whole replay outlasts every timeout.
@@ -80,20 +140,27 @@ def test_an_operator_on_a_slow_link_sees_every_worker(fleet: BrokerFleet) -> Non
         assert (len(operator.workers()), operator.problems) == (WORKERS, ())
 
 
-def test_opening_a_fleet_fails_if_the_link_stalls_halfway(fleet: BrokerFleet) -> None:
-    statuses = count()
-    with (
-        proxy(fleet.broker.port, lambda: next(statuses) < WORKERS / 2) as port,
-        pytest.raises(BrokerError, match="timed out before it was complete"),
-    ):
-        fleet.operator(port=port).__enter__()
+def test_opening_a_fleet_fails_if_the_link_stalls_halfway(fleet: BrokerFleet, set_runtime: SetRuntime) -> None:
+    statuses, has_stalled = count(), threading.Event()
+
+    def pass_first_half() -> bool:
+        if next(statuses) >= WORKERS / 2:
+            has_stalled.set()
+        return not has_stalled.is_set()
+
+    with proxy(fleet.broker.port, pass_first_half) as port:
+        set_runtime(f"mqtt://127.0.0.1:{port}", **time_out_once(lambda _: has_stalled.is_set()))
+        with pytest.raises(BrokerError, match="timed out before it was complete"):
+            fleet.operator(port=port).__enter__()
 
 
-def test_a_refresh_fails_if_the_broker_hangs(fleet: BrokerFleet, operator: Fleet) -> None:
-    fleet.broker.pause()
-    try:
+def test_a_refresh_fails_if_the_broker_hangs(fleet: BrokerFleet, set_runtime: SetRuntime) -> None:
+    is_paused = threading.Event()
+    set_runtime(fleet.broker.url, **time_out_once(lambda connection: is_paused.is_set() and connection.unanswered))
+    with fleet.operator() as operator:
+        fleet.broker.pause()
+        is_paused.set()
         with pytest.raises(BrokerError, match="timed out before it was complete"):
             operator.refresh()
-    finally:
         fleet.broker.resume()
-    operator.refresh()
+        operator.refresh()

@@ -18,33 +18,23 @@ from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
 from tars_settings.errors import BrokerError, ConfigurationError
 from tars_settings.protocol.events import Connected, Disconnected, Event, Publish, PublishDenied, Received, Subscribed
+from tests.connection.sessions import connack, connect, skip_waits, stop_clock
 from tests.support.brokers import Mosquitto, Scheme, free_port
 from tests.support.certificates import Authority, issue_as_mosquitto_says
 from tests.support.servers import packet, read_packet, refuse_mqtt_5, serve
-from tests.support.waiting import assert_fast, wait_until
+from tests.support.waiting import wait_until
 
 CONNACK_5 = packet(0x20, b"\0\0\0")
 CONNACK_3 = packet(0x20, b"\0\0")
 
+FOREVER_S = 3600
 IS_PAHO_2 = hasattr(paho.mqtt.client, "CallbackAPIVersion")
-
-
-def connack(properties: bytes) -> bytes:
-    """Return the answer of a broker that accepts a session of MQTT 5, with some properties."""
-    return packet(0x20, bytes([0, 0, len(properties)]) + properties)
-
-
-def connect(url: str, will: Publish | None = None) -> Connection:
-    connection = Connection(BrokerAddress.parse(url), f"test-{time.monotonic_ns()}", will)
-    connection.open(timeout_s=5)
-    assert connection.poll(5) == [Connected()]
-    return connection
 
 
 def poll_until(connection: Connection, kind: type[Event], count: int = 1) -> list[Event]:
     """Return all events up to the poll that completes *count* events of this kind."""
     events: list[Event] = []
-    end_s = time.monotonic() + 10
+    end_s = time.monotonic() + 30
     while sum(isinstance(event, kind) for event in events) < count:
         assert time.monotonic() < end_s, f"only {len(events)} events, the last ones are {events[-3:]}"
         events += connection.poll(1)
@@ -166,51 +156,41 @@ def test_a_thousand_stored_messages_arrive_in_a_few_polls(connection: Connection
     polls = 0
     received = 0
     while received < 1000:
-        events = connection.poll(5)
+        events = connection.poll(30)
         assert events, "messages are missing"
         received += sum(isinstance(event, Received) for event in events)
         polls += 1
     assert polls < 100
 
 
-@pytest.mark.posix
-def test_small_packets_are_not_held_back() -> None:
+@pytest.fixture
+def tcp_options(monkeypatch: pytest.MonkeyPatch) -> list[tuple[int, int]]:
+    """The TCP options that this test sets on any socket, each with its value."""
+    options, set_option = [], socket.socket.setsockopt
+
+    def record(sock: socket.socket, level: int, option: int, value: int) -> None:
+        set_option(sock, level, option, value)
+        if level == socket.IPPROTO_TCP:
+            options.append((option, value))
+
+    monkeypatch.setattr(socket.socket, "setsockopt", record)
+    return options
+
+
+def test_small_packets_are_not_held_back(broker: Mosquitto, tcp_options: list[tuple[int, int]]) -> None:
     """TCP holds the second one back until the first one is acknowledged, unless it is told not to."""
-
-    def lazy_broker(client: socket.socket) -> None:
-        stream = client.makefile("rb")
-        read_packet(stream)
-        client.sendall(CONNACK_5)
-        while True:
-            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 0)  # Acknowledge after 40 ms.
-            read_packet(stream), read_packet(stream)
-            client.sendall(packet(0x30, b"\0\1a\0"))
-
-    with serve(lazy_broker) as port:
-        connection = connect(f"mqtt://127.0.0.1:{port}")
-
-        def subscribe_twice() -> None:
-            connection.subscribe(["a"])
-            connection.subscribe(["a"])
-            poll_until(connection, Received)
-
-        assert_fast(subscribe_twice, 0.03)
-        connection.close()
+    connect(broker.url).close()
+    assert (socket.TCP_NODELAY, 1) in tcp_options
 
 
 @pytest.mark.posix
-def test_stored_messages_are_not_held_back(broker: Mosquitto) -> None:
-    """mosquitto waits 40 ms for an acknowledgement of its first packets, unless the client hurries."""
-    for number in range(50):
-        broker.publish(f"a/{number}", b"x" * 400)
-
-    def receive_all() -> None:
-        connection = connect(broker.url)
-        connection.subscribe(["a/#"])
-        poll_until(connection, Received, 50)
-        connection.close()
-
-    assert_fast(receive_all, 0.03)
+def test_stored_messages_are_not_held_back(connection: Connection, tcp_options: list[tuple[int, int]]) -> None:
+    """mosquitto waits 40 ms for an acknowledgement unless the client hurries, which the kernel forgets each time."""
+    for topic in ("a", "b"):
+        tcp_options.clear()
+        connection.subscribe([topic])
+        poll_until(connection, Subscribed)
+        assert (socket.TCP_QUICKACK, 1) in tcp_options
 
 
 def test_a_denied_message_is_reported() -> None:
@@ -277,7 +257,7 @@ def test_an_old_broker_is_asked_for_mqtt_5_only_once() -> None:
 
 
 @pytest.mark.parametrize("closes", [True, False])
-def test_mqtt_3_is_tried_when_mqtt_5_is_not_answered(closes: bool) -> None:
+def test_mqtt_3_is_tried_when_mqtt_5_is_not_answered(closes: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     def old_broker(client: socket.socket) -> None:
         _, body = read_packet(client.makefile("rb"))
         if body[6] == 4:
@@ -286,10 +266,9 @@ def test_mqtt_3_is_tried_when_mqtt_5_is_not_answered(closes: bool) -> None:
             return
         client.recv(1)
 
+    skip_waits(monkeypatch, lambda connection: not closes and connection._version == 5)
     with serve(old_broker) as port:
-        connection = Connection(BrokerAddress.parse(f"mqtt://127.0.0.1:{port}"), "test")
-        connection.open(timeout_s=0.5)
-        connection.close()
+        connect(f"mqtt://127.0.0.1:{port}").close()
 
 
 def test_a_broker_is_found_if_another_host_of_the_same_name_is_down(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -300,9 +279,8 @@ def test_a_broker_is_found_if_another_host_of_the_same_name_is_down(monkeypatch:
             answer = [(socket.AF_INET, socket.SOCK_STREAM, 0, "", address) for address in addresses]
             monkeypatch.setattr(socket, "getaddrinfo", lambda *_: answer)
             connection = Connection(BrokerAddress.parse(f"mqtt://brokers.example:{broker.port}"), "test")
-            start_s = time.monotonic()
-            connection.open(timeout_s=30)
-            assert time.monotonic() - start_s < 10
+            stop_clock(monkeypatch)  # The healthy server may take any time to respond.
+            connection.open(timeout_s=FOREVER_S)
         connection.close()
 
 
@@ -344,7 +322,7 @@ def test_open_says_what_failed_and_what_to_do(tmp_path: Path, monkeypatch: pytes
         errors = []
         for url, message in cases.items():
             with pytest.raises(BrokerError) as caught:
-                Connection(BrokerAddress.parse(url), "test").open(timeout_s=5)
+                Connection(BrokerAddress.parse(url), "test").open(timeout_s=60)
             errors.append(caught.value)
             assert message in str(caught.value)
             assert "wrong" not in str(caught.value)
@@ -414,18 +392,36 @@ def test_only_aws_learns_from_the_tls_handshake_that_the_client_speaks_mqtt(
     assert protocols == [protocol]
 
 
-@pytest.mark.parametrize("scheme", ["mqtt", "mqtts", "wss"])
-def test_open_ends_in_time_if_the_server_is_silent(scheme: Scheme) -> None:
-    def silent_server(client: socket.socket) -> None:
-        while client.recv(4096):
-            pass
+def stay_silent(client: socket.socket) -> None:
+    while client.recv(4096):
+        pass
 
-    def open_connection() -> None:
-        with pytest.raises(BrokerError, match=r"not responding|no response"):
-            Connection(BrokerAddress.parse(f"{scheme}://127.0.0.1:{port}"), "test").open(timeout_s=0.5)
 
-    with serve(silent_server) as port:
-        assert_fast(open_connection, 0.9)
+def test_open_waits_one_and_a_half_timeouts_for_a_silent_server(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = skip_waits(monkeypatch, lambda _: True)
+    start_s = clock.monotonic()
+    with serve(stay_silent) as port, pytest.raises(BrokerError, match="not responding"):
+        Connection(BrokerAddress.parse(f"mqtt://127.0.0.1:{port}"), "test").open(timeout_s=40)
+    assert clock.monotonic() - start_s == 60
+
+
+@pytest.mark.parametrize(("scheme", "steps"), [("mqtts", 2), ("ws", 2), ("wss", 3)])
+def test_the_steps_of_a_handshake_with_a_silent_server_share_the_timeout(
+    scheme: Scheme, steps: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """paho can use the keepalive interval as a timeout, with which this test would hang."""
+    timeouts_s, set_timeout = set(), socket.socket.settimeout
+
+    def record(sock: socket.socket, timeout_s: float) -> None:
+        timeouts_s.add(timeout_s)
+        set_timeout(sock, timeout_s)
+
+    with serve(stay_silent) as port:
+        url = f"{scheme}://127.0.0.1:{port}?keepalive={FOREVER_S}"
+        monkeypatch.setattr(socket.socket, "settimeout", record)
+        with pytest.raises(BrokerError, match="no response"):
+            Connection(BrokerAddress.parse(url), "test").open(timeout_s=0.06)
+    assert timeouts_s - {None} == {0.06 / steps}
 
 
 @pytest.mark.posix
@@ -441,32 +437,40 @@ def test_a_client_certificate_opens_a_broker_that_requires_one(tmp_path: Path) -
 
 def test_a_killed_broker_ends_poll(broker: Mosquitto, connection: Connection) -> None:
     broker.kill()
-    (event,) = connection.poll(10)
+    (event,) = connection.poll(30)
     assert isinstance(event, Disconnected)
     assert "the connection was lost. If this repeats, check for a proxy" in event.reason
     connection.publish("a", b"1")
     connection.subscribe(["a"])
-    assert connection.poll(10) == []
+    assert connection.poll(30) == []
 
 
-@pytest.mark.parametrize(("keepalive_s", "properties"), [(1, b""), (30, b"\x13\0\1")], ids=["own", "of the broker"])
+@pytest.mark.parametrize(("keepalive_s", "properties"), [(10, b""), (30, b"\x13\0\x0a")], ids=["own", "of the broker"])
 def test_pings_keep_the_session_until_one_is_not_answered(
     monkeypatch: pytest.MonkeyPatch, keepalive_s: int, properties: bytes
 ) -> None:
-    """A broker can demand another interval than that of the client: here, one second."""
+    """A broker can demand another interval than that of the client: here, ten seconds."""
     packets = []
 
     def broker(client: socket.socket) -> None:
         stream = client.makefile("rb")
-        for answer in (connack(properties), packet(0xD0, b""), b""):
+        for answer in (connack(properties), packet(0xD0, b"") + packet(0x30, b"\0\1a\0answered"), b""):
             packets.append(read_packet(stream)[0])
             client.sendall(answer)
         client.recv(1)
 
     monkeypatch.setattr(mqtt, "KEEPALIVE_S", keepalive_s)
+    clock = stop_clock(monkeypatch)
+    monkeypatch.setattr(paho.mqtt.client, "time_func", clock.monotonic)
     with serve(broker) as port:
         connection = connect(f"mqtt://127.0.0.1:{port}")
-        assert connection.poll(10) == [Disconnected("the broker stopped responding")]
+        clock.advance(10)
+        assert connection.poll(30) == [Received("a", b"answered")]
+        clock.advance(10)
+        assert connection.poll(0) == []
+        wait_until(lambda: len(packets) == 3)
+        clock.advance(10)
+        assert connection.poll(0) == [Disconnected("the broker stopped responding")]
         connection.close()
     assert packets == [0x10, 0xC0, 0xC0]
 
@@ -524,7 +528,7 @@ def test_random_packets_end_the_session_and_raise_nothing(seed: int) -> None:
 
     with serve(broken_broker) as port:
         connection = Connection(BrokerAddress.parse(f"mqtt://127.0.0.1:{port}"), "test")
-        connection.open(timeout_s=5)
+        connection.open(timeout_s=60)
         assert isinstance(poll_until(connection, Disconnected)[-1], Disconnected)
         connection.close()
 
@@ -545,7 +549,7 @@ def test_a_malformed_packet_ends_the_session(malformed: bytes) -> None:
 
     with serve(broken_broker) as port:
         connection = Connection(BrokerAddress.parse(f"mqtt://127.0.0.1:{port}"), "test")
-        connection.open(timeout_s=5)
+        connection.open(timeout_s=60)
         (end,) = poll_until(connection, Disconnected)[1:]
         assert isinstance(end, Disconnected)
         assert "the broker sent a malformed packet" in end.reason
@@ -564,7 +568,7 @@ def test_denied_topics_are_reported() -> None:
     with serve(strict_broker) as port:
         connection = connect(f"mqtt://127.0.0.1:{port}")
         connection.subscribe(["a", "b"])
-        assert connection.poll(5) == [Subscribed(("a", "b"), denied=("b",))]
+        assert connection.poll(30) == [Subscribed(("a", "b"), denied=("b",))]
         connection.close()
 
 
@@ -583,8 +587,8 @@ def test_all_packets_of_one_tls_record_arrive(tmp_path: Path) -> None:
 
     with serve(broker) as port:
         connection = Connection(BrokerAddress.parse(f"mqtts://127.0.0.1:{port}?ca={authority.ca}"), "test")
-        connection.open(timeout_s=5)
-        events = connection.poll(5)
+        connection.open(timeout_s=60)
+        events = connection.poll(30)
         assert events == [Connected(), *(Received("a", b"%d" % number) for number in range(50))]
         connection.close()
 
@@ -593,12 +597,10 @@ def test_all_packets_of_one_tls_record_arrive(tmp_path: Path) -> None:
 
 
 def test_wake_ends_poll(connection: Connection) -> None:
-    start_s = time.monotonic()
     threading.Timer(0.05, connection.wake).start()
-    assert connection.poll(10) == []
+    assert connection.poll(FOREVER_S) == []
     connection.wake()
-    assert connection.poll(10) == []
-    assert time.monotonic() - start_s < 5
+    assert connection.poll(FOREVER_S) == []
 
 
 @pytest.mark.parametrize("scheme", ["mqtt", "mqtts"])
@@ -626,7 +628,7 @@ def test_the_will_is_published_unless_the_connection_is_closed(broker: Mosquitto
 
 
 def test_close_delivers_what_was_published(broker: Mosquitto, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(mqtt, "CLOSE_TIMEOUT_S", 10.0)
+    monkeypatch.setattr(mqtt, "CLOSE_TIMEOUT_S", FOREVER_S)
     connection = connect(broker.url)
     for number in range(100):
         connection.publish(f"a/{number}", b"1")
@@ -634,12 +636,12 @@ def test_close_delivers_what_was_published(broker: Mosquitto, monkeypatch: pytes
     assert len(broker.retained()) == 100
 
 
-def test_close_does_not_wait_for_a_broker_that_hangs(broker: Mosquitto) -> None:
-    def publish_and_close() -> None:
-        broker.resume()
-        connection = connect(broker.url)
-        broker.pause()
-        connection.publish("a", b"1")
-        connection.close()
-
-    assert_fast(publish_and_close, 0.3)
+def test_close_waits_a_tenth_of_a_second_for_a_broker_that_hangs(
+    broker: Mosquitto, connection: Connection, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    broker.pause()
+    connection.publish("a", b"1")
+    clock = skip_waits(monkeypatch, lambda _: True)
+    start_s = clock.monotonic()
+    connection.close()
+    assert clock.monotonic() - start_s == pytest.approx(0.1, abs=0.01)

@@ -28,7 +28,7 @@ def test_a_program_with_asyncio_mqtt_keeps_its_messages_while_it_follows_the_fle
             Client("127.0.0.1", fleet.broker.port) as client,
             client.messages() as messages,
         ):
-            assert await live.wait_until_ready_async(10)
+            assert await live.wait_until_ready_async(30)
             changes = live.watch()
             await client.subscribe("robot/#")
             for volume in (6, 7):

@@ -6,9 +6,10 @@ import os
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from itertools import pairwise
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Self
+from typing import Any, Self
 from unittest.mock import patch
 
 import pytest
@@ -24,11 +25,16 @@ from tars_settings.protocol.events import Effect, Event, Now, Subscribed
 from tars_settings.protocol.gossip import catchup
 from tars_settings.protocol.gossip.peer import Peer
 from tests.support.brokers import Mosquitto
+from tests.support.expired_waits import record_expired_waits
 from tests.support.fleets import BrokerFleet
 from tests.support.servers import serve
-from tests.support.waiting import assert_fast, wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.usefixtures("short_waits")
+
+
+FOREVER_S = 3600
+ATTEMPTS = 6
 
 
 class SttSettings(Settings, service="stt-worker"):
@@ -43,6 +49,26 @@ class NeedySettings(Settings, service="stt-worker"):
     model: str
 
 
+@pytest.fixture
+def delays_s(short_waits: None, monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """The delays that a worker chooses between its attempts. They are skipped, but the last one lasts forever."""
+    chosen_s, next_delay_s = [], backoff.Backoff.next_delay_s
+
+    def record(*arguments: Any, **options: Any) -> float:
+        chosen_s.append(next_delay_s(*arguments, **options))
+        return 0.0 if len(chosen_s) < ATTEMPTS else FOREVER_S
+
+    monkeypatch.setattr(backoff, "FIRST_DELAY_S", 1.0)
+    monkeypatch.setattr(backoff, "STABLE_SESSION_S", FOREVER_S)
+    monkeypatch.setattr(backoff.Backoff, "next_delay_s", record)
+    return chosen_s
+
+
+def assert_doubling(delays_s: list[float]) -> None:
+    for attempt, delay_s in enumerate(delays_s):
+        assert 2**attempt / 2 <= delay_s <= 2**attempt
+
+
 def test_a_worker_follows_again_after_a_thousand_failed_connections(
     fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -54,7 +80,7 @@ def test_a_worker_follows_again_after_a_thousand_failed_connections(
     with join(SttSettings) as live:
         wait_until(lambda: len(attempts) > 1100, 100)
         fleet.broker.start()
-        assert live.wait_until_ready(5)
+        assert live.wait_until_ready(30)
     assert len(caplog.messages) == 1
 
 
@@ -74,26 +100,28 @@ def test_a_worker_with_the_key_of_another_fleet_changes_nothing(
 
 
 def test_a_broker_that_hangs_up_at_once_is_tried_less_and_less_often(
-    fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch
+    fleet: BrokerFleet, delays_s: list[float], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(backoff, "FIRST_DELAY_S", 1.0)
     monkeypatch.setattr(backoff, "MAX_RECONNECT_DELAY_S", 60.0)
-    sessions = []
-    with serve(sessions.append) as port:
+    with serve(lambda _: None) as port:
         monkeypatch.setenv("TARS_SETTINGS_BROKER", f"mqtt://127.0.0.1:{port}")
         with join(SttSettings) as live:
-            assert not live.wait_until_ready(2)
-    assert 2 <= len(sessions) <= 8  # MQTT 5 and 3.1.1
+            wait_until(lambda: len(delays_s) >= ATTEMPTS)
+            assert not live.wait_until_ready(0.05)
+    assert len(delays_s) == ATTEMPTS, "the worker observes the delay"
+    assert_doubling(delays_s)
 
 
-def test_after_a_stable_session_a_worker_reconnects_soon(fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_after_a_stable_session_a_worker_reconnects_soon(
+    fleet: BrokerFleet, delays_s: list[float], monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(backoff, "MAX_RECONNECT_DELAY_S", 60.0)
-    monkeypatch.setattr(backoff, "STABLE_SESSION_S", 0.0)
-    sessions = []
-    with serve(sessions.append) as port:
+    monkeypatch.setattr(backoff, "STABLE_SESSION_S", -1.0)
+    with serve(lambda _: None) as port:
         monkeypatch.setenv("TARS_SETTINGS_BROKER", f"mqtt://127.0.0.1:{port}")
         with join(SttSettings):
-            wait_until(lambda: len(sessions) >= 10, 7)
+            wait_until(lambda: len(delays_s) >= ATTEMPTS)
+    assert max(delays_s) <= 1
 
 
 def test_problems_that_alternate_are_logged_once(
@@ -111,32 +139,39 @@ def test_problems_that_alternate_are_logged_once(
     assert caplog.messages == ["no answer", "no route"]
 
 
-def test_a_refused_login_is_tried_rarely(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(backoff, "FIRST_DELAY_S", 1.0)
+def test_a_refused_login_is_tried_rarely(
+    tmp_path: Path, delays_s: list[float], monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(backoff, "MAX_UNSTABLE_DELAY_S", 60.0)
     with Mosquitto(password="secret") as broker:
         for name, value in BrokerFleet(broker, tmp_path).environment().items():
             monkeypatch.setenv(name, value.replace("secret", "guess"))
         with join(SttSettings) as live:
-            assert not live.wait_until_ready(1)
+            wait_until(lambda: len(delays_s) >= ATTEMPTS)
             assert "Check the username and password" in live.status.problems[0]
-        assert 1 <= broker.log.count("not authorised") <= 3
+        wait_until(lambda: broker.log.count("not authorised") == ATTEMPTS)
+    assert_doubling(delays_s)
 
 
-def test_closing_takes_half_a_second_at_most_if_the_broker_hangs(fleet: BrokerFleet) -> None:
-    def leave() -> None:
-        fleet.broker.resume()
+def test_closing_waits_half_a_second_at_most_if_the_broker_hangs(
+    fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    timeouts_s, join_thread = [], threading.Thread.join
+
+    def record(thread: threading.Thread, timeout: float | None = None) -> None:
+        timeouts_s.append(timeout)
+        join_thread(thread, timeout)
+
+    monkeypatch.setattr(client, "CONNECT_TIMEOUT_S", FOREVER_S)
+    monkeypatch.setattr(threading.Thread, "join", record)
+    with record_expired_waits() as expired_s:
         with join(SttSettings) as live:
             assert live.wait_until_ready()
             fleet.broker.pause()
         wait_until(lambda: live.status.state == "offline")
-
-    def leave_while_it_connects() -> None:
-        with join(SttSettings):
+        with join(SttSettings):  # This one leaves while it connects.
             pass
-
-    assert_fast(leave, 0.6)
-    assert_fast(leave_while_it_connects, 0.8)
+    assert (timeouts_s, expired_s) == ([0.5, 0.5], [])
 
 
 def test_entering_does_not_block_the_event_loop(fleet: BrokerFleet) -> None:
@@ -145,13 +180,13 @@ def test_entering_does_not_block_the_event_loop(fleet: BrokerFleet) -> None:
     class SlowSettings(Settings, service="stt-worker"):
         @model_validator(mode="after")
         def _wait_for_the_event_loop(self) -> Self:
-            assert loop_is_free.wait(5)
+            assert loop_is_free.wait(30)
             return self
 
     async def run() -> None:
         asyncio.get_running_loop().call_soon(loop_is_free.set)
         async with join(SlowSettings) as live:
-            assert await live.wait_until_ready_async(5)
+            assert await live.wait_until_ready_async(30)
 
     asyncio.run(run())
 
@@ -161,17 +196,19 @@ def test_a_worker_survives_a_defect_and_does_not_fill_the_log(
     fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(client, "ERROR_DELAY_S", 0.1)
-    handle, broken_until_s = Peer.handle, time.monotonic() + 1
+    handle, failures_s = Peer.handle, []
 
-    def fail_for_a_second(peer: Peer, event: Event, now: Now) -> list[Effect]:
-        if now.s < broken_until_s:
+    def fail_three_times(peer: Peer, event: Event, now: Now) -> list[Effect]:
+        if len(failures_s) < 3:
+            failures_s.append(time.monotonic())
             raise ZeroDivisionError
         return handle(peer, event, now)
 
-    monkeypatch.setattr(Peer, "handle", fail_for_a_second)
+    monkeypatch.setattr(Peer, "handle", fail_three_times)
     with join(SttSettings) as live:
-        assert live.wait_until_ready(10)
-    assert 1 <= caplog.text.count("after an unexpected error") <= 11
+        assert live.wait_until_ready(30)
+    assert caplog.text.count("after an unexpected error") == 3
+    assert min(later - earlier for earlier, later in pairwise(failures_s)) > 0.09
 
 
 def test_threads_that_join_at_once_follow_as_one_worker(fleet: BrokerFleet) -> None:
@@ -199,13 +236,13 @@ def test_a_class_that_joins_while_a_change_arrives_does_not_miss_it(fleet: Broke
             return self
 
     with fleet.operator() as operator, join(SttSettings) as first, ThreadPoolExecutor(1) as pool:
-        assert first.wait_until_ready(5)
+        assert first.wait_until_ready(30)
         slow = join(SlowSettings)
         start = pool.submit(slow.start)
-        assert is_building.wait(5)
+        assert is_building.wait(30)
         with join(SttSettings) as last:
             changes = last.watch()
-            operator.push("stt-worker", {"volume": 6}, force=True, timeout_s=0.5)
+            operator.push("stt-worker", {"volume": 6}, force=True, timeout_s=0)
             wait_until(lambda: first.current.volume == 6)
             may_continue.set()
             assert next(changes).new.volume == 6
@@ -217,7 +254,7 @@ def test_a_class_that_joins_while_a_change_arrives_does_not_miss_it(fleet: Broke
 def test_a_worker_has_one_thread_and_one_for_each_callback(fleet: BrokerFleet) -> None:
     before = {*threading.enumerate()}
     with join(SttSettings) as live:
-        assert live.wait_until_ready(5)
+        assert live.wait_until_ready(30)
         assert [thread.name for thread in {*threading.enumerate()} - before] == ["tars-settings"]
         live.on_change(print)
         names = sorted(thread.name for thread in {*threading.enumerate()} - before)
@@ -229,7 +266,7 @@ def test_joining_and_leaving_again_and_again_leaves_nothing_behind(fleet: Broker
         for _ in range(times):
             with join(SttSettings) as live:
                 live.on_change(print)
-                assert live.wait_until_ready(5)
+                assert live.wait_until_ready(30)
             with pytest.raises(ValidationError), join(NeedySettings):
                 pass
         wait_until(lambda: threading.active_count() <= threads)

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -19,11 +20,15 @@ from tars_settings.connection.runtime import Runtime
 from tars_settings.connection.servers import TransientError, connect_to_any, has_several_servers, resolve_servers
 from tars_settings.errors import BrokerError, ConfigurationError, LoginRefusedError
 from tars_settings.fleet.credentials import without_credentials
+from tars_settings.live import fetch as fetch_module
 from tars_settings.mask import MASK, mask_passwords
+from tars_settings.testing.clock import FakeClock
+from tests.connection.sessions import skip_waits, stop_clock
 from tests.support.brokers import Mosquitto, Scheme, free_port
 from tests.support.certificates import Authority
 from tests.support.fleets import BrokerFleet
-from tests.support.servers import _forward, packet, read_packet, serve
+from tests.support.runtimes import SetRuntime
+from tests.support.servers import forward_to_broker, packet, read_packet, serve
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.usefixtures("short_waits")
@@ -79,6 +84,10 @@ def reach(url: str) -> BrokerAddress:
         return connection.server
 
 
+def port_of(connection: Connection) -> int:
+    return connection.server.endpoint[1]
+
+
 def url_of(*ports: int) -> str:
     return "mqtt://" + ",".join(f"127.0.0.1:{port}" for port in ports)
 
@@ -108,14 +117,18 @@ def test_invalid_lists_and_intervals_are_rejected(rest: str) -> None:
 
 
 @pytest.mark.parametrize("kind", ["refuses", "hangs", "closes", "unavailable"])
-def test_a_sick_server_is_skipped(broker: Mosquitto, dns: Records, kind: str) -> None:
+def test_a_sick_server_is_skipped(broker: Mosquitto, dns: Records, kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = skip_waits(monkeypatch, lambda connection: kind == "hangs" and port_of(connection) != broker.port)
+    start_s = clock.monotonic()
     with sick_server(kind) as port:
         assert reach(url_of(port, broker.port)).port == broker.port
         dns["all.test"] = [("127.0.0.1", port), ("127.0.0.1", broker.port)]
         assert str(reach("mqtt://unknown.test,all.test")) == f"mqtt://all.test:1883 (127.0.0.1:{broker.port})"
+    assert clock.monotonic() - start_s == (1 if kind == "hangs" else 0)
 
 
-def test_the_server_that_failed_last_is_tried_last() -> None:
+def test_the_server_that_failed_last_is_tried_last(monkeypatch: pytest.MonkeyPatch) -> None:
+    stop_clock(monkeypatch)  # A healthy server may take any time to respond.
     with Mosquitto() as one, Mosquitto() as two:
         url = url_of(one.port, two.port)
         for down, up in ((one, two), (two, one)):
@@ -209,6 +222,7 @@ def test_a_worker_moves_on_when_its_server_is_killed(
 ) -> None:
     for name in ("FIRST_DELAY_S", "MAX_RECONNECT_DELAY_S", "MAX_UNSTABLE_DELAY_S"):
         monkeypatch.setattr(f"tars_settings.connection.backoff.{name}", FOREVER_S)
+    monkeypatch.setattr("tars_settings.connection.mqtt.FIRST_ANSWER_S", FOREVER_S)
     with Mosquitto() as first:
         for topic, payload in fleet.broker.retained().items():
             first.publish(topic, payload)
@@ -223,15 +237,46 @@ def test_a_worker_moves_on_when_its_server_is_killed(
 
 @pytest.mark.parametrize("kind", ["refuses", "hangs"])
 def test_fetch_with_a_cache_reaches_a_later_server(
-    fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch, kind: str
+    fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch, set_runtime: SetRuntime, kind: str
 ) -> None:
     with fleet.operator() as operator:
         operator.push("api", {"limit": 2}, force=True)
         fetch(ApiSettings, 30)
         operator.push("api", {"limit": 3}, force=True)
     with sick_server(kind) as one, sick_server(kind) as two, sick_server(kind) as three:
-        monkeypatch.setenv("TARS_SETTINGS_BROKER", url_of(one, two, three, fleet.broker.port))
-        assert fetch(ApiSettings, 30).limit == 3
+        url = url_of(one, two, three, fleet.broker.port)
+        monkeypatch.setenv("TARS_SETTINGS_BROKER", url)
+        set_runtime(url, cached_connect_wait_s=FOREVER_S)
+        assert fetch(ApiSettings, 60).limit == 3
+
+
+def test_a_connection_records_when_it_turned_to_the_last_server(
+    broker: Mosquitto, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock = skip_waits(monkeypatch, lambda connection: port_of(connection) != broker.port)
+    start_s = clock.monotonic()
+    with sick_server("hangs") as one, sick_server("hangs") as two:
+        address = BrokerAddress.parse(url_of(one, two, broker.port))
+        with closing(Connection(address, "test")) as connection:
+            connection.open(30)
+    assert connection.switched_s == start_s + 1
+
+
+@pytest.mark.parametrize(("last_switch_s", "end_s", "expected_s"), [(0, 9, 1), (1.5, 9, 2.5), (1.5, 2, 2)])
+def test_fetch_with_a_cache_waits_anew_for_each_server(
+    monkeypatch: pytest.MonkeyPatch, last_switch_s: float, end_s: float, expected_s: float
+) -> None:
+    clock, transport = FakeClock(stopped_at=0), SimpleNamespace(switched_s=0.0)
+
+    def wait_in_vain(_condition: object, timeout_s: float) -> bool:
+        clock.advance(timeout_s)
+        transport.switched_s = min(clock.monotonic(), last_switch_s)
+        return False
+
+    monkeypatch.setattr(fetch_module, "time", clock)
+    client = SimpleNamespace(signal=SimpleNamespace(wait=wait_in_vain), transport=transport)
+    assert not fetch_module._wait_per_server(client, lambda: False, 1, end_s)
+    assert clock.monotonic() == expected_s
 
 
 def operator_at(fleet: BrokerFleet, url: str, retry_s: float = FOREVER_S) -> Fleet:
@@ -245,7 +290,7 @@ def test_a_command_outlasts_an_election(
     failures = threading.Semaphore(2)
 
     def handle(client: socket.socket) -> None:
-        fail(client) if failures.acquire(blocking=False) else _forward(client, fleet.broker.port)
+        fail(client) if failures.acquire(blocking=False) else forward_to_broker(client, fleet.broker.port)
 
     with serve(handle) as port, operator_at(fleet, url_of(port, *[free_port()] * has_list)) as operator:
         assert operator.workers() == []

@@ -1,13 +1,10 @@
 """An idle connection sleeps for a sixth of the keepalive interval at a time."""
 
 import socket
-from types import SimpleNamespace
 
 import pytest
 
-from tars_settings.connection import mqtt
-from tars_settings.testing.clock import FakeClock
-from tests.connection.test_mqtt import connack, connect
+from tests.connection.sessions import connack, connect, stop_clock
 from tests.support.servers import read_packet, serve
 
 
@@ -26,7 +23,7 @@ from tests.support.servers import read_packet, serve
 def test_the_waits_of_an_idle_minute(
     monkeypatch: pytest.MonkeyPatch, query: str, properties: bytes, busy_s: int, expected_s: list[int]
 ) -> None:
-    clock, waits_s = FakeClock(stopped_at=1000), []
+    clock, waits_s = stop_clock(monkeypatch), []
 
     def broker(client: socket.socket) -> None:
         read_packet(client.makefile("rb"))
@@ -38,7 +35,6 @@ def test_the_waits_of_an_idle_minute(
         clock.advance(timeout_s)
         return False, False, False
 
-    monkeypatch.setattr(mqtt, "time", SimpleNamespace(monotonic=clock.monotonic))
     with serve(broker) as port:
         connection = connect(f"mqtt://127.0.0.1:{port}{query}")
         monkeypatch.setattr(connection, "_wait", skip_wait)

@@ -155,7 +155,7 @@ class Mosquitto:
         """Send packets on a new connection (MQTT 3.1.1). Return the answers up to the first one of the type *until*."""
         answers: list[tuple[int, bytes]] = []
         with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as stream:
-            connection.settimeout(10)
+            connection.settimeout(60)
             connection.connect(str(self.directory / "control.sock"))
             connection.sendall(packet(0x10, b"\0\4MQTT\4\2\0\0\0\0") + request)
             while not answers or answers[-1][0] != until:
@@ -173,7 +173,7 @@ class Mosquitto:
     def _end(self, number: signal.Signals) -> None:
         if self._process is not None:
             self._signal(number)
-            self._process.wait(timeout=10)
+            self._process.wait(timeout=60)
             self._process = None
 
     def _write_config(self) -> None:

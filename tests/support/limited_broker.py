@@ -31,6 +31,8 @@ class LimitedSession:
     """The topics to which the client may subscribe. Others are denied (EMQX Serverless: 10, AWS and Azure: 50)."""
     subscribes_per_s: int = 65_535
     """More requests end the session (Azure: 5)."""
+    second_s: float = 1.0
+    """The real length of that second. A longer one makes even a slow client exceed the rate."""
     hides_retained: bool = False
     """Whether a subscription with a wildcard finds no stored messages (RabbitMQ)."""
     denied: str = ""
@@ -69,7 +71,7 @@ class LimitedSession:
                         return
                 if kind == SUBSCRIBE:
                     now_s = time.monotonic()
-                    self._subscribes = [s for s in self._subscribes if s > now_s - 1] + [now_s]
+                    self._subscribes = [s for s in self._subscribes if s > now_s - self.second_s] + [now_s]
                     if len(self._subscribes) > self.subscribes_per_s:
                         self._end(RATE_TOO_HIGH)
                         return
@@ -128,6 +130,7 @@ def limit(broker_port: int, **limits: Any) -> Iterator[int]:
 
     def run(client: socket.socket) -> None:
         with socket.create_connection(("127.0.0.1", broker_port)) as broker:
+            broker.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             LimitedSession(client, broker, **limits).run()
 
     with serve(run) as port:

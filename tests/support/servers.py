@@ -16,6 +16,7 @@ def serve(handle: Callable[[socket.socket], None]) -> Iterator[int]:
     class Handler(socketserver.BaseRequestHandler):
         def handle(self) -> None:
             with contextlib.suppress(OSError):
+                self.request.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 handle(self.request)
 
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler) as server:
@@ -36,7 +37,7 @@ def refuse_mqtt_5(broker_port: int) -> Iterator[int]:
         if connect[connect.index(b"MQTT") + 4] == 5:
             client.sendall(packet(0x20, b"\0\1"))
         else:
-            _forward(client, broker_port, connect)
+            forward_to_broker(client, broker_port, connect)
 
     with serve(forward) as port:
         yield port
@@ -45,18 +46,18 @@ def refuse_mqtt_5(broker_port: int) -> Iterator[int]:
 @contextlib.contextmanager
 def ignore_wildcards(broker_port: int) -> Iterator[int]:
     """Yield the port of a proxy in front of a broker. Like RabbitMQ, it finds no stored messages for wildcards."""
-    with serve(lambda client: _forward(client, broker_port, replace=(b"/config/+/", b"/config/-/"))) as port:
+    with serve(lambda client: forward_to_broker(client, broker_port, replace=(b"/config/+/", b"/config/-/"))) as port:
         yield port
 
 
 @contextlib.contextmanager
 def lose_messages(broker_port: int, loses_next: threading.Event) -> Iterator[int]:
     """Yield the port of a proxy in front of a broker. If *loses_next* is set, it loses the next message to a client."""
-    with serve(lambda client: _forward(client, broker_port, loses_next=loses_next)) as port:
+    with serve(lambda client: forward_to_broker(client, broker_port, loses_next=loses_next)) as port:
         yield port
 
 
-def _forward(
+def forward_to_broker(
     client: socket.socket,
     broker_port: int,
     first: bytes = b"",
@@ -65,6 +66,7 @@ def _forward(
 ) -> None:
     """Forward everything between a client and a broker until one of them hangs up."""
     with socket.create_connection(("127.0.0.1", broker_port)) as broker:
+        broker.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         broker.sendall(first)
         targets = {client: broker, broker: client}
         while True:

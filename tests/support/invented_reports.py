@@ -1,0 +1,13 @@
+"""Acknowledgements from workers that do not exist."""
+
+from tars_settings import Fleet
+from tars_settings.protocol.status import Status, encode_status
+
+
+def acknowledge_as(operator: Fleet, service: str, instance: str) -> None:
+    """Report that a worker has all of the operator's pushes, and block until the operator has received that."""
+    observer = operator._session.observer
+    status = Status("ready", journals=tuple(observer.store.journal_ids([service])))
+    topic, before = observer.store.topics.status(service, instance), observer.report_count
+    observer.client.publish(topic, observer.store.cipher.encrypt(topic, encode_status(status)))
+    assert observer.client.signal.wait(lambda: observer.report_count > before, 30)

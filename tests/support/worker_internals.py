@@ -1,0 +1,60 @@
+"""Access to a running worker where `Live` offers none. A redesign of the worker changes only this module."""
+
+import math
+from collections.abc import Callable
+from typing import Any
+
+from tars_settings import Live
+from tars_settings.live import startup
+from tars_settings.protocol.crypto import Cipher
+from tars_settings.protocol.events import Disconnected
+from tests.support.waiting import wait_until
+
+
+def wake(live: Live[Any]) -> None:
+    """Make the worker read its clock."""
+    live._worker.client.wake()
+
+
+def catch_up(live: Live[Any]) -> None:
+    """Block until the worker has received everything that the broker has sent so far."""
+    live._worker.client.catch_up(30)
+
+
+def reconnect(live: Live[Any]) -> None:
+    """Drop the worker's connection, and block until it has begun another."""
+    client = live._worker.client
+    first_transport = client.transport
+    client.send(Disconnected("the network is down"))
+    wait_until(lambda: client.transport not in (None, first_transport))
+
+
+def is_read_back_finished(live: Live[Any]) -> bool:
+    """Return whether the worker plans neither to check nor to repair its retained status."""
+    rule = live._worker._read_back
+    return rule.next_s == math.inf and not rule.needs_repair
+
+
+def get_cipher(live: Live[Any]) -> Cipher:
+    """Return the cipher of the worker's messages."""
+    return live._worker.client.peer.store.cipher
+
+
+def has_waited_after_a_crash(live: Live[Any]) -> bool:
+    """Return whether the worker's start waited for the broker, because the previous process crashed."""
+    return live._worker.must_catch_up_first
+
+
+def wait_for_state(live: Live[Any], condition: Callable[[], object]) -> None:
+    """Block until *condition* holds after a step of the worker."""
+    live._worker.client.signal.wait(condition)
+
+
+def wait_until_reported(live: Live[Any]) -> None:
+    """Block until the worker no longer delays a report of new settings."""
+    wait_for_state(live, lambda: not live._worker.client.has_new_settings)
+
+
+def forget_own_stale_starts() -> None:
+    """Make `fetch` treat the stale starts of this process as those of an earlier one."""
+    startup._own_stale_starts.clear()
