@@ -26,7 +26,7 @@ live = join(WebSettings).start()
 """
 FOLLOW = """
 changes = live.watch()
-print(live.wait_until_ready(20), flush=True)
+print(live.wait_until_ready(30), flush=True)
 print(next(changes).new.volume, flush=True)
 os._exit(0)
 """
@@ -144,7 +144,7 @@ def check_that_it_follows(process: subprocess.Popen[str], operator: Fleet) -> No
         (GUNICORN, 2),
         (f"{GUNICORN} --preload", 3),
         ("-m uvicorn app:app --workers 2 --uds app.sock", 2),
-        pytest.param("-m celery -A tasks worker --concurrency 2", 3, marks=needs("celery")),
+        pytest.param("-m celery -A tasks worker --concurrency 2", 3, marks=[needs("celery"), pytest.mark.release]),
         pytest.param(
             "run.py uwsgi --module web:join --master --processes 2 --lazy-apps --socket uwsgi.sock",
             2,
@@ -163,12 +163,14 @@ def test_all_processes_follow_and_count_as_docs_processes_says(
         assert len(operator.push("web", {"volume": 6}, timeout_s=30).applied) == workers
 
 
+@pytest.mark.new_interpreter
 def test_a_worker_follows_with_gevent(operator: Fleet) -> None:
     pytest.importorskip("gevent")
     with start("-c", GEVENT + SETTINGS + FOLLOW) as process:
         check_that_it_follows(process, operator)
 
 
+@pytest.mark.new_interpreter
 def test_a_program_without_the_metadata_of_packages_follows(operator: Fleet) -> None:
     """PyInstaller leaves them out."""
     with start("-c", WITHOUT_METADATA + SETTINGS + FOLLOW) as process:
@@ -201,5 +203,5 @@ def test_a_worker_reports_that_the_processes_of_uwsgi_do_not_follow(
     defaults = {"worker_id": lambda: 0, "masterpid": lambda: 0, "numproc": 1, "opt": {}}
     monkeypatch.setitem(sys.modules, "uwsgi", SimpleNamespace(**defaults | attributes))
     with join(WebSettings) as live:
-        assert live.wait_until_ready(20)
+        assert live.wait_until_ready(30)
         assert any("lazy-apps = true" in problem for problem in live.status.problems) == warns

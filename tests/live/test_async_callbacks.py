@@ -262,6 +262,7 @@ def test_a_shutdown_during_a_call_is_no_problem(
     assert (live.status.problems, caplog.messages) == ((), [])
 
 
+@pytest.mark.new_interpreter
 def test_a_process_that_exits_with_a_queued_call_prints_nothing() -> None:
     program = """
 import asyncio, threading

@@ -17,8 +17,11 @@ from tars_settings import Change, Fleet, Settings, join
 from tars_settings.errors import FrozenSettingsError
 from tars_settings.live import binding
 from tars_settings.live.live import Live
+from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet
+from tests.support.runtimes import SetRuntime, SkippingClock
 from tests.support.waiting import wait_for_worker, wait_until
+from tests.support.worker_internals import wake
 
 
 class Audio(BaseModel):
@@ -119,7 +122,7 @@ def test_a_worker_is_ready_when_the_newest_settings_are_in_use(operator: Fleet) 
 
     push(operator, silence_s=3)
     with join(SlowSettings) as live:
-        assert live.wait_until_ready(5)
+        assert live.wait_until_ready(30)
         assert live.current.silence_s == 3
 
 
@@ -169,17 +172,17 @@ def test_a_thread_sees_each_change_of_the_watched_keys(operator: Fleet) -> None:
         changes = live.watch("vad_threshold")
         threading.Thread(target=watch).start()
         push(operator, vad_threshold=0.6)
-        assert seen.get(timeout=5) == 0.6
+        assert seen.get(timeout=30) == 0.6
         push(operator, silence_s=9)
         push(operator, vad_threshold=0.7)
-        assert seen.get(timeout=5) == 0.7
-    assert seen.get(timeout=5) == -1, "the loop ends when the worker leaves the fleet"
+        assert seen.get(timeout=30) == 0.7
+    assert seen.get(timeout=30) == -1, "the loop ends when the worker leaves the fleet"
 
 
 def test_a_task_sees_each_change_and_does_not_block_the_event_loop(operator: Fleet) -> None:
     async def run() -> list[float]:
         async with join(SttSettings) as live:
-            assert await live.wait_until_ready_async(5)
+            assert await live.wait_until_ready_async(30)
             changes, seen = live.watch("audio.gain"), []
             for gain in (2, 3):
                 await asyncio.to_thread(operator.push, "stt-worker", {"audio.device": f"card {gain}"}, force=True)
@@ -250,7 +253,7 @@ def test_a_callback_that_fails_is_logged_and_called_again(operator: Fleet, caplo
         live.on_change(callback, "vad_threshold")
         for value in (0.6, 0.7):
             push(operator, vad_threshold=value)
-            assert seen.get(timeout=5) != "tars-settings"
+            assert seen.get(timeout=30) != "tars-settings"
         wait_until(lambda: caplog.text.count("a callback for changed settings failed") == 2)
         (problem,) = live.status.problems
     assert problem.endswith(
@@ -313,27 +316,38 @@ def test_an_unexpected_error_of_one_class_does_not_hold_back_the_others(
     assert "a class of stt-worker keeps its old settings" in caplog.text
 
 
-def test_a_temporary_value_ends_by_itself(operator: Fleet) -> None:
+def test_a_temporary_value_ends_by_itself(operator: Fleet, broker: Mosquitto, set_runtime: SetRuntime) -> None:
+    clock = SkippingClock()
+    set_runtime(broker.url, clock=clock)
     with join(SttSettings) as live:
         push(operator, vad_threshold=0.6)
         wait_until(lambda: live.current.vad_threshold == 0.6)
         changes = live.watch("vad_threshold")
-        operator.push("stt-worker", {"vad_threshold": 0.9}, for_s=3, force=True)
-        assert [next(changes).new.vad_threshold for _ in range(2)] == [0.9, 0.6]
+        operator.push("stt-worker", {"vad_threshold": 0.9}, for_s=600, force=True)
+        assert next(changes).new.vad_threshold == 0.9
+        clock.skipped_s = 599
+        wake(live)  # The worker's own timer covers the last second.
+        assert next(changes).new.vad_threshold == 0.6
 
 
 def test_a_temporary_value_does_not_begin_again_on_a_board_whose_clock_starts_in_the_past(
-    operator: Fleet, monkeypatch: pytest.MonkeyPatch
+    operator: Fleet, broker: Mosquitto, set_runtime: SetRuntime, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    first_boot = SkippingClock()
+    set_runtime(broker.url, clock=first_boot)
     with join(SttSettings) as live:
         wait_for_worker(operator, "stt-worker")
-        assert operator.push("stt-worker", {"silence_s": 3}, for_s=2, force=True).applied
+        assert operator.push("stt-worker", {"silence_s": 3}, for_s=600, force=True).applied
+        first_boot.skipped_s = 600
+        wake(live)
         wait_until(lambda: live.current.silence_s == 2)
+    wait_until(lambda: live.status.state == "offline")  # It has saved the expiry.
+    set_runtime(broker.url, clock=time)
     clock = time.time
     monkeypatch.setattr(time, "time", lambda: clock() - 86_400)
     with join(SttSettings) as live:
         assert live.current.silence_s == 2
-        assert live.wait_until_ready(5)
+        assert live.wait_until_ready(30)
         assert live.current.silence_s == 2
 
 

@@ -4,17 +4,22 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
 from tars_settings import Fleet, Settings, join
+from tests.support.runtimes import change_runtime
 from tests.support.waiting import wait_for_worker, wait_until
+from tests.support.worker_internals import has_waited_after_a_crash
 
+ROOT = Path(__file__).parents[2]
 PROGRAM = """
 import asyncio, atexit, os, signal, sys
-from dataclasses import replace
 from pydantic import Field
 from tars_settings import Settings, join
+from tests.support.runtimes import change_runtime
+from tests.support.worker_internals import wait_for_state, wait_until_reported
 
 class Api(Settings, service="api"):
     rate: int = Field(100, le=1000)
@@ -22,10 +27,9 @@ class Api(Settings, service="api"):
 
 def wait_for_push():
     live.wait_until_ready()
-    worker = live._worker.client
-    worker.signal.wait(lambda: not worker.has_new_settings)
+    wait_until_reported(live)
     # The process exits before its regular status is due.
-    worker.runtime = replace(worker.runtime, report_delay_s=3600, first_report_delay_s=3600)
+    change_runtime(live, report_delay_s=3600, first_report_delay_s=3600)
     changes = live.watch()
     print("ready", flush=True)
     next(changes)
@@ -44,12 +48,13 @@ class Api(Settings, service="api"):
 @pytest.fixture
 def start(operator: Fleet) -> Iterator[Start]:
     """Start a worker process that runs some code after `PROGRAM`."""
+    change_runtime(operator, reconnect_wait_s=0)  # None of these workers returns.
     with ExitStack() as stack:
 
         def start(code: str) -> None:
             count = len(operator.workers("api"))
             process = stack.enter_context(
-                subprocess.Popen([sys.executable, "-c", PROGRAM + code], stdout=subprocess.PIPE)
+                subprocess.Popen([sys.executable, "-c", PROGRAM + code], stdout=subprocess.PIPE, cwd=ROOT)
             )
             stack.callback(process.kill)
             assert process.stdout
@@ -98,7 +103,7 @@ class Lenient(Settings, service="api"):
 
 with join(Lenient) as live, join(Api):
     wait_for_push()
-    live._worker.client.signal.wait(lambda: live.status.refused)
+    wait_for_state(live, lambda: live.status.refused)
 """
     start(code)
     result = operator.push("api", {"rate": 5000}, force=True)
@@ -111,13 +116,13 @@ from tars_settings.live import live as module
 
 def leave_after_push(worker, joined, leave=module.leave_worker, **options):
     print("ready", flush=True)
-    worker.client.signal.wait(lambda: live.status.journals)
+    wait_for_state(live, lambda: live.status.journals)
     leave(worker, joined, **options)
 
 module.leave_worker = leave_after_push
 with join(Api) as live:
     live.wait_until_ready()
-    live._worker.client.runtime = replace(live._worker.client.runtime, report_delay_s=0)
+    change_runtime(live, report_delay_s=0)
 """
     start(code)
     result = operator.push("api", {"rate": 2}, force=True)
@@ -148,7 +153,7 @@ def test_an_exited_worker_with_an_override_has_not_applied_the_push(operator: Fl
 def test_a_crash_is_remembered_although_atexit_closes_the_worker(operator: Fleet, code: str, is_crash: bool) -> None:
     operator.push("api", {"rate": 2}, force=True)
     program = PROGRAM + "live = join(Api).start()\natexit.register(live.close)\nassert live.wait_until_ready(30)\n"
-    subprocess.run([sys.executable, "-c", program + code], check=False)
+    subprocess.run([sys.executable, "-c", program + code], check=False, cwd=ROOT)
     operator.push("api", {"rate": 3}, force=True, timeout_s=0)
     with join(Api) as live:
-        assert live._worker.must_catch_up_first is is_crash
+        assert has_waited_after_a_crash(live) is is_crash

@@ -19,6 +19,7 @@ from tests.support.fleets import BrokerFleet
 from tests.support.runtimes import SetRuntime
 from tests.support.servers import packet, serve
 from tests.support.waiting import wait_for_worker, wait_until
+from tests.support.worker_internals import forget_own_stale_starts
 
 FOREVER_S = 3600
 """A timeout with which the test times out if `fetch` waits for it."""
@@ -224,14 +225,14 @@ def test_after_a_silent_network_only_a_process_that_never_joined_makes_the_next_
     fleet.broker.pause()
     assert fetch(ApiSettings, FOREVER_S).model == "old"
     join(fetch(ApiSettings, FOREVER_S)).start().close()
-    startup._own_stale_starts.clear()  # A new process starts.
+    forget_own_stale_starts()  # A new process starts.
     assert fetch(ApiSettings, FOREVER_S).model == "old"
 
     def resume_and_check(*arguments: Any) -> bool:
         fleet.broker.resume()
         return startup.has_stale_start(*arguments)
 
-    startup._own_stale_starts.clear()
+    forget_own_stale_starts()
     monkeypatch.setattr(fetch_module, "has_stale_start", resume_and_check)
     assert fetch(ApiSettings, 30).model == "new"
 
@@ -269,6 +270,13 @@ def test_an_overridden_class_does_not_connect(fleet: BrokerFleet) -> None:
             assert fetch(ApiSettings).api_key == "pushed"
 
 
+PATIENCE = """
+import os
+from tars_settings.connection.runtime import Runtime, use_runtime
+
+patience = use_runtime(os.environ["TARS_SETTINGS_BROKER"], Runtime(cached_connect_wait_s=30))
+patience.__enter__()
+"""
 APP = """
 import logging
 from tars_settings import Settings, fetch, join
@@ -282,11 +290,11 @@ logging.getLogger().setLevel(settings.level)
 
 
 def test_a_rollback_rescues_a_host_that_crashes_before_join(operator: Fleet) -> None:
-    command = [sys.executable, "-c", APP + "join(settings).start().close()"]
+    command = [sys.executable, "-c", PATIENCE + APP + "join(settings).start().close()"]
     operator.push("api", {"level": "verbose"}, force=True)
     assert "Unknown level" in subprocess.run(command, capture_output=True, text=True, check=False).stderr
     operator.roll_back("api")
-    assert any(subprocess.run(command, check=False).returncode == 0 for _ in range(2))  # A busy host can give up once.
+    subprocess.run(command, check=True)
 
 
 def test_pytest_imports_an_application_without_connecting(fleet: BrokerFleet, tmp_path: Path) -> None:

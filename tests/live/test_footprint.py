@@ -46,6 +46,7 @@ class App(Settings, service="app", env_file="a.env"):
 """
 
 
+@pytest.mark.new_interpreter
 def test_a_worker_imports_only_what_it_needs(fleet: BrokerFleet) -> None:
     environment = {"PYTHONPATH": str(Path(__file__).parents[2]), **fleet.environment("pi")}
     done = subprocess.run([sys.executable, "-c", WORKER], env=environment, capture_output=True, text=True, check=True)

@@ -1,21 +1,26 @@
-"""What usual steps cost: the messages that a broker gets, and time.
+"""What usual steps cost: the messages that a broker gets, and the timeouts that elapse.
 
 Other tests wait for a result. They do not notice that a message is sent twice, or that a step has become slow.
 """
 
 import re
+import time
 from collections.abc import Callable, Iterator
-from itertools import count
 from pathlib import Path
 
 import pytest
 
 from tars_settings import Fleet, Settings, join
+from tars_settings.fleet.push import pending, publisher
+from tars_settings.testing.clock import FakeClock
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, read_status
+from tests.support.expired_waits import record_expired_waits
 from tests.support.fleets import BrokerFleet
-from tests.support.waiting import assert_fast, wait_until
+from tests.support.runtimes import SetRuntime
+from tests.support.waiting import wait_for_worker, wait_until
 
+FOREVER_S = 3600
 TRIAL = ["ask", "answer"]
 """The messages of a worker that tries a push before it counts."""
 PUSH = ["journal", "status"]
@@ -38,13 +43,6 @@ def broker() -> Iterator[Mosquitto]:
     """A broker that logs each message."""
     with Mosquitto(options=["log_type all"]) as broker:
         yield broker
-
-
-@pytest.fixture
-def forget_all(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[], None]:
-    """After a call, this host has no stored values."""
-    numbers = count()
-    return lambda: monkeypatch.setenv("TARS_SETTINGS_STATE_DIR", str(tmp_path / f"state-{next(numbers)}"))
 
 
 def read_messages(broker: Mosquitto) -> list[str]:
@@ -84,62 +82,69 @@ def test_a_worker_with_stored_values_sends_the_same_messages_as_a_new_one(fleet:
         operator.push("stt-worker", {"volume": 6}, force=True)
     for _ in range(2):
         with join(SttSettings) as live:
-            assert live.wait_until_ready(5)
+            assert live.wait_until_ready(30)
     assert read_messages(fleet.broker) == ["trust", "journal", *2 * ["schema", "status", *EXIT]]
 
 
-def test_a_start_takes_little_time(operator: Fleet, forget_all: Callable[[], None]) -> None:
-    def start() -> None:
-        with join(SttSettings) as live:
-            assert live.wait_until_ready()
-            assert live.current.volume == 6
+def stop_timers(set_runtime: SetRuntime, url: str) -> None:
+    """Stop the clock of the workers and operators that connect from now on, so that none of their timers fires."""
+    set_runtime(url, clock=FakeClock(stopped_at=int(time.time())))
 
+
+def test_a_start_waits_for_no_timer(fleet: BrokerFleet, operator: Fleet, set_runtime: SetRuntime) -> None:
     operator.push("stt-worker", {"volume": 6}, force=True)
-    assert_fast(lambda: (forget_all(), start()), 0.5)
-    assert_fast(start, 0.5)
-
-
-@pytest.mark.parametrize(
-    ("fail", "recover"),
-    [(Mosquitto.pause, Mosquitto.resume), (Mosquitto.stop, Mosquitto.start)],
-    ids=["paused", "absent"],
-)
-def test_after_an_orderly_end_a_worker_starts_without_the_broker(
-    fleet: BrokerFleet, forget_all: Callable[[], None], fail: Callable[..., None], recover: Callable[..., None]
-) -> None:
-    """After a crash it waits for 5 s: a stored value can be the cause, and the broker can have the correction."""
-
-    def start_twice() -> None:
-        forget_all()
-        with join(SttSettings) as live:
-            assert live.wait_until_ready()
-        fail(fleet.broker)
-        with join(SttSettings) as live:
+    stop_timers(set_runtime, fleet.broker.url)
+    for _ in ("new host", "cached values"):
+        with record_expired_waits() as expired_s, join(SttSettings) as live:
+            assert live.wait_until_ready(30)
             assert live.current.volume == 6
-        recover(fleet.broker)
+        assert expired_s == []
 
+
+@pytest.mark.parametrize("fail", [Mosquitto.pause, Mosquitto.stop], ids=["paused", "absent"])
+def test_after_an_orderly_end_a_worker_starts_without_the_broker(fleet: BrokerFleet, fail: Callable[..., None]) -> None:
+    """After a crash it waits for 5 s: a stored value can be the cause, and the broker can have the correction."""
     with fleet.operator() as operator:
         operator.push("stt-worker", {"volume": 6}, force=True)
-    assert_fast(start_twice, 3)
+    with join(SttSettings) as live:
+        assert live.wait_until_ready()
+    wait_until(lambda: live.status.state == "offline")  # It has saved the value.
+    fail(fleet.broker)
+    with record_expired_waits() as expired_s, join(SttSettings) as live:
+        assert live.current.volume == 6
+    assert expired_s == []
 
 
-def test_a_push_and_a_rollback_take_little_time(operator: Fleet) -> None:
-    volumes = count()
-    with join(SttSettings):
-        wait_until(operator.workers)
-        assert_fast(lambda: operator.push("stt-worker", {"volume": next(volumes)}), 0.5)
-        assert_fast(lambda: operator.roll_back("stt-worker"), 0.5)
+def test_a_push_and_a_rollback_wait_for_no_timer(
+    fleet: BrokerFleet, set_runtime: SetRuntime, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(pending, "REPUBLISH_AFTER_S", FOREVER_S)
+    monkeypatch.setattr(pending, "PAUSE_FACTOR", 0)
+    set_runtime(fleet.broker.url, query_timeout_s=30, preflight_timeout_s=30)
+    stop_timers(set_runtime, fleet.broker.url)
+    with fleet.operator() as operator, join(SttSettings):
+        wait_for_worker(operator, "stt-worker")
+        operator.push("stt-worker", {"volume": 6}, timeout_s=30)
+        with record_expired_waits() as expired_s:
+            assert operator.push("stt-worker", {"volume": 7}, timeout_s=30).applied
+            assert operator.roll_back("stt-worker", timeout_s=30).applied
+    assert expired_s == []
 
 
-def test_the_first_push_to_a_scope_does_not_wait_for_earlier_ones(operator: Fleet) -> None:
-    """It waits ten times as long as the broker needs for an answer, and 2 s at most."""
-    numbers = count()
-    assert_fast(lambda: operator.push(f"service-{next(numbers)}", {"volume": 6}, force=True), 1.8)
+def test_the_first_push_to_a_scope_waits_less_than_a_second_for_earlier_ones(
+    operator: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(publisher, "LATE_FACTOR", 10**6)  # As if the broker were very slow.
+    monkeypatch.setattr(pending, "REPUBLISH_AFTER_S", FOREVER_S)
+    monkeypatch.setattr(pending, "PAUSE_FACTOR", 0)
+    with record_expired_waits() as expired_s:
+        operator.push("stt-worker", {"volume": 6}, force=True, timeout_s=30)
+    assert sum(expired_s) < 1
 
 
 def test_a_problem_that_changes_all_the_time_does_not_flood_the_broker(fleet: BrokerFleet, broker: Mosquitto) -> None:
     with fleet.operator() as operator, join(SttSettings) as live:
-        assert live.wait_until_ready(5)
+        assert live.wait_until_ready(30)
         for number in range(500):
             live.set_problem("queue", f"{number} jobs wait")
         wait_until(lambda: any("499 jobs" in text for worker in operator.workers() for text in worker.status.problems))

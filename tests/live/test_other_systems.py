@@ -17,7 +17,7 @@ class WebSettings(Settings, service="web"):
     volume: int = 5
 
 with join(WebSettings) as live:
-    assert live.wait_until_ready(20), live.status
+    assert live.wait_until_ready(30), live.status
     changes = live.watch()
     with Fleet() as fleet:
         result = fleet.push("web", {"volume": 6}, force=True)

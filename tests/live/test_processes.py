@@ -21,6 +21,7 @@ from tests.support.runtimes import change_runtime
 from tests.support.waiting import wait_for_worker, wait_until
 
 ROOT = Path(__file__).parents[2]
+FOREVER_S = 3600
 LOST = "the connection was lost"
 
 
@@ -28,35 +29,34 @@ class WebSettings(Settings, service="web"):
     volume: int = 5
 
 
+@pytest.mark.parametrize("rounds", [1, pytest.param(5, marks=pytest.mark.release)])
 @pytest.mark.parametrize("scheme", ["mqtt", "mqtts"])
 def test_children_that_are_forked_at_any_moment_follow_the_fleet(
-    scheme: Scheme, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    scheme: Scheme, rounds: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with Mosquitto(scheme) as broker:
         fleet = BrokerFleet(broker, tmp_path)
         for name, value in fleet.environment().items():
             monkeypatch.setenv(name, value)
-        for volume in range(10, 15):
+        for volume in range(10, 10 + rounds):
             with join(WebSettings) as live:
                 children = []
                 for _ in range(20):
                     time.sleep(random.expovariate(1000))
-                    children.append(fork(lambda: wait_until(lambda: live.current.volume == volume, 30)))  # noqa: B023
+                    children.append(fork(lambda: wait_until(lambda: live.current.volume == volume, 60)))  # noqa: B023
                 with fleet.operator() as operator:
                     operator.push("web", {"volume": volume}, force=True)
                 assert {os.waitpid(child, 0)[1] for child in children} == {0}
 
 
 def test_forking_does_not_wait_for_a_broker_that_hangs(fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(client, "CONNECT_TIMEOUT_S", 20.0)
+    monkeypatch.setattr(client, "CONNECT_TIMEOUT_S", FOREVER_S)
+    monkeypatch.setattr("tars_settings.connection.fork.MAX_WORK_S", FOREVER_S)
     fleet.broker.pause()
     with join(WebSettings) as live:
-        started_s = time.monotonic()
         child = fork(lambda: wait_until(live.wait_until_ready))
-        seconds = time.monotonic() - started_s
         fleet.broker.resume()
         assert os.waitpid(child, 0)[1] == 0
-    assert seconds < 5
 
 
 def test_all_processes_of_a_service_come_back_on_the_newest_values_after_a_power_cut(
@@ -167,11 +167,12 @@ class Recorder:
 
 sys.meta_path.insert(0, Recorder())
 with join(WebSettings) as live:
-    assert live.wait_until_ready(20)
+    assert live.wait_until_ready(30)
 assert WebSettings().volume == 6, "the thread has saved the value"
 """
 
 
+@pytest.mark.new_interpreter
 def test_the_thread_of_a_worker_imports_nothing(operator: Fleet) -> None:
     """On a memory card, an import takes seconds. A process that forks meanwhile waits for it."""
     operator.push("web", {"volume": 6}, force=True)
@@ -209,7 +210,7 @@ is_importing.wait()
 if child := os.fork():
     sys.stdin.read()  # The child can exit before this process has sent its response, which `os._exit` would discard.
     os._exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
-assert live.wait_until_ready(20)
+assert live.wait_until_ready(30)
 if not fork.MAX_WORK_S:
     time.sleep(60)
 import colorsys
@@ -218,11 +219,13 @@ os._exit(0)
 """
 
 
+@pytest.mark.new_interpreter
 def test_a_process_forks_when_a_validator_has_imported_all_of_a_module(operator: Fleet) -> None:
     operator.push("web", {"volume": 6}, force=True)
     subprocess.run([sys.executable, "-c", SLOW_IMPORT, "30"], stdin=subprocess.DEVNULL, check=True)
 
 
+@pytest.mark.new_interpreter
 def test_a_process_forks_when_a_question_is_answered(operator: Fleet) -> None:
     with subprocess.Popen([sys.executable, "-c", SLOW_IMPORT, "30"], stdin=subprocess.PIPE) as process:
         wait_for_worker(operator, "web")
@@ -248,8 +251,8 @@ from pydantic import field_validator
 from tars_settings import Settings, join
 from tars_settings.connection import fork
 from tars_settings.live.responder import Responder
-from tars_settings.protocol.events import Disconnected
 from tests.support.waiting import wait_until
+from tests.support.worker_internals import reconnect
 
 is_validating, has_validated = threading.Event(), threading.Event()
 awaited_threads, join_thread = set(), threading.Thread.join
@@ -302,10 +305,7 @@ with join(WebSettings) as live:
     assert is_validating.wait(30)
     print("validating", flush=True)
     input()
-    client = live._worker.client
-    first_transport = client.transport
-    client.send(Disconnected("the network is down"))
-    wait_until(lambda: client.transport not in (None, first_transport))
+    reconnect(live)
     fork_and_report()
 """
 
@@ -343,7 +343,7 @@ class WebSettings(tars_settings.Settings, service="web"):
     volume: int = 5
 
 live = tars_settings.join(WebSettings).start()
-assert live.wait_until_ready(5)
+assert live.wait_until_ready(30)
 child = multiprocessing.get_context("fork").Process(target=live.wait_until_ready)
 child.start()
 child.join()

@@ -1,6 +1,5 @@
 """A worker repairs its retained status on real brokers, with MQTT 5 and 3.1.1."""
 
-import math
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
@@ -11,15 +10,16 @@ import pytest
 from msgspec.structs import replace
 
 from tars_settings import Fleet, Live, Settings, join
+from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
-from tars_settings.protocol.events import Event, Received
+from tars_settings.protocol.events import Disconnected, Event, Publish, Received
 from tars_settings.protocol.status import Status, encode_status, parse_status
-from tests.connection.test_bridges import SkippingClock
 from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet
-from tests.support.runtimes import SetRuntime, change_runtime
+from tests.support.runtimes import SetRuntime, SkippingClock, change_runtime
 from tests.support.servers import refuse_mqtt_5
 from tests.support.waiting import wait_for_worker, wait_until
+from tests.support.worker_internals import catch_up, get_cipher, is_read_back_finished
 
 TOPIC = "system/config/robot/_status/pi-3"
 
@@ -58,14 +58,18 @@ def start(
     monkeypatch: pytest.MonkeyPatch,
 ) -> Iterator[Start]:
     class Tapped(Connection):
+        def __init__(self, address: BrokerAddress, client_id: str, will: Publish) -> None:
+            super().__init__(address, client_id, will)
+            self.will, self.is_broken = will, False
+
         def publish(self, topic: str, payload: bytes, *, retain: bool = True) -> None:
             if topic == TOPIC:
-                assert self._will
-                link.will = self._will.payload
+                link.will = self.will.payload
                 link.traffic.append("sent")
                 if link.drops_session.is_set():
                     link.drops_session.clear()
-                    self._end("the network failed")
+                    self.abandon()
+                    self.is_broken = True
                 if link.unstored:
                     link.unstored, retain = link.unstored - 1, False
             super().publish(topic, payload, retain=retain)
@@ -75,6 +79,8 @@ def start(
             super().subscribe(topics, skip_own=skip_own)
 
         def poll(self, timeout_s: float) -> list[Event]:
+            if self.is_broken:
+                return [Disconnected("the network failed")]
             events = super().poll(min(timeout_s, 0.05))  # A test can skip time.
             link.traffic += ["received" for it in events if isinstance(it, Received) and it.topic == TOPIC]
             return events
@@ -96,26 +102,22 @@ def start(
 
 def settle(live: Live[Any]) -> None:
     """Wait until the worker has finished its read-back."""
-    worker = live._worker
-    assert worker
-    wait_until(lambda: worker._read_back.next_s == math.inf and not worker._read_back.needs_repair)
+    wait_until(lambda: is_read_back_finished(live))
 
 
 def is_shown(live: Live[Any], broker: Mosquitto) -> bool:
     """Return whether the broker retains the worker's real status."""
-    assert live._worker
-    content = live._worker.client.peer.store.cipher.decrypt(TOPIC, broker.retained(TOPIC).get(TOPIC, b""))
+    content = get_cipher(live).decrypt(TOPIC, broker.retained(TOPIC).get(TOPIC, b""))
     status = parse_status(content or b"")
     return status is not None and status.state == "ready" and replace(status, at=0) == live.status
 
 
 def refresh(live: Live[Any], link: Link) -> None:
     """Skip to the next periodic status, and wait until an echo of it would have arrived."""
-    assert live._worker
     link.traffic.clear()
     link.clock.skipped_s += 700
     wait_until(lambda: "sent" in link.traffic)
-    live._worker.client.catch_up(30)
+    catch_up(live)
 
 
 def test_a_late_will_is_replaced(start: Start, link: Link, broker: Mosquitto) -> None:
@@ -145,8 +147,7 @@ def test_a_status_from_a_backup_is_replaced(start: Start, broker: Mosquitto) -> 
 
 def test_the_status_of_a_previous_process_is_not_a_name_clash(start: Start, broker: Mosquitto) -> None:
     live = start(broker)
-    assert live._worker
-    broker.publish(TOPIC, live._worker._encrypt(TOPIC, encode_status(Status("ready", at=1, run="old"))).payload)
+    broker.publish(TOPIC, get_cipher(live).encrypt(TOPIC, encode_status(Status("ready", at=1, run="old"))))
     wait_until(lambda: is_shown(live, broker))
     assert live.status.problems == ()
 
@@ -184,8 +185,7 @@ def test_two_hosts_with_one_name_stop_publishing(
     second = start(broker)
     for live in first, second:
         wait_until(lambda live=live: "another host is also named pi-3" in str(live.status.problems))
-    rules = [live._worker._read_back for live in (first, second) if live._worker]
-    wait_until(lambda: [(rule.next_s, rule.needs_repair) for rule in rules] == [(math.inf, False)] * 2)
+    wait_until(lambda: is_read_back_finished(first) and is_read_back_finished(second))
 
 
 def test_an_idle_worker_receives_nothing_on_its_status_topic(start: Start, link: Link, broker: Mosquitto) -> None:

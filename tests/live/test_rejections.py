@@ -21,6 +21,7 @@ from tars_settings.live.binding import Binding
 from tars_settings.protocol.query import Answer
 from tars_settings.protocol.writing.journal_writer import COMPLETE_DELTAS
 from tests.support.fleets import WorkerProcess
+from tests.support.runtimes import change_runtime
 from tests.support.waiting import wait_for_worker, wait_until
 
 PRESETS = {"fast": 1, "good": 2}
@@ -100,7 +101,7 @@ def test_a_validator_can_raise_anything(operator: Fleet, bad: dict[str, Any]) ->
         wait_until(lambda: live.current.volume == 7)
     with join(RouterSettings) as live:
         assert live.current.volume == 7, "it starts with the bad value on its disk"
-        assert live.wait_until_ready(5)
+        assert live.wait_until_ready(30)
 
 
 def test_a_push_that_ends_a_worker_names_it(operator: Fleet, start_worker: Callable[..., WorkerProcess]) -> None:
@@ -108,6 +109,7 @@ def test_a_push_that_ends_a_worker_names_it(operator: Fleet, start_worker: Calla
         start_worker(FragileSettings, "attic")
         wait_until(lambda: [w.is_online and bool(w.status.schemas) for w in operator.workers("router")] == [True, True])
 
+    change_runtime(operator, reconnect_wait_s=0)  # The worker does not return by itself.
     start_worker(RouterSettings, "kitchen")
     start_attic()
     with pytest.raises(PushError, match=r"^router@attic went offline or restarted while validating the new values$"):
@@ -217,10 +219,10 @@ def test_a_new_worker_that_did_not_wait_reports_what_it_has_read_too_early(opera
     operator.push("router", {"port": 81}, force=True)
     with join(ServerSettings) as live:
         wait_until(lambda: [worker.status.restart for worker in operator.workers()] == [("port",)])
-        assert live.wait_until_ready(5), "after this, the program reads the port"
+        assert live.wait_until_ready(30), "after this, the program reads the port"
         assert live.status.restart == ()
         operator.push("router", {"port": 82})
-        assert live.wait_until_ready(5)
+        assert live.wait_until_ready(30)
         assert live.status.restart == ("port",), "only the first time counts"
 
 
@@ -234,7 +236,7 @@ def test_a_setting_that_is_read_at_the_start_waits_for_a_restart(operator: Fleet
         assert operator.push("router", {"port": 80}).restart == (), "this value is in use"
         operator.push("router", {"port": 81})
     with join(ServerSettings) as live:
-        assert live.wait_until_ready(5)
+        assert live.wait_until_ready(30)
         assert (live.current.port, live.status.restart) == (81, ())
 
 

@@ -11,7 +11,7 @@ from tars_settings import Fleet, Settings, join
 from tars_settings.connection.runtime import Runtime
 from tars_settings.fleet.push import pending
 from tars_settings.fleet.push.result import PushResult
-from tars_settings.protocol.status import Status, encode_status
+from tests.support.invented_reports import acknowledge_as
 from tests.support.runtimes import change_runtime
 from tests.support.waiting import wait_until
 
@@ -34,16 +34,13 @@ def test_further_processes_report_in_turn() -> None:
 
 
 def test_reports_do_not_each_cause_a_result(operator: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
-    observer, names = operator._session.observer, [f"pi-{number}" for number in range(30)]
+    names = [f"pi-{number}" for number in range(30)]
     results: list[PushResult] = []
     compute = pending.PendingPush.result
 
     def report_one_by_one() -> None:
-        status = Status("ready", journals=tuple(observer.store.journal_ids(["api"])))
         for name in names:
-            topic, before = observer.store.topics.status("api", name), observer.report_count
-            observer.client.publish(topic, observer.store.cipher.encrypt(topic, encode_status(status)))
-            assert observer.client.signal.wait(lambda: observer.report_count > before, 30)  # noqa: B023
+            acknowledge_as(operator, "api", name)
 
     report_one_by_one()
     monkeypatch.setattr(pending.PendingPush, "result", lambda push: results.append(compute(push)) or results[-1])

@@ -13,9 +13,10 @@ from pydantic_settings import PydanticBaseSettingsSource
 
 from tars_settings import Fleet, FleetSettingsSource, Settings, fetch, join
 from tars_settings.connection import backoff
+from tars_settings.connection.mqtt import Connection
 from tars_settings.live import live as live_module
 from tests.support.fleets import BrokerFleet
-from tests.support.runtimes import SetRuntime
+from tests.support.runtimes import SetRuntime, SkippingClock, call_when_idle
 from tests.support.waiting import wait_until
 
 FOREVER_S = 3600
@@ -241,7 +242,14 @@ def test_the_error_says_that_the_broker_is_unreachable(fleet: BrokerFleet, load:
     assert str(fleet.broker.port) in error.value.__notes__[0]
 
 
-def test_the_error_says_that_the_broker_has_lost_the_fleet(fleet: BrokerFleet) -> None:
+def test_the_error_says_that_the_broker_has_lost_the_fleet(fleet: BrokerFleet, set_runtime: SetRuntime) -> None:
+    clock = SkippingClock()
+
+    def skip_the_silence(connection: Connection) -> None:
+        if not connection.unanswered:
+            clock.skipped_s += 1
+
+    set_runtime(fleet.broker.url, clock=clock, transport=call_when_idle(skip_the_silence))
     fleet.broker.restart(empty=True)
     with pytest.raises(ValidationError, match="token") as error, join(Required):
         pass

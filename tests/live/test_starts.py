@@ -15,13 +15,16 @@ import pytest
 
 from tars_settings import Fleet, Settings, fetch, join
 from tars_settings.connection import notifier as connection_signal
+from tars_settings.connection.mqtt import Connection
 from tars_settings.errors import ConfigurationError
 from tars_settings.protocol.status import FROZEN_MESSAGE
 from tars_settings.storage.last_known_good import LastKnownGood
 from tests.support.brokers import Mosquitto
+from tests.support.expired_waits import record_expired_waits
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.processes import run_as_ordinary_user
-from tests.support.waiting import assert_fast, wait_until
+from tests.support.runtimes import SetRuntime
+from tests.support.waiting import wait_until
 
 
 class SttSettings(Settings, service="stt-worker"):
@@ -44,12 +47,14 @@ def damage(path: Path) -> None:
 
 
 def test_without_a_broker_a_worker_uses_the_stored_values_and_logs_one_line(
-    stored: BrokerFleet, caplog: pytest.LogCaptureFixture
+    stored: BrokerFleet, caplog: pytest.LogCaptureFixture, set_runtime: SetRuntime
 ) -> None:
+    transport = Mock(side_effect=Connection)
+    set_runtime(stored.broker.url, transport=transport)
     with join(SttSettings) as live:
         assert live.current.vad_threshold == 0.6
-        wait_until(lambda: stored.broker.log and caplog.messages)
-        assert not live.wait_until_ready(0.3), "it tries several times"
+        wait_until(lambda: transport.call_count > 3)
+        assert not live.wait_until_ready(0)
     assert [("cannot connect" in line, "Start the broker" in line) for line in caplog.messages] == [(True, True)]
     assert SttSettings().vad_threshold == 0.6
 
@@ -137,7 +142,9 @@ def test_after_an_orderly_end_the_next_start_does_not_wait_for_the_broker(stored
 
     for run in (start_and_close, start_and_exit, start_and_cancel, start_in_a_generator):
         run()
-        assert_fast(run, 2)
+        with record_expired_waits() as expired_s:
+            run()
+        assert expired_s == []
 
 
 def test_changed_last_known_good_values_are_not_used(stored: BrokerFleet, caplog: pytest.LogCaptureFixture) -> None:
@@ -157,7 +164,7 @@ def test_last_known_good_values_stay_in_use_until_the_broker_has_journals_again(
     stored.broker.restart(empty=True)
     stored.publish_trust()
     with join(SttSettings) as live:
-        assert live.wait_until_ready(5)
+        assert live.wait_until_ready(30)
         assert live.current.vad_threshold == 0.6
 
 
@@ -199,7 +206,7 @@ def test_a_worker_reads_a_disk_that_it_cannot_write(fleet: BrokerFleet, caplog: 
             path.chmod(0o500 if path.is_dir() else 0o400)
         with join(SttSettings) as live:
             assert live.current.vad_threshold == 0.6
-            assert live.wait_until_ready(5)
+            assert live.wait_until_ready(30)
             wait_until(lambda: len(caplog.messages) == 1)
         assert "cannot be written" in caplog.text
 
@@ -297,13 +304,13 @@ def test_a_worker_follows_after_a_fork_that_used_up_the_last_thread(fleet: Broke
     def fork_at_the_limit(directory: Path) -> None:
         os.environ["TARS_SETTINGS_STATE_DIR"] = str(directory / "state")
         with join(SttSettings) as live:
-            assert live.wait_until_ready(20)
+            assert live.wait_until_ready(30)
             resource.setrlimit(resource.RLIMIT_NPROC, (1, maximum))
             with pytest.raises(OSError, match="Errno"):  # Python 3.11.2 of Debian 12 loses the number.
                 os.fork()
             assert live.status.state == "offline"
             resource.setrlimit(resource.RLIMIT_NPROC, (maximum, maximum))
-            assert live.wait_until_ready(20)
+            assert live.wait_until_ready(30)
 
     run_as_ordinary_user(fork_at_the_limit)
 

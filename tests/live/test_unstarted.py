@@ -48,6 +48,7 @@ def test_python_shows_one_warning_at_the_call(program: str, tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize("program", ["live = join(Api)", "handles = [join(Api)]\natexit.register(handles.clear)"])
+@pytest.mark.new_interpreter
 def test_a_handle_that_lasts_until_shutdown_does_not_warn(program: str, tmp_path: Path) -> None:
     """`manage.py migrate` imports the module with Django's handle, and never starts it."""
     assert stderr_of(program, tmp_path) == ""

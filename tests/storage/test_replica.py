@@ -303,6 +303,7 @@ def test_a_message_that_is_too_large_does_not_stop_the_others(path: Path) -> Non
     assert Replica(path).load() == {TOPIC: b"small"}
 
 
+@pytest.mark.new_interpreter
 def test_importing_the_replica_loads_only_the_standard_library() -> None:
     program = """
 import sys

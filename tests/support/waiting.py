@@ -8,10 +8,11 @@ from tars_settings import Fleet
 
 def wait_until(condition: Callable[[], object], timeout_s: float = 30.0) -> None:
     """Return as soon as *condition* returns something true. Raise AssertionError after *timeout_s* seconds."""
-    end_s = time.monotonic() + timeout_s
+    end_s, pause_s = time.monotonic() + timeout_s, 0.001
     while not condition():
         assert time.monotonic() < end_s, f"still not true after {timeout_s:g} s: {condition}"
-        time.sleep(0.001)
+        time.sleep(pause_s)
+        pause_s = min(1.1 * pause_s, 0.01)  # Polling must not take the CPU from what it waits for.
 
 
 def wait_for_worker(fleet: Fleet, service: str) -> None:
@@ -22,14 +23,3 @@ def wait_for_worker(fleet: Fleet, service: str) -> None:
         return any(worker.is_online and worker.status.schemas for worker in fleet.workers(service))
 
     wait_until(is_online)
-
-
-def assert_fast(step: Callable[[], object], limit_s: float) -> None:
-    """Repeat *step* until it takes less than *limit_s* seconds: other processes can delay single tries."""
-
-    def measure() -> float:
-        start_s = time.monotonic()
-        step()
-        return time.monotonic() - start_s
-
-    wait_until(lambda: measure() < limit_s)

@@ -4,7 +4,6 @@ import os
 import signal
 import socket
 import threading
-import time
 from pathlib import Path
 
 import pytest
@@ -25,15 +24,14 @@ pytestmark = pytest.mark.skipif(os.name != "nt", reason="only for Windows")
 
 
 def test_ctrl_c_ends_a_wait() -> None:
-    start_s, state = time.monotonic(), Notifier()
+    state = Notifier()
 
     def press_ctrl_c() -> None:
         with state.lock:  # It is free as soon as the main thread waits.
             signal.raise_signal(signal.SIGINT)
 
     with pytest.raises(KeyboardInterrupt):
-        state.wait(lambda: threading.Thread(target=press_ctrl_c).start(), 20)
-    assert time.monotonic() - start_s < 10
+        state.wait(lambda: threading.Thread(target=press_ctrl_c).start(), 3600)
 
 
 def test_a_file_can_be_replaced_while_another_program_reads_it_for_a_moment(tmp_path: Path) -> None:
