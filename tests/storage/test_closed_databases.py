@@ -2,6 +2,7 @@
 
 import resource
 import sqlite3
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from functools import partial
@@ -26,11 +27,13 @@ class WebSettings(Settings, service="web"):
 def unclosed(monkeypatch):
     """The connections that were opened in this test and have not been closed."""
     connections = set()
+    earlier_threads = set(threading.enumerate()) - {threading.current_thread()}  # They can still be saving.
 
     class Connection(sqlite3.Connection):
         def __init__(self, *arguments, **options):
             super().__init__(*arguments, **options)
-            connections.add(self)
+            if threading.current_thread() not in earlier_threads:
+                connections.add(self)
 
         def close(self):
             super().close()
