@@ -196,10 +196,10 @@ def test_a_worker_survives_a_defect_and_does_not_fill_the_log(
     fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(client, "ERROR_DELAY_S", 0.1)
-    handle, failures_s = Peer.handle, []
+    handle, failures_s, earlier_threads = Peer.handle, [], threading.enumerate()
 
     def fail_three_times(peer: Peer, event: Event, now: Now) -> list[Effect]:
-        if len(failures_s) < 3:
+        if len(failures_s) < 3 and threading.current_thread() not in earlier_threads:
             failures_s.append(time.monotonic())
             raise ZeroDivisionError
         return handle(peer, event, now)

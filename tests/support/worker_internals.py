@@ -5,7 +5,9 @@ from collections.abc import Callable
 from typing import Any
 
 from tars_settings import Live
+from tars_settings.connection.fork import clients
 from tars_settings.live import startup
+from tars_settings.live.worker import FrozenWorker
 from tars_settings.protocol.crypto import Cipher
 from tars_settings.protocol.events import Disconnected
 from tests.support.waiting import wait_until
@@ -58,3 +60,10 @@ def wait_until_reported(live: Live[Any]) -> None:
 def forget_own_stale_starts() -> None:
     """Make `fetch` treat the stale starts of this process as those of an earlier one."""
     startup._own_stale_starts.clear()
+
+
+def close_frozen_workers() -> None:
+    """Stop the workers under the kill switch, which keep trying to report themselves after `Live.close`."""
+    for client in list(clients):
+        if isinstance(client._handler, FrozenWorker):
+            client.close()
