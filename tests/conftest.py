@@ -20,6 +20,7 @@ from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.fork_server.client import ForkServers
 from tests.support.package_warnings import fail_on_package_warnings
 from tests.support.runtimes import SetRuntime
+from tests.support.worker_internals import close_frozen_workers
 
 # Each run has the same examples. Other processes can slow an example down.
 hypothesis.settings.register_profile("tests", deadline=None, derandomize=True)
@@ -84,6 +85,13 @@ def _no_defects(request: pytest.FixtureRequest) -> Iterator[None]:
         yield
         if (defects := read_defects()) and not request.node.get_closest_marker("provokes_defects"):
             pytest.fail(defects, pytrace=False)
+
+
+@pytest.fixture(autouse=True)
+def _no_frozen_workers() -> Iterator[None]:
+    """Keep a frozen worker whose broker is gone from reconnecting, and logging, in later tests."""
+    yield
+    close_frozen_workers()
 
 
 @pytest.fixture
