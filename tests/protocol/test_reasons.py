@@ -10,10 +10,9 @@ from tars_settings.protocol.reasons import encode_field, parse_rollback, parse_r
 from tars_settings.protocol.writing.compaction import Entry, compact
 from tars_settings.protocol.writing.journal_writer import sign_journal
 from tars_settings.protocol.writing.takeover import take_over
-from tests.protocol.writing.test_journal_writer import TOPIC, journals_of
 from tests.simulator.fleet import COLLEAGUE, LEAVER, OPS
-from tests.simulator.world import SERVICE
-from tests.support.journals import message, new_store
+from tests.simulator.world import SERVICE, TOPICS
+from tests.support.journals import journals_of, message, new_store
 
 STEP = RolloutStep("a1", ("canary",), 1, 600)
 PURPOSE = {"rollback": encode_field(Rollback(undo=3)), "rollout": encode_field(STEP)}
@@ -60,7 +59,7 @@ def test_a_takeover_keeps_the_fields(other_epoch: int) -> None:
     store = new_store(journals_of(LEAVER, own), journals_of(COLLEAGUE, other))
     leaver = store.trust.document.writer(LEAVER.key_id)
     takeover = take_over(store, SERVICE, leaver, replace(leaver, grants=()), OPS.key_id)
-    store.add(*message(TOPIC, [sign_journal(store, SERVICE, OPS, (), takeover)]))
+    store.add(*message(TOPICS.journal(SERVICE, OPS.key_id), [sign_journal(store, SERVICE, OPS, (), takeover)]))
     (value,) = (it for it in store.assignments([SERVICE]) if it.writer_id == OPS.key_id)
     assert (value.rollback, value.rollout) == (Rollback(undo=3), STEP)
 

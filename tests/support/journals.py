@@ -4,11 +4,12 @@ from collections.abc import Iterable
 
 from hypothesis import strategies as st
 
+from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.lines import Line, join_lines
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import TrustDocument
-from tests.simulator.fleet import CIPHER, FLEET_KEY, ROOT, WRITERS, sign_trust
+from tests.simulator.fleet import CIPHER, FLEET_KEY, ROOT, WRITERS, sign_deltas, sign_trust
 from tests.simulator.world import SERVICE, START_UNIX_S, TOPICS
 
 TRUST = sign_trust(TrustDocument(1, ROOT.public_key, WRITERS, START_UNIX_S), ROOT)
@@ -44,3 +45,8 @@ def new_store(*messages: Message) -> JournalStore:
 
 def message(topic: str, lines: Iterable[Line]) -> Message:
     return topic, CIPHER.encrypt(topic, join_lines(lines))
+
+
+def journals_of(signer: Signer, *pushes: Delta, **fields: int) -> Message:
+    """Return the message with one writer's journal for the service."""
+    return message(TOPICS.journal(SERVICE, signer.key_id), [sign_deltas(signer, *pushes, **fields)])

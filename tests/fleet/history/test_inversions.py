@@ -14,10 +14,9 @@ from tars_settings.fleet.history.inversions import find_order_problems
 from tars_settings.fleet.history.log import find_gaps
 from tars_settings.fleet.push import publisher
 from tars_settings.protocol.journal import Delta
-from tests.protocol.writing.test_journal_writer import journals_of
 from tests.simulator.fleet import COLLEAGUE, OPS
 from tests.support.command_line import Person
-from tests.support.journals import new_store
+from tests.support.journals import journals_of, new_store
 from tests.support.operators import publish_deltas
 
 SetClock = Callable[[float], None]

@@ -15,7 +15,7 @@ from tars_settings.fleet.preview.plan import preview_push
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import look_up
 from tars_settings.testing import InMemoryFleet
-from tests.fleet.preview.test_preview import dry_run
+from tests.fleet.preview.dry_runs import dry_run
 from tests.support.command_line import Person
 
 pytestmark = pytest.mark.in_memory

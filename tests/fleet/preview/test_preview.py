@@ -20,6 +20,7 @@ from tars_settings.protocol.crypto import Cipher, FleetKey
 from tars_settings.protocol.merge import look_up
 from tars_settings.protocol.status import Status, encode_status
 from tars_settings.testing import InMemoryFleet
+from tests.fleet.preview.dry_runs import dry_run
 from tests.support.command_line import TOPICS, Person, Workers
 from tests.support.waiting import wait_until
 
@@ -46,10 +47,6 @@ class OldApp(Settings, service="app", env_prefix="APP_", env_nested_delimiter="_
 
 class App(OldApp, service="app"):
     voice: str = "amy"
-
-
-def dry_run(ann: Person, *arguments: object) -> list[str]:
-    return [" ".join(line.split()) for line in ann.type(*arguments, "--dry-run").splitlines()]
 
 
 @pytest.mark.parametrize(
@@ -210,3 +207,33 @@ def test_a_worker_that_overrides_a_value_needs_no_restart(ann: Person, join: Joi
         "! app@env: database.pool overridden by the environment"
     ]
     assert ann.read("push", "app", "database.pool=6")["restart"] == []
+
+
+def test_a_secret_that_another_scope_keeps_is_masked(ann, join):
+    join("one", App)
+    ann.type("push", "app@one", "database.password=sesame-1")
+    command = "push", "app", "database.password=sesame-2"
+    assert dry_run(ann, *command)[-1].startswith("! app@one: database.password (stays ")
+    assert "sesame" not in ann.type(*command, "--dry-run") + json.dumps(ann.read(*command, "--dry-run"))
+
+
+def test_a_value_that_the_application_has_assigned_does_not_override_the_next_push(tars_fleet):
+    settings = App()
+    live = tars_fleet.join(settings)
+    tars_fleet.push("app", {"level": 2})
+    settings.level = 5
+    tars_fleet.push("app", {"voice": "joe"})  # The worker reports the assignment with its next status.
+    assert "level" in live.status.hidden
+
+    impact = preview_push(tars_fleet.snapshot(), "app", Changes({"level": 3})).impact
+    assert (impact.online, [caveat.kind for caveat in impact.caveats]) == (1, ["local_old"])
+    tars_fleet.push("app", {"level": 3})
+    assert settings.level == 3
+
+
+def test_a_pending_restart_is_predicted_for_a_push_that_repeats_the_value(tars_fleet):
+    tars_fleet.join(App)
+    tars_fleet.push("app", {"database.pool": 6})
+    impact = preview_push(tars_fleet.snapshot(), "app@test", Changes({"database.pool": 6})).impact
+    assert [(caveat.kind, caveat.key) for caveat in impact.caveats] == [("restart", "database.pool")]
+    assert [it.key for it in tars_fleet.push("app@test", {"database.pool": 6}).restart] == ["database.pool"]

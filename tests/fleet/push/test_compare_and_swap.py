@@ -11,11 +11,14 @@ import pytest
 from tars_settings import ConflictError, Fleet, PushResult, Settings
 from tars_settings.cli.commands import apply
 from tars_settings.config import resolve_config
+from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.protocol.events import Publish
 from tars_settings.testing import InMemoryFleet
 from tars_settings.testing.broker import InMemoryBroker, InMemoryConnection
+from tars_settings.testing.clock import FakeClock
 from tars_settings.ui.routes import Routes
 from tests.support.command_line import Person
+from tests.support.runtimes import change_runtime
 
 
 class AppSettings(Settings, service="app"):
@@ -41,9 +44,15 @@ def open_host(fleet: InMemoryFleet) -> Iterator[Callable[..., Fleet]]:
 
         def open_host(name: str, **variables: str) -> Fleet:
             config = resolve_config({}, {**os.environ, **fleet.environment(name), **variables})
-            return stack.enter_context(Fleet(config, runtime=fleet._runtime))
+            return stack.enter_context(Fleet(config, runtime=resolve_runtime(fleet.config.broker)))
 
         yield open_host
+
+
+def set_clock_back(host: Fleet, seconds: int) -> None:
+    """Let a host number its pushes as if they were made earlier."""
+    now_unix_s = resolve_runtime(host.config.broker).revision_time()
+    change_runtime(host, revision_clock=FakeClock(stopped_at=now_unix_s - seconds))
 
 
 def race(monkeypatch: pytest.MonkeyPatch, first: Callable[[], Any], second: Callable[[], Any]) -> list[PushResult]:
@@ -87,10 +96,7 @@ def test_only_one_of_two_concurrent_pushes_succeeds(
     live, one, two = fleet.join(AppSettings), open_host("one"), open_host("two")
     options = {condition: fleet.last_epoch("app"), "by": "runner", "force": True}
     fleet.advance(1)
-    if delay_s:  # The first host's clock is a second behind.
-        now = fleet._runtime.revision_time()
-        times = iter([now, now - delay_s])
-        monkeypatch.setattr(type(fleet._runtime), "revision_time", lambda _: next(times))
+    set_clock_back(one, delay_s)
     early, late = race(
         monkeypatch, lambda: one.push("app", first, **options), lambda: two.push("app", second, **options)
     )
@@ -207,3 +213,20 @@ def test_a_dry_run_checks_the_expected_revision(fleet: InMemoryFleet, tmp_path: 
     assert f"the latest revision of app is {last}, not {last - 1}" in output
     ann.type("push", "app", "x=1", "--dry-run", "--expect-revision", last)
     assert fleet.last_epoch("app") == last
+
+
+def test_a_promotion_does_not_succeed_beside_a_concurrent_push(fleet, open_host, monkeypatch):
+    fleet.join(AppSettings, groups=["canary"])
+    one, two = open_host("one"), open_host("two")
+    set_clock_back(one, 1)
+
+    def roll_out():
+        return two.roll_out("app", {"a": "second"}, canary=["canary"], bake_s=0, force=True)
+
+    def push():
+        return one.push("app", {"a": "first"}, force=True)
+
+    pushed, rollout = race(monkeypatch, push, roll_out)
+    assert pushed.is_ok
+    assert rollout.push.epoch == pushed.epoch + 1
+    assert not rollout.is_ok

@@ -1,6 +1,7 @@
 """A stage of a rollout passes only if its workers use the values, stay healthy and respond at the end."""
 
 import os
+import time
 from contextlib import ExitStack
 from unittest.mock import patch
 
@@ -12,8 +13,10 @@ from tars_settings import Fleet, PushError, Settings, SettingsConfigDict
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
 from tests.support.command_line import Person
+from tests.support.faulty_links import faulty_links, newest_link
 from tests.support.limited_broker import limit
 from tests.support.runtimes import change_runtime
+from tests.support.virtual_time import VirtualTime
 
 VALUES = {"rate": 7}
 ALARM = "40% of requests failed"
@@ -72,25 +75,59 @@ def lose_queries(fleet: InMemoryFleet, monkeypatch, instance, count):
     return queries
 
 
-def with_short_queries(fleet, **options):
-    change_runtime(fleet, query_timeout_s=0.0, preflight_timeout_s=0.0)
-    result = fleet.roll_out("api", VALUES, bake_s=0, force=True, **options)
+@pytest.fixture
+def virtual_time(tars_fleet):
+    """Let the operator's timeouts elapse as soon as the fleet is idle."""
+    clock = VirtualTime(tars_fleet.broker)
+    with clock.installed():
+        clock.skip_timeouts_of(tars_fleet)
+        yield
+
+
+def roll_out_without_preflight(fleet):
+    result = fleet.roll_out("api", VALUES, canary=["canary"], bake_s=0, force=True)
     fleet.settle()
     return result
 
 
+@pytest.mark.usefixtures("virtual_time")
 def test_a_canary_that_does_not_respond_aborts_it(tars_fleet, canary, other, monkeypatch):
     queries = lose_queries(tars_fleet, monkeypatch, "c1", count=2)
-    result = with_short_queries(tars_fleet, canary=["canary"], timeout_s=1, on_progress=lambda _: tars_fleet.settle())
+    result = roll_out_without_preflight(tars_fleet)
     assert describe(result) == ["api@c1 did not respond when the bake time ended"]
     assert (len(queries), canary.current.rate, other.current.rate) == (2, 1, 1)
 
 
+@pytest.mark.usefixtures("virtual_time")
 def test_a_lost_query_is_repeated(tars_fleet, canary, other, monkeypatch):
     queries = lose_queries(tars_fleet, monkeypatch, "c1", count=1)
-    result = with_short_queries(tars_fleet, canary=["canary"], timeout_s=3)
-    assert result.is_ok
+    assert roll_out_without_preflight(tars_fleet).is_ok
     assert (len(queries), other.current.rate) == (2, 7)
+
+
+@pytest.mark.usefixtures("virtual_time")
+def test_a_canary_that_has_not_received_the_values_aborts_it(tars_fleet, canary, other):
+    """The worker takes no queries, so only its missing acknowledgement shows that it hangs."""
+    with faulty_links(tars_fleet):
+        tars_fleet.join(ApiWithoutQueries, instance="c2", groups=["canary"])
+    link = newest_link(tars_fleet)
+    link.freeze()
+    try:
+        result = roll_out_without_preflight(tars_fleet)
+    finally:
+        link.thaw()
+    assert [(note.worker, note.kind) for note in result.problems] == [("api@c2", "late")]
+    assert (canary.current.rate, other.current.rate) == (1, 1)
+
+
+@pytest.mark.usefixtures("virtual_time")
+def test_a_short_timeout_does_not_shorten_the_wait_for_a_response(tars_fleet, canary, other, monkeypatch):
+    """A slow link is no failure, so each attempt waits for as long as any query would."""
+    change_runtime(tars_fleet, query_timeout_s=100.0)
+    lose_queries(tars_fleet, monkeypatch, "c1", count=1)
+    started_s = time.monotonic()
+    assert tars_fleet.roll_out("api", VALUES, canary=["canary"], bake_s=0, force=True, timeout_s=1).is_ok
+    assert time.monotonic() - started_s >= 100
 
 
 def test_eight_workers_are_queried_and_one_of_them_holds_the_value(tars_fleet, monkeypatch):
@@ -248,6 +285,7 @@ def test_the_preview_of_the_web_ui_names_excused_problems(tars_fleet, alarmed, g
     assert [caveat["workers"] for caveat in preview["caveats"] if ALARM in caveat["text"]] == workers
 
 
+@pytest.mark.release
 def test_a_healthy_rollout_completes_over_slow_links(ann, broker, join):
     """Both the operator and the canary have a round trip of 600 ms, so a query takes more than a second."""
     with ExitStack() as stack:

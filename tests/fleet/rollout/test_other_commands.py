@@ -3,10 +3,8 @@
 import pytest
 
 from tars_settings import PushError, Settings
-from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.rollout.canaries import Canaries
-from tars_settings.fleet.rollout.plan import Plan
 from tests.support.command_line import Person
+from tests.support.rollouts import abandon_rollout
 
 ABORT = "To abort it, run `tars-settings rollback api@canary 1`"
 
@@ -30,11 +28,9 @@ def held(tars_fleet):
 
 
 @pytest.fixture
-def stages(tars_fleet, held):
-    """A rollout in its first stage, whose process does nothing more."""
-    stages = Canaries(tars_fleet, Plan("api", Changes({"rate": 7}), ("canary",), by="ben"))
-    stages.push(0)
-    return stages
+def abandoned(tars_fleet, held):
+    """A rollout in its first stage, whose process does nothing more. Call the result to promote it."""
+    return abandon_rollout(tars_fleet, "api", {"rate": 7}, ["canary"], by="ben")
 
 
 @pytest.fixture
@@ -43,7 +39,7 @@ def ann(tars_fleet, tmp_path):
 
 
 @pytest.mark.parametrize("options", [[], ["--yes"], ["--dry-run"]])
-def test_a_rollback_of_the_service_names_the_rollout_and_changes_nothing(ann, stages, held, options):
+def test_a_rollback_of_the_service_names_the_rollout_and_changes_nothing(ann, abandoned, held, options):
     output = ann.type("rollback", "api", *options, exit_code=1)
     assert "a rollout of rate by ben (test) is in effect on api@canary" in output
     assert ABORT in output
@@ -52,15 +48,16 @@ def test_a_rollback_of_the_service_names_the_rollout_and_changes_nothing(ann, st
     assert held() == [(1, 50), (1, 50)]
 
 
-def test_a_later_push_does_not_hide_the_stage(tars_fleet, stages, held):
+def test_a_later_push_does_not_hide_the_stage(tars_fleet, abandoned, held):
     tars_fleet.push("api", {"rate": 7})
     with pytest.raises(PushError, match=ABORT):
         tars_fleet.roll_back("api")
     assert held() == [(7, 50), (7, 50)]
 
 
-def test_a_stage_that_a_promotion_left_behind_is_named(tars_fleet, ann, stages, held):
-    stages.push(1)
+def test_a_stage_that_a_promotion_left_behind_is_named(tars_fleet, ann, abandoned, held):
+    promote = abandoned
+    promote()
     with pytest.raises(PushError, match="roll back revision 2 of api and revision 1 of api@canary"):
         tars_fleet.abort_rollout("api", tars_fleet.snapshot().rollouts("api")[0].id)
     with pytest.raises(PushError, match="To end it on api@canary, run `tars-settings rollback api@canary 1`"):
@@ -71,7 +68,7 @@ def test_a_stage_that_a_promotion_left_behind_is_named(tars_fleet, ann, stages, 
 
 
 @pytest.mark.parametrize("revision", [{"epoch": 1}, {"to": 0}])
-def test_a_rollback_with_a_revision_works_during_a_rollout(tars_fleet, stages, held, revision):
+def test_a_rollback_with_a_revision_works_during_a_rollout(tars_fleet, abandoned, held, revision):
     tars_fleet.roll_back("api", **revision)
     assert held() == [(7, 1), (1, 1)]
 
@@ -80,7 +77,7 @@ def test_a_rollback_with_a_revision_works_during_a_rollout(tars_fleet, stages, h
     ("end", "ending"),
     [(lambda fleet: fleet.abort_rollout("api"), "was aborted"), (lambda fleet: fleet.advance(901), "has expired")],
 )
-def test_a_failed_rollout_is_the_latest_change_until_the_next_push(tars_fleet, stages, held, end, ending):
+def test_a_failed_rollout_is_the_latest_change_until_the_next_push(tars_fleet, abandoned, held, end, ending):
     end(tars_fleet)
     with pytest.raises(PushError, match=f"a rollout of rate by ben .* which {ending}"):
         tars_fleet.roll_back("api")
@@ -90,21 +87,21 @@ def test_a_failed_rollout_is_the_latest_change_until_the_next_push(tars_fleet, s
     assert held() == [(1, 50), (1, 50)]
 
 
-def test_a_completed_rollout_is_rolled_back_like_a_push(tars_fleet, stages, held):
+def test_a_completed_rollout_is_rolled_back_like_a_push(tars_fleet, abandoned, held):
     tars_fleet.abort_rollout("api")
     assert tars_fleet.roll_out("api", {"rate": 8}, canary=["berlin"], bake_s=0).is_ok
     tars_fleet.roll_back("api")
     assert held() == [(1, 50), (1, 50)]
 
 
-def test_a_second_rollout_on_the_same_group_is_told_about_the_first(ann, stages):
+def test_a_second_rollout_on_the_same_group_is_told_about_the_first(ann, abandoned):
     output = ann.type("push", "api", "rate=8", "--canary", "canary", exit_code=1)
     assert output.count(ABORT) == 1
     assert "unset" not in output
 
 
 @pytest.mark.parametrize(("values", "group"), [({"rate": 8}, "berlin"), ({"pool": 8}, "canary")])
-def test_a_rollout_that_can_run_beside_another_is_warned(tars_fleet, stages, values, group):
+def test_a_rollout_that_can_run_beside_another_is_warned(tars_fleet, abandoned, values, group):
     (warning,) = tars_fleet.check_rollout("api", values, canary=[group])
     assert ABORT in warning
 
@@ -120,5 +117,5 @@ def test_a_rollout_that_can_run_beside_another_is_warned(tars_fleet, stages, val
         ("push api@berlin rate=8", 0),
     ],
 )
-def test_a_push_of_the_same_setting_to_the_same_workers_is_warned(ann, stages, command, count):
+def test_a_push_of_the_same_setting_to_the_same_workers_is_warned(ann, abandoned, command, count):
     assert ann.run(*command.split()).stderr.count(ABORT) == count

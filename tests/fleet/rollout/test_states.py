@@ -18,12 +18,10 @@ from tars_settings import (
     RolloutResult,
     Settings,
 )
-from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.rollout.canaries import Canaries
-from tars_settings.fleet.rollout.plan import Plan
 from tars_settings.fleet.snapshot.masking import mask_rollout
 from tars_settings.testing import InMemoryFleet
 from tests.support.command_line import Person
+from tests.support.rollouts import abandon_rollout
 
 GROUPS = ("canary", "berlin")
 VALUES = {"limit": 9}
@@ -62,15 +60,6 @@ def read(fleet: InMemoryFleet) -> Rollout:
 
 def states(rollout: Rollout) -> str:
     return f"{rollout.state}: {' '.join(stage.state for stage in rollout.stages)}"
-
-
-def abandon(fleet: Fleet, stages: int, values: dict[str, Any] = VALUES) -> Canaries:
-    """Start stages and do nothing more, like an operator that is killed."""
-    canaries = Canaries(fleet, Plan("app", Changes(values), GROUPS))
-    canaries.check()
-    for stage in range(stages):
-        canaries.push(stage)
-    return canaries
 
 
 def in_second_stage(action: Callable[[RolloutResult], object]) -> Callable[[RolloutResult], None]:
@@ -134,10 +123,10 @@ def test_an_aborted_rollout_says_why(
 
 
 def test_no_stage_starts_after_an_abort(tars_fleet: InMemoryFleet, workers: list[Live[App]]) -> None:
-    canaries = abandon(tars_fleet, 1)
+    start_next_stage = abandon_rollout(tars_fleet, "app", VALUES, GROUPS)
     tars_fleet.abort_rollout("app")
     with pytest.raises(PushError, match="rolled back the canary"):
-        canaries.push(1)
+        start_next_stage()
     assert tars_fleet.history("app@berlin") == []
 
 
@@ -162,7 +151,7 @@ def test_an_interrupt_after_the_promotion_is_no_abort(tars_fleet: InMemoryFleet,
 
 
 def test_an_abandoned_rollout_stalls_and_then_expires(tars_fleet: InMemoryFleet, workers: list[Live[App]]) -> None:
-    abandon(tars_fleet, 1)
+    abandon_rollout(tars_fleet, "app", VALUES, GROUPS)
     assert states(read(tars_fleet)) == "running: running pending pending"
     tars_fleet.advance(700)
     assert (states(read(tars_fleet)), limits(tars_fleet, workers)) == ("stalled: stalled skipped skipped", [9, 1, 1])
@@ -171,13 +160,19 @@ def test_an_abandoned_rollout_stalls_and_then_expires(tars_fleet: InMemoryFleet,
     assert read(tars_fleet).stages[0].applied is None
 
 
+def test_the_first_stage_outlasts_the_bake_times_of_all_stages(tars_fleet, workers):
+    abandon_rollout(tars_fleet, "app", VALUES, GROUPS, bake_s=3600)
+    tars_fleet.advance(len(GROUPS) * 3600)
+    assert limits(tars_fleet, workers) == [9, 1, 1]
+
+
 def test_no_command_promises_the_promotion_of_an_abandoned_rollout(tmp_path: Path) -> None:
     def show(command: str) -> str:
         return " ".join(Person("ann", tmp_path).type(command, "app").split())
 
     with InMemoryFleet(manual_clock=True) as fleet:
         live = fleet.join(App, groups=GROUPS)
-        abandon(fleet, 2)
+        abandon_rollout(fleet, "app", VALUES, GROUPS, stages=2)
         assert "app@berlin limit 9 15m " in show("history")
         fleet.advance(601)
         assert "all 1 worker not started" in show("status")
@@ -197,7 +192,7 @@ def test_no_command_promises_the_promotion_of_an_abandoned_rollout(tmp_path: Pat
 
 
 def test_an_abandoned_rollout_can_be_aborted(tars_fleet: InMemoryFleet, workers: list[Live[App]]) -> None:
-    abandon(tars_fleet, 2)
+    abandon_rollout(tars_fleet, "app", VALUES, GROUPS, stages=2)
     aborted = tars_fleet.abort_rollout("app", by="ben")
     assert (aborted.outcome, limits(tars_fleet, workers)) == ("stopped by ben (test)", [1, 1, 1])
     assert tars_fleet.abort_rollout("app", aborted.id) == aborted
@@ -209,14 +204,14 @@ def test_a_worker_that_does_not_use_the_values_is_not_counted(
     tars_fleet: InMemoryFleet, workers: list[Live[App]]
 ) -> None:
     small = tars_fleet.join(SmallApp, instance="shed", groups=["berlin"])
-    abandon(tars_fleet, 2)
+    abandon_rollout(tars_fleet, "app", VALUES, GROUPS, stages=2)
     tars_fleet.push("app@hall", {"limit": 2})
     assert limits(tars_fleet, [*workers[:2], small]) == [9, 2, 1]
     assert [(stage.applied, stage.total) for stage in read(tars_fleet).stages] == [(1, 1), (1, 3), (None, 4)]
 
 
 def test_a_secret_can_be_masked(tars_fleet: InMemoryFleet, workers: list[Live[App]]) -> None:
-    abandon(tars_fleet, 1, {"token": "hunter2"})
+    abandon_rollout(tars_fleet, "app", {"token": "hunter2"}, GROUPS)
     assert read(tars_fleet).values == {"token": "hunter2"}
     assert "hunter2" not in repr(mask_rollout(tars_fleet.snapshot(), read(tars_fleet)))
 

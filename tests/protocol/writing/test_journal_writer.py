@@ -19,13 +19,9 @@ from tars_settings.protocol.writing.journal_writer import sign_journal
 from tars_settings.protocol.writing.takeover import take_over
 from tests.simulator.fleet import COLLEAGUE, DAY_S, LEAVER, NARROW, NEWCOMER, OPS, sign_deltas
 from tests.simulator.world import SERVICE, TOPICS
-from tests.support.journals import KEYS, Message, deltas, message, new_store
+from tests.support.journals import KEYS, deltas, journals_of, message, new_store
 
 TOPIC = TOPICS.journal(SERVICE, OPS.key_id)
-
-
-def journals_of(signer: object, *pushes: Delta, **fields: int) -> Message:
-    return message(TOPICS.journal(SERVICE, signer.key_id), [sign_deltas(signer, *pushes, **fields)])
 
 
 def state(store: JournalStore, epoch: int, is_ended: bool) -> object:

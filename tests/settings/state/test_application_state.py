@@ -192,3 +192,14 @@ def test_an_unpickled_object_does_not_keep_a_value_that_was_rolled_back(tars_fle
         tars_fleet.roll_back("app")
     with join(settings := pickle.loads(pickled)):
         assert settings.low == 1
+
+
+def test_an_assignment_gives_way_when_the_push_that_it_overrode_expires(tars_fleet):
+    settings = AppSettings()
+    with join(settings):
+        tars_fleet.push("app", {"high": 20}, for_s=600)
+        settings.high = 3
+        tars_fleet.push("app", {"low": 2})
+        assert settings.high == 3
+        tars_fleet.advance(601)
+        assert settings.high == 10

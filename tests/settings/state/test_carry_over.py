@@ -523,3 +523,33 @@ def test_validators_run_once_for_a_check_and_at_most_three_times_for_a_push(tars
         assert tars_fleet.push("app", {"rate": 3}, force=True).applied
         tars_fleet.settle()
     assert (runs.count(2), runs.count(3)) == (1, per_push)
+
+
+@modes
+def test_a_cached_property_is_not_kept_for_a_model_of_another_class(tars_fleet, joins_instance):
+    class Redis(BaseModel):
+        kind: Literal["redis"] = "redis"
+        host: str = "db"
+
+        @cached_property
+        def address(self):
+            return f"redis://{self.host}"
+
+    class Postgres(BaseModel):
+        kind: Literal["postgres"] = "postgres"
+        host: str = "db"
+
+        @cached_property
+        def address(self):
+            return f"postgres://{self.host}"
+
+    class App(Base):
+        store: Redis | Postgres = Field(default=Redis(), discriminator="kind")
+
+    instance = App() if joins_instance else None
+    with join(instance or App) as live:
+        for it in filter(None, (instance, live.current)):
+            assert it.store.address == "redis://db"
+        tars_fleet.push("app", {"store": {"kind": "postgres"}})
+        for it in filter(None, (instance, live.current)):
+            assert it.store.address == "postgres://db"

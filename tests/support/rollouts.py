@@ -1,0 +1,24 @@
+"""Rollouts whose operator has died."""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from tars_settings import Fleet
+from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.rollout.canaries import Canaries
+from tars_settings.fleet.rollout.plan import Plan
+
+
+def abandon_rollout(
+    fleet: Fleet, service: str, values: Mapping[str, Any], groups: Sequence[str], *, stages: int = 1, **options: Any
+) -> Callable[[], object]:
+    """Start the first *stages* of a rollout and do nothing more, like an operator that is killed.
+
+    The stage after the last group is the promotion. *options* are `bake_s`, `timeout_s` and `by`.
+    Returns a function that starts the next stage, like an operator that was only suspended.
+    """
+    canaries = Canaries(fleet, Plan(service, Changes(values), tuple(groups), **options))
+    canaries.check()
+    for stage in range(stages):
+        canaries.push(stage)
+    return lambda: canaries.push(stages)
