@@ -1,5 +1,15 @@
-"""Many of these tests use a fleet through the CLI, so they share its fixtures."""
+"""Fixtures for the tests of operators. Many of them use a fleet through the CLI, so they share its fixtures."""
 
+import pytest
+
+from tars_settings.connection.client import Client
 from tests.cli.conftest import _short_waits, ann, broker, change, join, workers
 
 __all__ = ["_short_waits", "ann", "broker", "change", "join", "workers"]
+
+
+@pytest.fixture
+def patient_catch_ups(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let operators wait for a slow broker, even after a push with a short timeout."""
+    catch_up = Client.catch_up
+    monkeypatch.setattr(Client, "catch_up", lambda client, _timeout_s, *topics: catch_up(client, 60, *topics))

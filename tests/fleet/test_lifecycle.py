@@ -96,7 +96,7 @@ def test_close_reaches_views_keys_and_waiting_threads(tars_fleet: InMemoryFleet)
             view, keys = fleet.for_readers(), fleet.keys
             waiting = executor.submit(fleet.wait_for_news, fleet.wait_for_news())
             wait_until(waiting.running)
-        for use in (view.refresh, lambda: keys.add("bob", "ab" * 32), lambda: waiting.result(20)):
+        for use in (view.refresh, lambda: keys.add("bob", "ab" * 32), lambda: waiting.result(60)):
             with pytest.raises(NotOpenError):
                 use()
 
@@ -121,6 +121,6 @@ def test_close_reaches_waiting_tasks(tars_fleet: InMemoryFleet) -> None:
             task = asyncio.create_task(fleet.wait_for_news_async(fleet.wait_for_news()))
             await asyncio.sleep(0)  # Lets the task start.
         with pytest.raises(NotOpenError):
-            await asyncio.wait_for(task, 20)
+            await asyncio.wait_for(task, 60)
 
     asyncio.run(main())

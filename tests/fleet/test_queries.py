@@ -2,7 +2,6 @@
 
 import os
 import threading
-import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -14,7 +13,7 @@ import pytest
 from msgspec.structs import replace
 from pydantic import BaseModel, SecretStr, field_validator
 
-from tars_settings import Fleet, PushError, Settings, SettingsConfigDict
+from tars_settings import Fleet, PushError, Settings
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
 from tars_settings.fleet.push import preflight
@@ -27,30 +26,14 @@ from tars_settings.protocol.events import Received
 from tars_settings.protocol.lines import parse_lines
 from tars_settings.protocol.query import Answer, InUse, Query, open_answer, sign_query
 from tars_settings.ui.page_state import check_text
+from tests.fleet.queried_settings import ModelSettings, SilentSettings
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import TOPICS, Person, SttSettings, TtsSettings, invent_worker
 from tests.support.runtimes import change_runtime
 from tests.support.waiting import wait_until
 
 Join = Callable[..., Any]
-
-
-class ModelSettings(SttSettings, service="stt-worker"):
-    model: str = "base"
-    database: str = "redis://me:pa55@127.0.0.1/1"
-    door_password: str = "none"
-
-    @field_validator("model")
-    @classmethod
-    def _is_on_this_disk(cls, model: str) -> str:
-        cls.load(model)
-        if model not in ("base", "large"):
-            raise ValueError(f"there is no model {model}")
-        return model
-
-    @staticmethod
-    def load(model: str) -> None:
-        """Take some time, as some libraries do."""
+MARKER_TOPIC = "test/marker"
 
 
 class Bell(BaseModel):
@@ -82,10 +65,6 @@ class LoginSettings(SttSettings, service="stt-worker"):
     logins: list[Login] = []
 
 
-class SilentSettings(SttSettings, service="stt-worker"):
-    model_config = SettingsConfigDict(answers=False)
-
-
 class Thief:
     """Somebody who has the fleet key, and reads and writes everything on the broker."""
 
@@ -93,17 +72,26 @@ class Thief:
         self.key = FleetKey.parse(person.fleet["TARS_SETTINGS_FLEET_KEY"])
         self.cipher = Cipher(self.key, TOPICS)
         self.connection = Connection(BrokerAddress.parse(broker.url), "thief")
-        self.connection.open(5)
-        self.connection.subscribe([TOPICS.question("+", "+"), TOPICS.answer("+", "+")])
-        self.connection.poll(5)
+        self.connection.open(30)
+        self.connection.subscribe([TOPICS.question("+", "+"), TOPICS.answer("+", "+"), MARKER_TOPIC])
+        self.read_all()
 
-    def read(self, seconds: float = 0.5) -> dict[str, bytes]:
-        """Return the content of all messages by topic."""
-        end_s, found = time.monotonic() + seconds, {}
-        while (left_s := end_s - time.monotonic()) > 0:
-            events = [event for event in self.connection.poll(left_s) if isinstance(event, Received)]
-            found.update({event.topic: self.cipher.decrypt(event.topic, event.payload) or b"" for event in events})
-        return found
+    def read_all(self) -> list[tuple[str, bytes]]:
+        """Return the topic and content of each message that has reached the broker since the last call."""
+        self.connection.publish(MARKER_TOPIC, b"end", retain=False)
+        received: list[Received] = []
+
+        def has_marker() -> bool:
+            received.extend(event for event in self.connection.poll(1) if isinstance(event, Received))
+            return any(event.topic == MARKER_TOPIC for event in received)
+
+        wait_until(has_marker)
+        messages = [event for event in received if event.topic != MARKER_TOPIC]
+        return [(event.topic, self.cipher.decrypt(event.topic, event.payload) or b"") for event in messages]
+
+    def read(self) -> dict[str, bytes]:
+        """Return the result of `read_all` by topic."""
+        return dict(self.read_all())
 
     def send(self, topic: str, content: bytes) -> None:
         self.connection.publish(topic, self.cipher.encrypt(topic, content), retain=False)
@@ -231,16 +219,16 @@ def test_a_slow_answer_delays_nothing_else_and_the_worker_is_asked_again(
     monkeypatch.setattr(ModelSettings, "load", lambda model: model != "large" or can_load.wait(60))
     kitchen = join("kitchen", ModelSettings)
     ask(fleet, "stt-worker@kitchen")
-    change_runtime(fleet, query_timeout_s=0.5, preflight_timeout_s=0.5)
+    change_runtime(fleet, query_timeout_s=0.05, preflight_timeout_s=0.05)
     assert not would_refuse(fleet, "large")
     assert not would_refuse(fleet, "huge"), "it has not acknowledged yet"
-    change_runtime(fleet, query_timeout_s=10.0)
+    change_runtime(fleet, query_timeout_s=30.0)
     fleet.push("stt-worker", {"vad_threshold": 0.7}, force=True)
     wait_until(lambda: kitchen.current.vad_threshold == 0.7)
-    thief.read(0.1)
+    thief.read()
     with Fleet(fleet.config) as colleague, ThreadPoolExecutor(1) as executor:
         answer = executor.submit(would_refuse, colleague, "huge")
-        wait_until(lambda: any("_ask" in topic for topic in thief.read(0.05)))
+        wait_until(lambda: any("_ask" in topic for topic in thief.read()))
         with pytest.raises(TimeoutError):  # Two values at once could need too much memory.
             answer.result(0.5)
         can_load.set()
@@ -251,16 +239,20 @@ def test_a_slow_answer_delays_nothing_else_and_the_worker_is_asked_again(
 def test_a_worker_without_a_free_thread_answers_the_next_question(
     join: Join, fleet: Fleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    was_refused = threading.Event()
+
     class RefusedThread(threading.Thread):
         def start(self) -> None:
+            was_refused.set()
             raise RuntimeError("can't start new thread")
 
     join("kitchen", ModelSettings)
     ask(fleet, "stt-worker@kitchen")
     with monkeypatch.context() as patch:
         patch.setattr(answer, "threading", SimpleNamespace(Thread=RefusedThread))
-        change_runtime(fleet, query_timeout_s=0.5, preflight_timeout_s=0.5)
+        change_runtime(fleet, query_timeout_s=0.05, preflight_timeout_s=0.05)
         assert not would_refuse(fleet, "huge")
+        assert was_refused.wait(30)
     with Fleet(fleet.config) as colleague:
         assert would_refuse(colleague, "huge")
 
@@ -288,8 +280,10 @@ def test_nobody_tries_a_value_after_a_worker_that_does_not_answer(
     join("hall", ModelSettings)
     join("kitchen", ModelSettings)
     wait_until(lambda: [worker.status.answers for worker in fleet.workers()] == [True, True])
-    change_runtime(fleet, query_timeout_s=0.5, preflight_timeout_s=0.5)
+    change_runtime(fleet, query_timeout_s=0.05, preflight_timeout_s=0.05)
     assert not would_refuse(fleet, "large")
+    change_runtime(fleet, query_timeout_s=30.0)
+    fleet.refresh()  # The broker now has every query of this operator.
     assert {topic for topic in thief.read() if "_ask" in topic} == {TOPICS.question("stt-worker", "hall")}
     assert fleet.ask(fleet.workers()).keys() == {"stt-worker@kitchen"}
     assert {topic for topic in thief.read() if "_ask" in topic} == {TOPICS.question("stt-worker", "kitchen")}
@@ -322,16 +316,15 @@ def test_a_worker_that_restarts_while_it_tries_a_value_has_refused_it(
     wait_until(lambda: len(fleet.workers("stt-worker")) == 2)
 
     def restart() -> None:
-        while TOPICS.question("stt-worker", "attic") not in thief.read(0.05):
+        while TOPICS.question("stt-worker", "attic") not in thief.read():
             pass
         invent_worker(ann.fleet, broker, "attic", replace(status, run="second"))
 
-    change_runtime(fleet, query_timeout_s=120.0)
-    thread, start_s = threading.Thread(target=restart), time.monotonic()
+    change_runtime(fleet, query_timeout_s=3600.0)  # Only the restart can end the wait.
+    thread = threading.Thread(target=restart)
     thread.start()
     refusal = would_refuse(fleet, "large")
     thread.join()
-    assert time.monotonic() < start_s + 60, "nobody waits for the answer any more"
     assert refusal == "stt-worker@attic went offline or restarted while validating the new values"
 
 
@@ -341,11 +334,22 @@ def test_the_broker_keeps_neither_questions_nor_answers(join: Join, fleet: Fleet
     assert [topic for topic in broker.retained() if "_ask" in topic or "_answer" in topic] == []
 
 
-def test_only_listed_writers_get_an_answer(ann: Person, join: Join, thief: Thief) -> None:
+def is_answered(thief: Thief, fleet: Fleet, instance: str, question: bytes) -> bool:
+    """Send a query to a worker. It handles queries in order, so its response to a later one ends the wait."""
+    topic = TOPICS.question("stt-worker", instance)
+    thief.send(topic, question)
+    seen = thief.read_all()
+    ask(fleet, f"stt-worker@{instance}")
+    topics = [name for name, _ in seen + thief.read_all()]
+    assert topics.count(topic) == 2
+    return sum("_answer" in name for name in topics) != 1
+
+
+def test_only_listed_writers_get_an_answer(ann: Person, join: Join, fleet: Fleet, thief: Thief) -> None:
     join("kitchen")
     question = Query("stt-worker@kitchen", "1", ReplyKey().address)
-    thief.send(TOPICS.question("stt-worker", "kitchen"), sign_query(question, thief.key.fleet_id, Signer(b"x" * 32)))
-    assert thief.read().keys() == {TOPICS.question("stt-worker", "kitchen")}
+    assert not is_answered(thief, fleet, "kitchen", sign_query(question, thief.key.fleet_id, Signer(b"x" * 32)))
+    assert is_answered(thief, fleet, "kitchen", sign_query(question, thief.key.fleet_id, fleet.config.writer_key))
 
 
 def test_nobody_else_can_read_an_answer_or_repeat_a_question(
@@ -359,8 +363,7 @@ def test_nobody_else_can_read_an_answer_or_repeat_a_question(
     assert b"private" not in answered
     assert open_answer(answered, ReplyKey()) is None
     for worker in ("hall", "kitchen"):
-        thief.send(TOPICS.question("stt-worker", worker), question)
-        assert thief.read().keys() == {TOPICS.question("stt-worker", worker)}
+        assert not is_answered(thief, fleet, worker, question)
 
 
 def test_a_push_that_was_only_tried_cannot_be_published(ann: Person, join: Join, fleet: Fleet, thief: Thief) -> None:

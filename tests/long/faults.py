@@ -9,6 +9,7 @@ true::
 import argparse
 import contextlib
 import logging
+import re
 import sys
 import tempfile
 import threading
@@ -98,9 +99,8 @@ class Faults:
                         assert used == self.value, f"{name} uses {used} and not push {result.epoch}"
         except (BrokerError, PushError) as error:
             answer = str(error)
-            if "force" in answer:  # Perhaps it counts.
-                epoch = int(answer.partition("push ")[2].partition(" ")[0])
-                self.note(host, key, epoch, is_certain=False)
+            if uncertain := re.search(r"revision (\d+)(?: may be|, but it stays) in effect", answer):
+                self.note(host, key, int(uncertain[1]), is_certain=False)
         self.log.append(f"{host} pushes {key}={self.value}: {answer}")
 
     def note(self, host: str, key: str, epoch: int, *, is_certain: bool = True) -> None:

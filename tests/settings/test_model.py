@@ -396,6 +396,7 @@ def _modules_after(program: str, environment: dict[str, str]) -> set[str]:
     return set(output.stdout.split())
 
 
+@pytest.mark.new_interpreter
 def test_a_start_imports_only_what_it_needs(fleet: StoredFleet, monkeypatch: pytest.MonkeyPatch) -> None:
     program = (
         "from tars_settings import Settings\nclass S(Settings, service='stt-worker'): x: int = 1\nassert S().x == "

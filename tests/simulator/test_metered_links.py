@@ -4,13 +4,16 @@ import pytest
 
 from tars_settings.protocol.journal import Delta
 from tests.simulator.fleet import OPS, sign_deltas
-from tests.simulator.test_slow_links import JOURNAL, host, start
+from tests.simulator.single_host import JOURNAL, new_host, start
 from tests.simulator.world import Host
 from tests.support.journals import message
 
-__all__ = ["host"]
-
 HOUR_S = 3600
+
+
+@pytest.fixture
+def host() -> Host:
+    return new_host()
 
 
 @pytest.mark.parametrize(

@@ -5,30 +5,13 @@ from collections.abc import Callable
 import pytest
 
 from tars_settings.protocol.events import CatchUpRequested, Event, OtherReceived, Received, Subscribed
-from tars_settings.protocol.gossip.peer import Peer
-from tars_settings.protocol.journal import Delta
-from tests.simulator.fleet import FLEET_KEY, OPS, sign_deltas
-from tests.simulator.world import SERVICE, TOPICS, Broker, Host, Link, World
-from tests.support.journals import TRUST, message
-
-JOURNAL = TOPICS.journal(SERVICE, OPS.key_id)
+from tests.simulator.single_host import new_host, start
+from tests.simulator.world import SERVICE, TOPICS, Host, Link
 
 
 @pytest.fixture
 def host() -> Host:
-    """A stopped host with an empty disk. Its broker retains the trust document and one push."""
-    world = World(1)
-    world.is_stormy = False
-    broker = Broker(world, "A")
-    push = sign_deltas(OPS, Delta(1, 0, values={"a": 1}))
-    broker.retained = dict([message(TOPICS.trust, [TRUST]), message(JOURNAL, [push])])
-    return Host(world, broker, "pi", FLEET_KEY, ("_all", SERVICE))
-
-
-def start(host: Host) -> Peer:
-    host.start()
-    assert host.peer
-    return host.peer
+    return new_host()
 
 
 def send_every_second(host: Host, event: Event, seconds: int) -> None:

@@ -4,7 +4,7 @@ from random import Random
 from typing import Any
 
 from tars_settings.protocol.gossip.rebroadcast import Stamp
-from tests.vectors.test_vectors import cases
+from tests.vectors.files import cases
 
 
 @cases("rebroadcasts", "cases")

@@ -7,7 +7,7 @@ from tars_settings.protocol.journal import Delta, Journal, parse_delta
 from tars_settings.protocol.lines import Line
 from tars_settings.protocol.twins import Twins
 from tars_settings.protocol.writing.revisions import current_revision, place_after, unseen_epochs
-from tests.vectors.test_vectors import cases
+from tests.vectors.files import cases
 
 
 def to_journal(writer: str, deltas: list[dict[str, Any]]) -> Journal:

@@ -24,16 +24,12 @@ from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import Trust, TrustDocument, Writer
 from tars_settings.protocol.writing.epochs import next_epoch
 from tests.support.programs import find_program
+from tests.vectors.files import VECTORS, cases
 from tests.vectors.make import make
 
 DOCS = Path(__file__).parents[2] / "docs"
-VECTORS = {path.stem: json.loads(path.read_text("utf-8")) for path in Path(__file__).parent.glob("*.json")}
 TOPICS = Topics(VECTORS["scopes"]["prefix"])
 FLEET_KEY = FleetKey.parse(VECTORS["scopes"]["fleet_key"])
-
-
-def cases(file: str, key: str) -> pytest.MarkDecorator:
-    return pytest.mark.parametrize("case", VECTORS[file][key], ids=lambda case: case.get("name") or case["id"])
 
 
 def test_the_files_are_what_the_generator_makes() -> None:

@@ -59,6 +59,7 @@ def test_a_computer_that_was_on_has_all_pushes_and_another_one_says_what_is_miss
         assert laptop.history_gaps("stt-worker") == []
 
 
+@pytest.mark.usefixtures("patient_catch_ups")
 def test_a_push_that_the_broker_has_refused_is_neither_in_the_history_nor_in_a_backup(tmp_path: Path) -> None:
     with Mosquitto() as other_broker, Mosquitto(acl="topic read #") as broker:
         laptop = BrokerFleet(broker, tmp_path).operator()

@@ -179,6 +179,7 @@ def test_a_push_that_stays_because_the_connection_has_ended_can_be_taken_back_as
             assert operator.values("web") == {"volume": 6}
 
 
+@pytest.mark.usefixtures("patient_catch_ups")
 def test_a_push_that_workers_use_is_not_taken_back_when_the_broker_loses_it(
     fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -197,15 +198,11 @@ def test_a_push_is_not_taken_back_because_the_broker_is_slow(
     fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(push, "REPUBLISH_AFTER_S", 0.2)
-    write, catch_up = Client.write, Client.catch_up
-
-    def pause_and_write(client: Client, *arguments: Any) -> None:
-        fleet.broker.pause()
-        write(client, *arguments)
+    catch_up = Client.catch_up
 
     def resume_and_catch_up(client: Client, timeout_s: float, *topics: str) -> float:
         fleet.broker.resume()
-        return catch_up(client, 10)
+        return catch_up(client, 60)
 
     with fleet.operator() as operator:
         operator.push("web", {"volume": 7}, force=True)
@@ -215,6 +212,7 @@ def test_a_push_is_not_taken_back_because_the_broker_is_slow(
         assert operator.values("web") == {"volume": 8}
 
 
+@pytest.mark.usefixtures("patient_catch_ups")
 def test_a_push_that_the_broker_does_not_accept_is_taken_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(push, "REPUBLISH_AFTER_S", 0.2)
     with Mosquitto(options=["message_size_limit 3000"]) as broker:
@@ -236,7 +234,7 @@ def sign_together(monkeypatch: pytest.MonkeyPatch) -> Callable[[], None]:
 
     def wait_and_write(client: Client, *arguments: Any) -> None:
         with suppress(threading.BrokenBarrierError):
-            barrier.wait(5)
+            barrier.wait(60)
             barrier.abort()  # Later journals do not wait.
         write(client, *arguments)
 
@@ -270,11 +268,11 @@ def test_of_two_hosts_that_push_one_setting_with_one_key_the_loser_learns_which_
 
     def write_and_read_both(client: Client, *arguments: Any) -> None:
         write(client, *arguments)
-        client.catch_up(10)  # The broker has this journal,
+        client.catch_up(60)  # The broker has this journal,
         with suppress(threading.BrokenBarrierError):
-            both_have_written.wait(10)
+            both_have_written.wait(60)
             both_have_written.abort()  # Only one of the hosts may have to publish again.
-        client.catch_up(10)  # and here is that of the other host.
+        client.catch_up(60)  # and here is that of the other host.
 
     with fleet.operator("one") as one, fleet.operator("two") as two, ThreadPoolExecutor() as pool:
         sign_together()

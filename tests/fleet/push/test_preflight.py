@@ -4,7 +4,7 @@ import dataclasses
 import os
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 from unittest.mock import patch
 
@@ -17,7 +17,7 @@ from tars_settings.fleet.push.result import WorkerKey
 from tars_settings.fleet.snapshot import notes
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.ui.answers import describe_result
-from tests.fleet.test_queries import Join, ModelSettings, SilentSettings
+from tests.fleet.queried_settings import ModelSettings, SilentSettings
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, TtsSettings, invent_worker
 from tests.support.runtimes import SetRuntime, change_runtime
@@ -40,13 +40,14 @@ class Stt(Settings, service="stt-worker"):
     @classmethod
     def load(cls, model):
         if model == "huge":
-            time.sleep(1.5)
+            time.sleep(0.3)
             os._exit(1)
         return model
 
 with join(Stt):
     time.sleep(90)
 """
+Join = Callable[..., Any]
 Asked = list[tuple[str, float]]
 
 

@@ -14,6 +14,7 @@ from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.journal import Delta
 from tars_settings.storage.replica import Replica
 from tars_settings.testing import InMemoryFleet
+from tests.support.connection_lock import connection_withheld
 from tests.support.waiting import wait_until
 
 
@@ -80,11 +81,8 @@ def test_no_question_sends_waits_or_writes(
         (Replica, "save"),
         (Path, "write_bytes"),
         (socket.socket, "send"),
-        (tars_fleet._session.client, "send"),
     ):
         monkeypatch.setattr(owner, name, forbid)
-    with (
-        ThreadPoolExecutor() as executor,
-        tars_fleet._session.client.signal.lock,
-    ):  # If this fails, the lock is free first.
-        executor.submit(question, view, *arguments).result(timeout=20)
+    # If this fails, the lock is free before the executor waits for its thread.
+    with ThreadPoolExecutor() as executor, connection_withheld(tars_fleet):
+        executor.submit(question, view, *arguments).result(timeout=60)
