@@ -15,17 +15,19 @@ from tars_settings.protocol.merge import merge
 from tars_settings.protocol.store import JournalStore
 from tars_settings.schema.model import describe, parse_schema
 from tests.long import fuzz
+from tests.support.sampling import sample
 from tests.vectors.make import FLEET_KEY, OPS_1, encrypt, journal_topic, line
 from tests.vectors.scopes import journal, push
 
 TOPIC = journal_topic("stt-worker", OPS_1)
 
 
+@pytest.mark.parametrize("batch", sample(range(3), every=3))
 @pytest.mark.parametrize(
-    ("target", "runs"), [("keys", 500), ("status", 500), ("schema", 500), ("store", 20), ("peer", 15)]
+    ("target", "runs"), [("keys", 200), ("status", 200), ("schema", 200), ("store", 7), ("peer", 5)]
 )
-def test_hostile_input_raises_only_documented_errors(target: str, runs: int) -> None:
-    for seed in range(runs):
+def test_hostile_input_raises_only_documented_errors(target: str, runs: int, batch: int) -> None:
+    for seed in range(batch * runs, (batch + 1) * runs):
         fuzz.run(target, seed)
 
 

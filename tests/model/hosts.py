@@ -75,6 +75,8 @@ class Host:
     settings: Any = None
     assigned: dict = field(default_factory=dict)
     """What the application has assigned to `settings`."""
+    _twins: dict = field(default_factory=dict)
+    """The results of `twin` by its input. Most steps leave the values of a host as they were."""
 
     @property
     def scopes(self):
@@ -125,6 +127,12 @@ class Host:
                 values = overlay(reduce(lambda inner, name: {name: inner}, reversed(key), default), values)
         values = {self.shape.aliases.get(name, name): value for name, value in values.items()}
         model = define(self.shape.name, Plain, self.limit, self.is_renamed)
+        key = model, repr(values)
+        if key not in self._twins:
+            self._twins[key] = self._validate(model, values)
+        return self._twins[key]
+
+    def _validate(self, model, values):
         try:
             return self._observe(model(**values, **self.shape.copy or {}))
         except ValidationError:

@@ -1,5 +1,6 @@
 """The model test. `tox -e model` runs 10,000 histories, and shrinks a failing one."""
 
+import math
 import os
 
 import pytest
@@ -11,12 +12,15 @@ from tests.model.shapes import SHAPES
 
 HISTORIES = int(os.environ.get("MODEL_HISTORIES", "0"))
 """For all shapes together."""
+DEFAULT_HISTORIES = 84
+RELEASE_HISTORIES = 300
 
 
 @pytest.mark.parametrize("shape", SHAPES, ids=lambda shape: shape.name)
-def test_workers_hold_what_the_manual_guarantees(shape):
+def test_workers_hold_what_the_manual_guarantees(shape, pytestconfig):
+    histories = HISTORIES or (RELEASE_HISTORIES if pytestconfig.getoption("release") else DEFAULT_HISTORIES)
     options = settings(
-        max_examples=-(-(HISTORIES or 300) // len(SHAPES)),
+        max_examples=math.ceil(histories / len(SHAPES)),
         stateful_step_count=10,
         phases=[Phase.generate, Phase.shrink] if HISTORIES else [Phase.generate],
         suppress_health_check=list(HealthCheck),

@@ -13,6 +13,7 @@ from tars_settings.errors import PushError
 from tars_settings.fleet.fleet import ask_worker
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.testing import InMemoryFleet
+from tests.support.sampling import sample
 from tests.support.waiting import wait_until
 
 
@@ -66,7 +67,7 @@ def is_in_force(value: Any, part: Any) -> bool:
     return bool(value == part)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sample(range(3), every=3))
 def test_answers_are_true_after_random_pushes(seed: int) -> None:
     choose = random.Random(seed)
     with InMemoryFleet() as fleet:

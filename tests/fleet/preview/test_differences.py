@@ -16,6 +16,7 @@ from tars_settings.cli.views.diff import diff_lines
 from tars_settings.fleet.preview import alignment
 from tars_settings.fleet.preview.differences import Difference, find_differences
 from tars_settings.mask import MASK, mask_value
+from tests.support.sampling import sample
 
 SCALARS = [None, True, False, 0, 1, 1.0, "1", "", " ", "a", "b", "null"]
 WORDS = ["never", "unlock", "the", "door", " ", " ", " ", "  ", "\n", ".", "é", "\u200b"]
@@ -113,7 +114,7 @@ def edit(random: Random, value: Any) -> Any:
     return random.choice([rest, moved, repeated, edited, edited, random.sample(value, len(value))])
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sample(range(4), every=2))
 def test_applying_the_diff_to_the_old_value_gives_the_new_one(seed: int) -> None:
     random = Random(seed)
     for _ in range(300):

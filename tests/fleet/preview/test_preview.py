@@ -22,6 +22,7 @@ from tars_settings.protocol.status import Status, encode_status
 from tars_settings.testing import InMemoryFleet
 from tests.fleet.preview.dry_runs import dry_run
 from tests.support.command_line import TOPICS, Person, Workers
+from tests.support.sampling import sample
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.in_memory
@@ -130,7 +131,7 @@ def test_a_dry_run_says_who_keeps_another_value(ann: Person, join: Join, workers
     assert (result["applied"], result["frozen"]) == (["app@plain"], ["app@ice"])
 
 
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", sample(range(2), every=2))
 def test_the_prediction_matches_the_applications(
     tars_fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:

@@ -11,6 +11,7 @@ from tests.simulator.fleet import OPS, ROOT, WRITERS, sign_deltas
 from tests.simulator.order import DAY_S, YEAR_S
 from tests.simulator.world import SERVICE, START_UNIX_S, TOPICS
 from tests.support.journals import message, new_store
+from tests.support.sampling import sample
 
 SKEW_S = 5
 YEAR_9999 = 253_370_764_800
@@ -30,7 +31,7 @@ def gap_s(random: Random) -> int:
     return random.randint(1, 4) if random.random() < 0.5 else int(10 ** random.uniform(0, 8))
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", sample(range(20), every=4))
 def test_an_epoch_is_the_age_of_the_fleet_whatever_its_writer_has_missed(seed: int) -> None:
     random, pushes = Random(seed), []
     age_s = 600 + int(10 ** random.uniform(1, 9))

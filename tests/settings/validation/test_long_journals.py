@@ -102,14 +102,21 @@ REJECTED = {
 }
 
 
-@pytest.mark.parametrize("length", [0, 130])
-@pytest.mark.parametrize("is_early", [True, False], ids=["early", "late"])
+@pytest.mark.parametrize(
+    ("is_early", "length"),
+    [
+        pytest.param(True, 0, id="early-0"),
+        pytest.param(False, 0, id="late-0"),
+        pytest.param(True, 130, id="early-130", marks=pytest.mark.release),  # The next test has early rejections.
+        pytest.param(False, 130, id="late-130"),
+    ],
+)
 @pytest.mark.parametrize("rejected", REJECTED.values(), ids=REJECTED)
 def test_values_that_compaction_makes_look_invalid_stay_in_use(rejected, is_early, length):
     check_pushes_after_compaction(rejected, length, is_early=is_early)
 
 
-@pytest.mark.parametrize("length", [300, 1600])
+@pytest.mark.parametrize("length", [300, pytest.param(1600, marks=pytest.mark.release)])
 def test_they_stay_in_use_in_a_long_journal(length):
     check_pushes_after_compaction(REJECTED["several rejections"], length, is_early=True)
 
