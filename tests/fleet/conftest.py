@@ -12,4 +12,8 @@ __all__ = ["_short_waits", "ann", "broker", "change", "join", "workers"]
 def patient_catch_ups(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let operators wait for a slow broker, even after a push with a short timeout."""
     catch_up = Client.catch_up
-    monkeypatch.setattr(Client, "catch_up", lambda client, _timeout_s, *topics: catch_up(client, 60, *topics))
+
+    def catch_up_patiently(client: Client, _timeout_s: float, *topics: str, **options: bool) -> float:
+        return catch_up(client, 60, *topics, **options)
+
+    monkeypatch.setattr(Client, "catch_up", catch_up_patiently)

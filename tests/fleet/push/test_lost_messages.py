@@ -8,16 +8,16 @@ import signal
 import socket
 import threading
 from base64 import b64encode
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
 import pytest
 
-from tars_settings import Fleet, PushResult, Settings
+from tars_settings import Fleet, Live, PushResult, Settings, join
 from tars_settings.connection.client import Client
 from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.push import pending as push
@@ -316,16 +316,20 @@ def test_only_the_first_push_after_a_loss_leaves_numbers_for_unknown_ones(fleet:
     assert others == [3, 3]
 
 
-def test_a_push_is_repeated_if_a_worker_did_not_get_it(
-    fleet: BrokerFleet, start_worker: Callable[..., WorkerProcess], monkeypatch: pytest.MonkeyPatch
-) -> None:
+@contextmanager
+def join_through(port: int) -> Iterator[Live[WebSettings]]:
+    """Yield a worker behind a proxy. It runs in this process, because forking beside the proxy's thread is unsafe."""
+    with patch.dict(os.environ, TARS_SETTINGS_BROKER=f"mqtt://127.0.0.1:{port}"), join(WebSettings) as live:
+        yield live
+
+
+def test_a_push_is_repeated_if_a_worker_did_not_get_it(fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(push, "REPUBLISH_AFTER_S", 0.2)
     loses_next = threading.Event()
-    with lose_messages(fleet.broker.port, loses_next) as port, fleet.operator() as operator:
-        start_worker(WebSettings, TARS_SETTINGS_BROKER=f"mqtt://127.0.0.1:{port}")
-        wait_until(operator.workers)
+    with lose_messages(fleet.broker.port, loses_next) as port, fleet.operator() as operator, join_through(port):
+        wait_until(lambda: any(worker.status.state == "ready" for worker in operator.workers()))
         loses_next.set()
-        assert operator.push("web", {"volume": 6}).is_ok
+        assert operator.push("web", {"volume": 6}, force=True, timeout_s=60).is_ok  # No query gets lost in its place.
         assert not loses_next.is_set()
 
 
@@ -347,15 +351,14 @@ def test_a_broker_that_lost_everything_gets_it_back_from_any_member(
     wait_until(lambda: newcomer.state.settings["volume"] == 6)
 
 
-def test_a_broker_without_wildcards_is_enough(fleet: BrokerFleet, start_worker: Callable[..., WorkerProcess]) -> None:
-    with ignore_wildcards(fleet.broker.port) as port:
-        worker = start_worker(WebSettings, TARS_SETTINGS_BROKER=f"mqtt://127.0.0.1:{port}")
-        wait_until(lambda: worker.state.status.state == "ready")
+def test_a_broker_without_wildcards_is_enough(fleet: BrokerFleet) -> None:
+    with ignore_wildcards(fleet.broker.port) as port, join_through(port) as live:
+        assert live.wait_until_ready(60)
         epochs = []
         for volume in (6, 7):
             with fleet.operator(f"laptop-{volume}", port) as operator:
                 epochs.append(operator.push("web", {"volume": volume}, force=True).epoch)
-                wait_until(lambda volume=volume: worker.state.settings["volume"] == volume)
+                wait_until(lambda volume=volume: live.current.volume == volume)
         with fleet.operator("another", port) as operator:
             operator.push("web@pi-3", {"voice": "tom"}, force=True)
         reads: list[tuple[Callable[[Fleet], object], object]] = [

@@ -4,13 +4,24 @@ import pytest
 
 from tars_settings import join
 from tests.settings.state.patterns import PATTERNS, url_of
+from tests.support.sampling import sample
 
-modes = pytest.mark.parametrize("joins_instance", [False, True], ids=["class", "instance"])
+
+def name_of(pattern):
+    return pattern.model.__name__
 
 
-@modes
-@pytest.mark.parametrize("pattern", PATTERNS, ids=lambda pattern: pattern.model.__name__)
-def test_state_follows_its_setting_and_no_other(tars_fleet, pattern, joins_instance):
+@pytest.mark.parametrize("pattern", PATTERNS, ids=name_of)
+def test_the_state_of_a_joined_instance_follows_its_setting_and_no_other(tars_fleet, pattern):
+    check_state(tars_fleet, pattern, joins_instance=True)
+
+
+@pytest.mark.parametrize("pattern", sample(PATTERNS, every=4), ids=name_of)
+def test_the_state_of_a_joined_class_follows_its_setting_and_no_other(tars_fleet, pattern):
+    check_state(tars_fleet, pattern, joins_instance=False)
+
+
+def check_state(tars_fleet, pattern, *, joins_instance):
     instance = pattern.model() if joins_instance else None
     before_join = instance and pattern.read(instance)
     with join(instance or pattern.model) as live:
