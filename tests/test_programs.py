@@ -14,3 +14,12 @@ def test_a_missing_program_skips_a_test_only_if_the_user_cannot_install_it(
     monkeypatch.setattr(os, "geteuid", lambda: user_id)
     with pytest.raises(end, match="needs the program unknown"):
         find_program("unknown")
+
+
+@pytest.mark.posix
+@pytest.mark.parametrize("installed", [["preferred", "other"], ["other"]])
+def test_the_first_program_that_exists_is_chosen(installed, tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    for name in installed:
+        (tmp_path / name).touch(0o755)
+    assert find_program("preferred", "other") == str(tmp_path / installed[0])

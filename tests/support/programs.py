@@ -8,13 +8,15 @@ import pytest
 SYSTEM_DIRECTORIES = "/usr/sbin:/usr/local/sbin:/opt/homebrew/sbin"
 
 
-def find_program(name: str) -> str:
-    """Return the path of a program. Without it, the test is skipped, or fails if root runs it.
+def find_program(name: str, *alternatives: str) -> str:
+    """Return the path of the first of these programs that exists.
 
-    Root can install the program, and CI runs as root. So CI skips no test.
+    Without any, the test is skipped, or fails if root runs it: root can install programs. CI runs as root, so it skips
+    no test.
     """
-    path = shutil.which(name, path=f"{os.environ.get('PATH', '')}:{SYSTEM_DIRECTORIES}")
-    if path is None:
-        end = pytest.fail if os.geteuid() == 0 else pytest.skip
-        end(f"needs the program {name}. ./.ci/run says how to install it")
-    return path
+    names = (name, *alternatives)
+    for candidate in names:
+        if path := shutil.which(candidate, path=f"{os.environ.get('PATH', '')}:{SYSTEM_DIRECTORIES}"):
+            return path
+    outcome = pytest.fail.Exception if os.geteuid() == 0 else pytest.skip.Exception
+    raise outcome(f"needs the program {' or '.join(names)}. ./.ci/run says how to install it")

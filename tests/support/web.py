@@ -16,14 +16,17 @@ FLAGS = [
     "--disable-component-update",
     "--disable-quic",
     "--disable-sync",
-    "--host-resolver-rules=MAP robot.test 127.0.0.1",
+    "--host-resolver-rules=MAP robot.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 ]
 
 
 @contextmanager
 def open_browser() -> Iterator[Browser]:
-    """Yield a Chromium without windows. This program needs half of the processor time of the whole browser."""
-    program = find_program("chromium-headless-shell")
+    """Yield a Chromium without windows. The headless shell is preferred, because it needs less processor time.
+
+    Inside the block, Playwright runs an event loop in this thread, so `asyncio.run` needs another thread.
+    """
+    program = find_program("chromium-headless-shell", "chromium")
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=program, args=FLAGS)
         yield browser
