@@ -2,8 +2,6 @@
 
 import pytest
 from starlette.applications import Starlette
-from starlette.exceptions import HTTPException
-from starlette.requests import Request
 from starlette.routing import Mount
 from starlette.testclient import TestClient
 
@@ -11,6 +9,7 @@ from tars_settings import Settings, join
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
 from tests.support.waiting import wait_until
+from tests.ui.logins import get_user
 
 FORGERY = "x\nann revealed token of app\x1b[2K"
 
@@ -21,14 +20,6 @@ class DoorSettings(Settings, service="door"):
     label: str = ""
     city: str = "Berlin"
     rooms: dict[str, list[str]] = {}
-
-
-def get_user(request: Request) -> str:
-    """Return the login in the header `user`. Eva may only read."""
-    user = request.headers.get("user", "")
-    if user == "eva" and request.method == "POST":
-        raise HTTPException(403, "eva may only read")
-    return user
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from tars_settings import Live, Settings
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app, rollouts
 from tests.support.waiting import wait_until
-from tests.ui.test_audit import get_user
+from tests.ui.logins import get_user
 
 REQUEST = {"scope": "app", "texts": {"limit": "9"}, "canary": ["canary"], "reason": "more traffic"}
 
