@@ -14,7 +14,11 @@ from tars_settings.ui.page_state import check_text
 from tests.answers.records import compare, indent
 from tests.answers.small_fleet import SmallFleet
 from tests.support.web import open_browser
-from tests.ui.conftest import control, push, row
+from tests.ui.actions import (
+    control,
+    push,
+    row,
+)
 
 FILE = Path(__file__).parent / "page.txt"
 

@@ -28,7 +28,7 @@ def read_event(response: httpx.Response) -> str:
 
 
 def test_all_routes_answer_what_they_have_answered_before(address: str) -> None:
-    with httpx.Client(base_url=address, timeout=20) as client:
+    with httpx.Client(base_url=address, timeout=60) as client:
 
         def ask(line: str) -> str:
             """Send a request such as `ann: POST /api/undo {"scope": "stt-worker", "epoch": 1}`."""

@@ -3,61 +3,45 @@
 import os
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
 
 import pytest
-from playwright.sync_api import Browser, Locator, Page, expect
+from playwright.sync_api import Page, expect
 
 from tars_settings import Fleet
+from tars_settings.ui import create_app
 from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet, WorkerProcess
-from tests.support.web import open_browser
+from tests.support.runtimes import change_runtime
+from tests.support.waiting import wait_until
+from tests.support.web import serve_app
 from tests.ui.robot import RouterSettings, SttSettings, TtsSettings
-
-FORGET_EDITS = """
-if (location.protocol !== "about:") {
-  sessionStorage.clear();
-  Object.defineProperty(window, "sessionStorage", { value: {} });  // The page stores them until its end.
-}
-"""
-
-expect.set_options(timeout=60_000)  # On a busy machine, a page needs some seconds.
+from tests.ui.tabs import SharedBrowser, Tab
 
 Command = Callable[[], AbstractContextManager[tuple[subprocess.Popen[str], str]]]
 OpenPage = Callable[..., Page]
 
-
-def control(page: Page, key: str) -> Locator:
-    return page.get_by_label(key, exact=True)
+BROWSER = pytest.StashKey[SharedBrowser]()
 
 
-def push_button(page: Page) -> Locator:
-    return page.get_by_role("button", name="Push to ")
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> Generator[None, None, None]:
+    """Close the browser before a test of another folder, which Playwright's event loop and processes would disturb."""
+    try:
+        return (yield)
+    finally:
+        is_leaving = nextitem is None or not nextitem.path.is_relative_to(Path(__file__).parent)
+        if is_leaving and BROWSER in item.config.stash:
+            item.config.stash[BROWSER].close()
 
 
-def push(page: Page) -> None:
-    push_button(page).click()
-
-
-def expire_in(page: Page, duration: str) -> None:
-    page.get_by_role("radio", name="For a while").check()
-    page.get_by_label("Expiry").select_option(f"Expires in {duration}")
-
-
-def undo(page: Page, name: str) -> None:
-    """Press a button that undoes a push, and confirm what the page shows. "Roll back" is that of the last push."""
-    (page.get_by_label("Last push") if name == "Roll back" else page).get_by_role("button", name=name).first.click()
-    page.get_by_label("Rollback", exact=True).get_by_role("button", name="Roll back").click()
-
-
-def open_history(page: Page) -> None:
-    """Go from a scope's page to its history. `page.go_back()` returns."""
-    page.get_by_role("link", name="History of").click()
-
-
-def row(page: Page, key: str) -> Locator:
-    return page.get_by_role("listitem").filter(has=control(page, key))
+@pytest.fixture(scope="session")
+def shared_browser(pytestconfig: pytest.Config) -> Iterator[SharedBrowser]:
+    browser = pytestconfig.stash[BROWSER] = SharedBrowser()
+    yield browser
+    browser.close()
 
 
 @pytest.fixture(scope="module")
@@ -73,8 +57,10 @@ def workers(fleet: BrokerFleet) -> Iterator[dict[str, WorkerProcess]]:
     environments["studio"] |= {"STT_LANGUAGE": "en", "TARS_SETTINGS_GROUPS": "rev-b"}
     workers = {room: WorkerProcess(fleet, SttSettings, environment) for room, environment in environments.items()}
     others = [WorkerProcess(fleet, model, environments["kitchen"]) for model in (TtsSettings, RouterSettings)]
+    everyone = [*workers.values(), *others]
+    wait_until(lambda: all(worker.state.status.state == "ready" for worker in everyone))
     yield workers
-    for worker in (*workers.values(), *others):
+    for worker in everyone:
         worker.kill()
 
 
@@ -98,9 +84,11 @@ def ui_command(fleet: BrokerFleet, workers: object) -> Command:
 
 
 @pytest.fixture(scope="module")
-def address(ui_command: Command) -> Iterator[str]:
-    with ui_command() as (_, address):
-        yield address
+def ann(fleet: BrokerFleet, workers: object) -> Iterator[Fleet]:
+    """The operator behind the page."""
+    with fleet.operator("laptop") as ann:
+        change_runtime(ann, query_timeout_s=30.0)  # On a busy machine, workers need seconds to respond.
+        yield ann
 
 
 @pytest.fixture(scope="module")
@@ -108,65 +96,90 @@ def ben(fleet: BrokerFleet, workers: object) -> Iterator[Fleet]:
     """Another operator, who uses Python or the command line."""
     with pytest.MonkeyPatch.context() as patch, fleet.operator("desk") as ben:
         patch.setenv("LOGNAME", "ben")
+        change_runtime(ben, query_timeout_s=30.0)
         yield ben
 
 
 @pytest.fixture(scope="module")
-def browser(workers: object) -> Iterator[Browser]:
-    with open_browser() as browser:
-        yield browser
-
-
-@pytest.fixture(scope="module")
-def problems() -> list[object]:
-    """Errors of the pages, and their requests to other hosts."""
-    return []
-
-
-@pytest.fixture(scope="module")
-def new_page(browser: Browser, problems: list[object]) -> Callable[..., Page]:
-    def create(**options: object) -> Page:
-        page = browser.new_page(**options)
-        page.on("pageerror", problems.append)
-        page.on("request", lambda request: request.url.startswith("http://127.0.0.1:") or problems.append(request.url))
-        return page
-
-    return create
-
-
-@pytest.fixture(scope="module")
-def tab(new_page: Callable[..., Page]) -> Page:
-    """A tab of the browser for tests that need only one: each new tab takes a second."""
-    return new_page()
+def server(ann: Fleet) -> Iterator[str]:
+    app = create_app(ann, lambda _: "ann")
+    with serve_app(app) as address:
+        yield address
+    app.state.rollouts.close()
 
 
 @pytest.fixture
-def open_page(new_page: Callable[..., Page], problems: list[object]) -> Iterator[OpenPage]:
-    """Opens the page of `stt-worker`, by default in a new tab.
+def address(server: str, ann: Fleet) -> str:
+    """The address of the page, whose server has received all earlier pushes."""
+    ann.refresh()
+    return server
 
-    The test fails if the page has an error or sends a request to another host.
+
+@pytest.fixture(scope="module")
+def shared_tab(shared_browser: SharedBrowser) -> Iterator[Tab]:
+    tab = Tab(shared_browser.get())
+    yield tab
+    tab.page.close()
+
+
+@pytest.fixture
+def page(address: str, shared_tab: Tab, request: pytest.FixtureRequest) -> Iterator[Page]:
+    """The page of `stt-worker`, as an earlier test has loaded it. With `--release`, each test loads it.
+
+    A test that changes the page's scripts or the browser needs `own_page`.
     """
-    pages = []
+    failures = request.session.testsfailed
+    shared_tab.show(address, "stt-worker")
+    yield shared_tab.page
+    if request.config.getoption("release") or request.session.testsfailed > failures:
+        shared_tab.unload()
+    else:
+        shared_tab.forget_input()
+    shared_tab.assert_no_problems()
 
-    def open_(address: str, tab: Page | None = None, **options: object) -> Page:
-        page = tab or new_page(**options)
-        pages.append(page)
+
+@pytest.fixture
+def tab(shared_tab: Tab) -> Iterator[Page]:
+    """A blank tab."""
+    shared_tab.unload()
+    yield shared_tab.page
+    shared_tab.unload()
+    shared_tab.assert_no_problems()
+
+
+@pytest.fixture
+def new_tab(shared_browser: SharedBrowser) -> Iterator[Callable[..., Page]]:
+    """Opens a blank tab that no other test uses, with options of Playwright's `new_page`."""
+    tabs = []
+
+    def open_(**options: object) -> Page:
+        tabs.append(Tab(shared_browser.get(), **options))
+        return tabs[-1].page
+
+    yield open_
+    for tab in tabs:
+        tab.page.unroute_all(behavior="ignoreErrors")
+        tab.page.close()
+    for tab in tabs:
+        tab.assert_no_problems()
+
+
+@pytest.fixture
+def open_page(new_tab: Callable[..., Page]) -> OpenPage:
+    """Opens an address in a new tab, and goes from the overview to the page of `stt-worker`."""
+
+    def open_(address: str, **options: object) -> Page:
+        page = new_tab(**options)
         page.goto(address)
         expect(page.get_by_role("heading", level=1)).to_have_text("Overview")
         page.get_by_role("main").get_by_role("link", name="stt-worker", exact=True).first.click()
         expect(page.get_by_role("heading", level=1)).to_have_text("stt-worker")
         return page
 
-    yield open_
-    for page in pages:
-        page.unroute_all(behavior="ignoreErrors")  # An unused fault would hit the next test in this tab.
-        page.evaluate(FORGET_EDITS)
-        page.goto("about:blank")
-    errors = problems.copy()
-    problems.clear()
-    assert not errors
+    return open_
 
 
 @pytest.fixture
-def page(open_page: OpenPage, address: str, tab: Page) -> Page:
-    return open_page(address, tab)
+def own_page(address: str, open_page: OpenPage) -> Page:
+    """The page of `stt-worker` in a tab that no other test uses."""
+    return open_page(address)

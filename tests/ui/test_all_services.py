@@ -10,7 +10,11 @@ from tars_settings import Settings, join
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
 from tests.support.web import serve_app
-from tests.ui.conftest import control, push, row
+from tests.ui.actions import (
+    control,
+    push,
+    row,
+)
 
 
 class SttSettings(Settings, service="stt-worker"):

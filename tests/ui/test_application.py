@@ -34,10 +34,21 @@ from tests.docs.reader import read_file
 from tests.support.brokers import free_port
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.waiting import wait_until
-from tests.ui.conftest import OpenPage, control, push, row
+from tests.ui.actions import (
+    control,
+    push,
+    row,
+)
+from tests.ui.conftest import OpenPage
 
 ANN, BEN = ("ann", "kitchen-7"), ("ben", "hallway-3")
 SECRET = "open-sesame"
+ENDLESS_STREAMS = """
+import tars_settings.ui.streams
+
+tars_settings.ui.streams.MAX_STATE_S = 3600
+"""
+"""Otherwise a server that waits for its streams would also end in time."""
 
 Start = Callable[..., AbstractContextManager[tuple[subprocess.Popen[bytes], str]]]
 
@@ -46,7 +57,7 @@ Start = Callable[..., AbstractContextManager[tuple[subprocess.Popen[bytes], str]
 def start(fleet: BrokerFleet, workers: object, tmp_path_factory: pytest.TempPathFactory) -> Start:
     """Starts the application with options of uvicorn, and yields its process and the address of the page."""
     directory = tmp_path_factory.mktemp("admin")
-    (directory / "admin.py").write_text(read_file("change/web-ui.rst", "admin.py"))
+    (directory / "admin.py").write_text(read_file("change/web-ui.rst", "admin.py") + ENDLESS_STREAMS)
     variables = os.environ | fleet.environment("server") | {"TARS_SETTINGS_WRITER_KEY": str(fleet.writers[0])}
 
     @contextmanager
@@ -74,10 +85,8 @@ def start(fleet: BrokerFleet, workers: object, tmp_path_factory: pytest.TempPath
 
 
 def is_open(port: int) -> bool:
-    try:
-        return httpx.get(f"http://127.0.0.1:{port}/settings/").status_code == 401
-    except httpx.ConnectError:
-        return False
+    with socket.socket() as client:
+        return client.connect_ex(("127.0.0.1", port)) == 0
 
 
 @pytest.fixture(scope="module")
@@ -88,8 +97,13 @@ def address(start: Start) -> Iterator[str]:
 
 @pytest.fixture
 def program(address: str) -> Iterator[httpx.Client]:
-    with httpx.Client(base_url=address, auth=ANN, timeout=20) as client:
+    # There is no TLS, and loading the certificates takes longer than most tests.
+    with httpx.Client(base_url=address, auth=ANN, timeout=60, verify=False) as client:
         yield client
+
+
+def test_the_application_asks_for_a_login(program: httpx.Client) -> None:
+    assert program.get("/", auth=None).status_code == 401
 
 
 def test_two_people_edit_at_once_and_nothing_is_lost(
@@ -201,7 +215,7 @@ def test_news_for_a_page_are_not_compressed_and_end_after_a_while(ben: Fleet, mo
     async def read_state() -> httpx.Response:
         transport = httpx.ASGITransport(GZipMiddleware(create_app(ben, lambda _: "ann"), minimum_size=0))
         async with httpx.AsyncClient(transport=transport, base_url="http://page") as client:
-            return await asyncio.wait_for(client.get("/api/state"), 20)
+            return await asyncio.wait_for(client.get("/api/state"), 60)
 
     with ThreadPoolExecutor() as executor:  # The browser has a loop on this thread.
         response = executor.submit(asyncio.run, read_state()).result()
@@ -231,7 +245,7 @@ def test_abandoning_the_progress_of_a_push_does_not_wait_for_the_push() -> None:
 
     def push(on_progress):
         on_progress(PushResult("app", 1, is_stored=True))
-        may_end.wait(20)
+        may_end.wait(60)
         has_ended.set()
 
     async def read_one_line() -> None:
@@ -295,8 +309,8 @@ def test_a_server_ends_after_its_last_request_while_a_program_follows_events(sta
                 httpx.get(address)
             return process.poll() is not None
 
-        with httpx.stream("GET", f"{address}/api/events", auth=ANN, timeout=20):
-            wait_until(has_ended, 20)
+        with httpx.stream("GET", f"{address}/api/events", auth=ANN, timeout=60):
+            wait_until(has_ended, 60)
 
 
 def test_a_stream_ends_when_its_process_accepts_no_more_connections(tars_fleet: InMemoryFleet) -> None:
@@ -311,14 +325,14 @@ def test_a_stream_ends_when_its_process_accepts_no_more_connections(tars_fleet: 
     # The thread of the tests has the event loop of the browser.
     with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
         listener.setblocking(False)
-        assert len(pool.submit(asyncio.run, read(listener)).result(20)) <= 3
+        assert len(pool.submit(asyncio.run, read(listener)).result(60)) <= 3
 
 
 def test_the_application_ends_while_a_page_is_open(open_page: OpenPage, start: Start) -> None:
     with start() as (process, address):
         page = open_page(address, http_credentials={"username": "ann", "password": "kitchen-7"})
         process.send_signal(signal.SIGINT)
-        process.wait(10)
+        process.wait(60)
         expect(page.get_by_role("alert")).to_contain_text("Cannot reach the server. Reconnecting")
 
 

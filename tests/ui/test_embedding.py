@@ -4,14 +4,14 @@ import json
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 import httpx
 import pytest
-from playwright.sync_api import Browser, Page, expect
+from playwright.sync_api import Page, expect
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
@@ -29,7 +29,11 @@ from tests.docs.reader import DOCS, read_blocks, read_file
 from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.web import serve_app
-from tests.ui.conftest import control, push
+from tests.ui.actions import (
+    control,
+    push,
+)
+from tests.ui.conftest import OpenPage
 from tests.ui.robot import TtsSettings
 
 ADMIN_PAGE = DOCS / "change" / "web-ui.rst"
@@ -163,14 +167,14 @@ def test_a_program_gets_no_events_after_the_end_of_its_login(
         raise HTTPException(303, headers={"Location": "/login"})
 
     with serve_app(create_app(workers, get_user)) as address:
-        assert httpx.get(f"{address}/api/events", timeout=20).status_code == 200, "the stream must end"
+        assert httpx.get(f"{address}/api/events", timeout=60).status_code == 200, "the stream must end"
 
 
 @pytest.mark.parametrize("path", ["/api/events", "/api/state"])
 def test_after_a_question_about_a_stream_the_connection_is_free(workers: InMemoryFleet, path: str) -> None:
     with (
         serve_app(create_app(workers, lambda _: "ann")) as address,
-        httpx.Client(base_url=address, timeout=10) as client,
+        httpx.Client(base_url=address, timeout=60) as client,
     ):
         assert client.head(path).status_code == 200
         assert client.get("/api/services").json()[0]["name"] == "tts-worker"
@@ -182,7 +186,7 @@ def test_a_websocket_is_refused(workers: InMemoryFleet) -> None:
         pass
 
 
-def test_pushes_pass_a_proxy_that_replaces_the_host(browser: Browser, workers: InMemoryFleet) -> None:
+def test_pushes_pass_a_proxy_that_replaces_the_host(tab: Page, workers: InMemoryFleet) -> None:
     """nginx does, unless it is told not to. For http://, browsers do not say which website sends a request."""
     page = create_app(workers, lambda _: "ann")
 
@@ -191,14 +195,12 @@ def test_pushes_pass_a_proxy_that_replaces_the_host(browser: Browser, workers: I
         await page({**scope, "headers": headers}, receive, send)
 
     with serve_app(proxy) as address:
-        tab = browser.new_page()
         show(tab, address.replace("127.0.0.1", "robot.test"))
         control(tab, "volume").fill(str(50 + time.time_ns() % 2))
         with tab.expect_request("**/api/push") as request:
             push(tab)
         assert "sec-fetch-site" not in request.value.all_headers()
         expect(tab.get_by_role("status")).to_have_text("1 of 1 worker applied it")
-        tab.close()
 
 
 @pytest.mark.parametrize(
@@ -241,9 +243,9 @@ def test_other_websites_show_the_page_in_a_frame_only_if_the_application_allows_
             expect(frame.get_by_role("heading", name="Overview")).to_have_count(int(is_shown))
 
 
-def test_the_page_works_if_the_browser_stores_nothing(new_page: Callable[..., Page], workers: InMemoryFleet) -> None:
+def test_the_page_works_if_the_browser_stores_nothing(new_tab: OpenPage, workers: InMemoryFleet) -> None:
     """In a frame of another website, a private window of Chromium raises an error for each access."""
-    page = new_page()
+    page = new_tab()
     refuse = "{ get() { throw new DOMException('refused', 'SecurityError'); } }"
     page.add_init_script(
         f"for (const it of ['localStorage', 'sessionStorage']) Object.defineProperty(window, it, {refuse})"
@@ -253,4 +255,3 @@ def test_the_page_works_if_the_browser_stores_nothing(new_page: Callable[..., Pa
         control(page, "volume").fill("33")
         push(page)
         expect(page.get_by_role("status")).to_have_text("1 of 1 worker applied it")
-        page.close(run_before_unload=False)

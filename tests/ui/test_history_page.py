@@ -5,7 +5,7 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from playwright.sync_api import Browser, Page, expect
+from playwright.sync_api import Page, expect
 from pydantic import BaseModel, SecretStr
 
 from tars_settings import Live, Settings
@@ -16,7 +16,11 @@ from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
 from tars_settings.ui.page_state import describe_page
 from tests.support.waiting import wait_until
-from tests.support.web import open_browser, serve_app
+from tests.support.web import serve_app
+from tests.ui.actions import (
+    assert_accessible,
+    set_screen,
+)
 
 MARKUP = "<img src=x><b>bold</b>"
 
@@ -34,12 +38,6 @@ class App(Settings, service="app"):
     tools: list[Tool] = []
 
 
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    with open_browser() as browser:
-        yield browser
-
-
 @pytest.fixture
 def apps(tars_fleet: InMemoryFleet) -> list[Live[App]]:
     hosts = {"kitchen": ["porto"], "hall": ["berlin"], "attic": []}
@@ -47,33 +45,35 @@ def apps(tars_fleet: InMemoryFleet) -> list[Live[App]]:
 
 
 @pytest.fixture
-def page(browser: Browser, tars_fleet: InMemoryFleet, apps: object) -> Iterator[Page]:
-    app, errors = create_app(tars_fleet, lambda _: "ann"), []
-    with serve_app(app) as address, browser.new_page(base_url=address) as page:
-        page.on("pageerror", lambda error: errors.append(error))
-        yield page
+def address(tars_fleet: InMemoryFleet, apps: object) -> Iterator[str]:
+    app = create_app(tars_fleet, lambda _: "ann")
+    with serve_app(app) as address:
+        yield address
     app.state.rollouts.close()
-    assert not errors
 
 
-def start_rollout(page: Page, **changes: object) -> None:
+@pytest.fixture
+def page(address: str, tab: Page) -> Page:
+    return tab
+
+
+def start_rollout(page: Page, address: str, **changes: object) -> None:
     body = {"scope": "app", "values": {"limit": 9}, "canary": ["porto", "berlin"]} | changes
-    assert page.request.post("/api/rollout", data=body).ok
+    assert page.request.post(f"{address}/api/rollout", data=body).ok
 
 
-def assert_accessible(page: Page) -> None:
-    axe = pytest.importorskip("axe_playwright_python.sync_playwright").Axe()
-    for scheme, width in (("light", 1280), ("dark", 390)):
-        page.emulate_media(color_scheme=scheme)
-        page.set_viewport_size({"width": width, "height": 800})
-        assert axe.run(page).response["violations"] == []
-        assert page.evaluate("document.scrollingElement.scrollWidth") == width
+def assert_accessible_on_two_screens(page: Page) -> None:
+    for width, scheme in ((1280, "light"), (390, "dark")):
+        set_screen(page, width, scheme)
+        assert_accessible(page)
 
 
-def test_a_history_lists_every_push_that_affects_its_workers(page: Page, tars_fleet: InMemoryFleet) -> None:
+def test_a_history_lists_every_push_that_affects_its_workers(
+    page: Page, address: str, tars_fleet: InMemoryFleet
+) -> None:
     tars_fleet.push("_all", {"limit": 2})
     tars_fleet.push("app@porto", {"log_level": "TRACE"}, reason="hunting-a-bug", for_s=5400)
-    page.goto("/#app")
+    page.goto(f"{address}/#app")
     page.get_by_role("link", name="History of").click()
     entries = page.locator(".log .entry")
     for text in ("app@porto", "TRACE", "hunting-a-bug", "for 90 minutes"):
@@ -88,24 +88,26 @@ def test_a_history_lists_every_push_that_affects_its_workers(page: Page, tars_fl
     expect(entries).to_have_text([re.compile("hunting-a-bug")])
 
 
-def test_an_entry_shows_every_change_inside_a_list(page: Page, tars_fleet: InMemoryFleet) -> None:
+def test_an_entry_shows_every_change_inside_a_list(page: Page, address: str, tars_fleet: InMemoryFleet) -> None:
     def tools(first: int, door: bool, last: int) -> list[dict[str, object]]:
         rows = [("weather", True, first), ("unlock_door", door, 5), ("lights", True, 5), ("mail", False, last)]
         return [dict(zip(Tool.model_fields, row, strict=True)) for row in rows]
 
     tars_fleet.push("app", {"tools": tools(5, False, 5)})
     tars_fleet.push("app", {"tools": tools(8, True, 9)}, reason="timeouts")
-    page.goto("/#_changes/timeouts/2999-01-31")
+    page.goto(f"{address}/#_changes/timeouts/2999-01-31")
     expect(page.locator(".log .diff > li > div")).to_have_text(
         ["tools[weather].timeout_s 5 → 8", "tools[unlock_door].enabled false → true", "tools[mail].timeout_s 5 → 9"]
     )
 
 
-def test_a_rollback_keeps_its_entry_in_view(page: Page, tars_fleet: InMemoryFleet, apps: list[Live[App]]) -> None:
+def test_a_rollback_keeps_its_entry_in_view(
+    page: Page, address: str, tars_fleet: InMemoryFleet, apps: list[Live[App]]
+) -> None:
     tars_fleet.push("app", {"log_level": MARKUP}, reason=MARKUP)
     for limit in range(2, 22):
         tars_fleet.push("app", {"limit": limit})
-    page.goto("/#_changes")
+    page.goto(f"{address}/#_changes")
     entry = page.locator(".log .entry").last
     entry.get_by_role("button", name="Roll back").click()
     page.get_by_label("Rollback", exact=True).get_by_role("button", name="Roll back").click()
@@ -117,18 +119,18 @@ def test_a_rollback_keeps_its_entry_in_view(page: Page, tars_fleet: InMemoryFlee
     expect(page.locator("main :is(img, b)")).to_have_count(0)
     expect(page.locator(".log")).not_to_contain_text("take back")
     assert {app.current.log_level for app in apps} == {"INFO"}
-    assert_accessible(page)
+    assert_accessible_on_two_screens(page)
 
 
-def test_a_rollout_is_watched_and_stopped(page: Page, apps: list[Live[App]]) -> None:
-    start_rollout(page, values={"limit": 9, "token": "sesame"}, reason=MARKUP)
-    page.goto("/#app")
+def test_a_rollout_is_watched_and_stopped(page: Page, address: str, apps: list[Live[App]]) -> None:
+    start_rollout(page, address, values={"limit": 9, "token": "sesame"}, reason=MARKUP)
+    page.goto(f"{address}/#app")
     card = page.locator(".rollout")
     expect(card).to_contain_text("stage 1 of 3")
     expect(card).to_contain_text(MARKUP)
     expect(card.locator(".stages > li").first).to_contain_text("porto 1 of 1 worker")
     assert "sesame" not in page.content()
-    assert_accessible(page)
+    assert_accessible_on_two_screens(page)
     # Without states from the server, only the timer can change the text.
     page.route("**/api/state*", lambda route: None)
     page.evaluate("dispatchEvent(new Event('refresh'))")
@@ -142,32 +144,34 @@ def test_a_rollout_is_watched_and_stopped(page: Page, apps: list[Live[App]]) -> 
     page.reload()
     page.get_by_role("link", name="History of").wait_for()
     expect(card).to_have_count(0)
-    page.goto("/#_changes")
+    page.goto(f"{address}/#_changes")
     expect(page.locator(".log .entry")).to_have_text([re.compile("Rollout aborted.*stopped by ann")])
 
 
-def test_an_operator_who_returns_sees_why_a_rollout_was_aborted(page: Page, apps: list[Live[App]]) -> None:
-    start_rollout(page)
+def test_an_operator_who_returns_sees_why_a_rollout_was_aborted(
+    page: Page, address: str, apps: list[Live[App]]
+) -> None:
+    start_rollout(page, address)
     wait_until(lambda: apps[0].current.limit == 9)
     apps[0].set_problem("disk", "almost full")
-    page.goto("/#app")
+    page.goto(f"{address}/#app")
     expect(page.locator(".rollout")).to_contain_text(re.compile("Aborted at .*kitchen.*disk: almost full"))
-    assert_accessible(page)
-    start_rollout(page, values={"limit": 8}, canary=["berlin"], bake_s=0)
+    assert_accessible_on_two_screens(page)
+    start_rollout(page, address, values={"limit": 8}, canary=["berlin"], bake_s=0)
     expect(page.locator(".rollout")).to_have_text([re.compile("Rollout completed")])
-    page.goto("/#_changes")
+    page.goto(f"{address}/#_changes")
     expect(page.locator(".log .entry")).to_have_count(2)
     expect(page.locator(".log .entry").first.get_by_role("button", name="Roll back")).to_be_visible()
 
 
 def test_a_stalled_rollout_promises_no_promotion(
-    page: Page, tars_fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch
+    page: Page, address: str, tars_fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     canaries = Canaries(tars_fleet, Plan("app", Changes({"limit": 9}), ("porto",), 0))
     canaries.push(0)
     now = time.time
     monkeypatch.setattr(time, "time", lambda: now() + 120)
-    page.goto("/#app")
+    page.goto(f"{address}/#app")
     card = page.locator(".rollout")
     expect(card).to_contain_text("Nothing is promoted unless it resumes")
     expect(card).not_to_contain_text("stay healthy")
@@ -177,12 +181,12 @@ def test_a_stalled_rollout_promises_no_promotion(
     expect(card).to_contain_text("stopped by ann")
 
 
-def test_a_read_only_user_gets_no_buttons_that_push(browser: Browser, page: Page, tars_fleet: InMemoryFleet) -> None:
+def test_a_read_only_user_gets_no_buttons_that_push(page: Page, address: str, tars_fleet: InMemoryFleet) -> None:
     tars_fleet.push("app", {"log_level": "DEBUG"})
-    start_rollout(page)
+    start_rollout(page, address)
     app = create_app(tars_fleet, lambda request: "eva" if request.method == "GET" else "")
-    with serve_app(app) as address, browser.new_page(base_url=address) as guest:
+    with serve_app(app) as guest_address:
         for route, text in (("/#app", "stage 1 of 3"), ("/#_changes", "revision 1")):
-            guest.goto(route)
-            expect(guest.get_by_role("main")).to_contain_text(text)
-            expect(guest.get_by_role("button", name="roll back")).to_have_count(0)
+            page.goto(guest_address + route)
+            expect(page.get_by_role("main")).to_contain_text(text)
+            expect(page.get_by_role("button", name="roll back")).to_have_count(0)

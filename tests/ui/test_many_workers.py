@@ -1,6 +1,7 @@
 """The page of a fleet with 3,000 workers."""
 
-import time
+import sys
+from collections import Counter
 from collections.abc import Callable, Iterator
 
 import msgspec
@@ -19,7 +20,12 @@ from tars_settings.ui.page_state import describe_page
 from tests.support.runtimes import change_runtime
 from tests.support.waiting import wait_until
 from tests.support.web import serve_app
-from tests.ui.conftest import control, push, push_button, row
+from tests.ui.actions import (
+    control,
+    push,
+    push_button,
+    row,
+)
 from tests.ui.robot import SttSettings, TtsSettings
 
 NUMBER = 3000
@@ -56,18 +62,20 @@ def report(workers: InMemoryFleet) -> Callable[[], None]:
 @pytest.fixture(scope="module")
 def address(workers: InMemoryFleet, report: Callable[[], None]) -> Iterator[str]:
     report()
+    wait_until(lambda: len(workers.workers("stt-worker")) == NUMBER + 1)
     with serve_app(create_app(workers, lambda _: "ann")) as address:
         yield address
 
 
-def test_choosing_a_service_takes_little_time_and_few_elements(workers: InMemoryFleet, page: Page) -> None:
-    def measure() -> float:
-        start_s = time.thread_time()
-        describe_page(workers, "stt-worker")
-        return time.thread_time() - start_s
-
-    wait_until(lambda: measure() < 0.3)  # On a busy machine, single tries need more.
-    assert len(msgspec.json.encode(describe_page(workers, "stt-worker"))) < 50_000
+def test_choosing_a_service_takes_few_calls_and_few_elements(workers: InMemoryFleet, page: Page) -> None:
+    events = Counter()
+    sys.setprofile(lambda _frame, event, _argument: events.update([event]))
+    try:
+        state = describe_page(workers, "stt-worker")
+    finally:
+        sys.setprofile(None)
+    assert events["call"] < 60 * NUMBER
+    assert len(msgspec.json.encode(state)) < 50_000
     assert page.locator("*").count() < 2_000
 
 
@@ -92,6 +100,7 @@ def test_a_push_is_followed_and_equal_problems_are_one_line(page: Page, report: 
 def test_workers_have_some_seconds_to_receive_a_push(
     page: Page, report: Callable[[], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("tars_settings.fleet.snapshot.notes.GRACE_PERIOD_S", 3600)
     control(page, "vad_threshold").fill("0.7")
     push(page)
     expect(page.get_by_label("Last push")).to_contain_text("1 of 3,001 workers applied it")

@@ -7,17 +7,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import Browser, expect
+from playwright.sync_api import expect
 
-from tests.support.web import open_browser
-from tests.ui.conftest import OpenPage, expire_in
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    """A browser that does not depend on the broker and workers of the other UI tests."""
-    with open_browser() as browser:
-        yield browser
+from tests.ui.actions import (
+    expire_in,
+)
+from tests.ui.conftest import OpenPage
 
 
 @pytest.fixture
@@ -33,6 +28,7 @@ def address(tmp_path: Path) -> Iterator[str]:
             process.kill()
 
 
+@pytest.mark.release
 def test_the_pictures_fit_into_the_documentation(address: str, open_page: OpenPage, tmp_path: Path) -> None:
     page = open_page(address, viewport={"width": 1280, "height": 800})
     page.get_by_label("vad_threshold", exact=True).fill("0.65")

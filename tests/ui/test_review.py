@@ -10,7 +10,16 @@ from tars_settings.ui import create_app
 from tests.support.fleets import WorkerProcess
 from tests.support.waiting import wait_until
 from tests.support.web import serve_app
-from tests.ui.conftest import OpenPage, control, push, push_button
+from tests.ui.actions import (
+    SCREENS,
+    assert_accessible,
+    control,
+    push,
+    push_button,
+    set_screen,
+    wait_for_requests,
+)
+from tests.ui.conftest import OpenPage
 
 IS_UNCOVERED = """element => {
   const { x, y, width, height } = element.getBoundingClientRect();
@@ -58,8 +67,8 @@ def test_the_review_the_result_and_the_rollback_show_the_same_diff(page: Page) -
 
 
 @pytest.mark.parametrize("width", [390, 1280])
-def test_the_target_stays_in_view(open_page: OpenPage, address: str, width: int) -> None:
-    page = open_page(address, viewport={"width": width, "height": 500})
+def test_the_target_stays_in_view(page: Page, width: int) -> None:
+    set_screen(page, width, height=500)
     menu = page.get_by_label("Workers to change")
     for scope, name in [("", "3 workers"), ("@rev-b", "rev-b (1 worker)"), ("@kitchen", "kitchen")]:
         page.evaluate(f"location.hash = 'stt-worker{scope}/microphone.gain'")
@@ -71,12 +80,8 @@ def test_the_target_stays_in_view(open_page: OpenPage, address: str, width: int)
             assert element.evaluate(IS_UNCOVERED)
 
 
-def test_an_outdated_preview_is_never_shown(page: Page, ben: Fleet) -> None:
-    held: list[Route] = []
-
-    def wait_for_requests(number: int) -> None:
-        wait_until(lambda: page.evaluate("true") and len(held) >= number)  # Playwright handles routes during calls.
-
+def test_an_outdated_preview_is_never_shown(own_page: Page, ben: Fleet) -> None:
+    page, held = own_page, []
     control(page, "vad_threshold").fill("0.6")
     expect(diff(page)).to_contain_text("→ 0.6")
     page.get_by_text("CLI command").click()
@@ -84,7 +89,7 @@ def test_an_outdated_preview_is_never_shown(page: Page, ben: Fleet) -> None:
     for number, text in enumerate(["0.7", "0.8"], 1):
         control(page, "vad_threshold").fill(text)
         assert diff(page).count() == page.get_by_role("form").locator("code").count() == 0
-        wait_for_requests(number)
+        wait_for_requests(page, held, number)
     held[1].continue_()
     expect(diff(page)).to_contain_text("→ 0.8")
     with page.expect_response("**/api/preview") as late:
@@ -119,14 +124,14 @@ def test_a_draft_for_a_vanished_setting_can_be_discarded(page: Page, ben: Fleet)
     expect(control(page, "microphone.gain")).to_have_value("2")
 
 
-def test_a_read_only_user_is_told_and_sends_nothing(open_page: OpenPage, ben: Fleet, tab: Page) -> None:
+def test_a_read_only_user_is_told_and_sends_nothing(open_page: OpenPage, ben: Fleet) -> None:
     def get_user(request: Request) -> str:
         if request.method == "POST":
             raise HTTPException(403, "eva may only read")
         return "eva"
 
     with serve_app(create_app(ben, get_user)) as address:
-        page, methods = open_page(address, tab), set[str]()
+        page, methods = open_page(address), set[str]()
         page.on("request", lambda request: methods.add(request.method))
         control(page, "vad_threshold").fill("0.6")
         expect(page.get_by_role("form")).to_contain_text("You have read-only access")
@@ -166,7 +171,7 @@ def test_edits_cannot_be_pushed_before_their_preview_arrives(page: Page, workers
     page.route("**/api/preview", lambda route: held.append(route), times=1)
     control(page, "vad_threshold").fill("0.62")
     assert push_button(page).is_disabled()
-    wait_until(lambda: page.evaluate("true") and held)
+    wait_for_requests(page, held)
     held[0].continue_()
     expect(push_button(page)).to_be_enabled()
     page.get_by_label("Reason").fill("noise")
@@ -174,7 +179,8 @@ def test_edits_cannot_be_pushed_before_their_preview_arrives(page: Page, workers
     wait_until(lambda: workers["kitchen"].state.settings["vad_threshold"] == 0.62)
 
 
-def test_a_fleet_that_keeps_changing_does_not_block_a_push(page: Page) -> None:
+def test_a_fleet_that_keeps_changing_does_not_block_a_push(own_page: Page) -> None:
+    page = own_page
     page.evaluate("""async () => {
       const { model } = await import("./model.js");
       setInterval(() => { model.state.fingerprint = String(Math.random()); model.update(); }, 50);
@@ -184,12 +190,12 @@ def test_a_fleet_that_keeps_changing_does_not_block_a_push(page: Page) -> None:
     expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
 
 
-@pytest.mark.parametrize(("width", "scheme"), [(390, "light"), (390, "dark"), (1280, "light"), (1280, "dark")])
-def test_the_panel_is_accessible(open_page: OpenPage, address: str, ben: Fleet, width: int, scheme: str) -> None:
-    axe = pytest.importorskip("axe_playwright_python.sync_playwright").Axe()
+@pytest.mark.parametrize(("width", "scheme"), SCREENS)
+def test_the_panel_is_accessible(page: Page, ben: Fleet, width: int, scheme: str) -> None:
     text = "the microphone on the {} shelf, next to the radio in the kitchen"
     ben.push("stt-worker", {"microphone.device": text.format("upper"), "microphone.gain": 3})
-    page = open_page(address, viewport={"width": width, "height": 800}, color_scheme=scheme)
+    set_screen(page, width, scheme)
+    expect(control(page, "microphone.gain")).to_have_value("3")
     control(page, "language").select_option("de")
     control(page, "microphone.gain").fill("2")
     control(page, "microphone.device").fill(text.format("lower"))
@@ -197,5 +203,4 @@ def test_the_panel_is_accessible(open_page: OpenPage, address: str, ben: Fleet, 
     if width == 390:
         page.get_by_role("heading", name="3 changes to stt-worker").click()
     expect(diff(page).locator(".diff-passage ins")).to_have_text("lower")
-    assert axe.run(page).response["violations"] == []
-    assert page.evaluate("document.scrollingElement.scrollWidth") == width
+    assert_accessible(page)

@@ -16,7 +16,14 @@ from tars_settings.ui import create_app
 from tars_settings.ui.page_state import check_text
 from tests.support.waiting import wait_until
 from tests.support.web import serve_app
-from tests.ui.conftest import OpenPage, control, push, row
+from tests.ui.actions import (
+    SCREENS,
+    assert_accessible,
+    control,
+    push,
+    row,
+    set_screen,
+)
 
 BIG = 2**53 + 1
 
@@ -226,22 +233,19 @@ def test_all_services_lists_a_setting_of_one_service_only_if_it_is_set_or_linked
     expect(page.get_by_role("link", name="stt-worker/temperature")).to_be_visible()
 
 
-@pytest.mark.parametrize(("width", "scheme"), [(390, "dark"), (1280, "light")])
-def test_chips_and_editors_are_accessible(
-    open_page: OpenPage, address: str, fleet: InMemoryFleet, width: int, scheme: str
-) -> None:
-    axe = pytest.importorskip("axe_playwright_python.sync_playwright").Axe()
+@pytest.mark.parametrize(("width", "scheme"), SCREENS)
+def test_chips_and_editors_are_accessible(page: Page, fleet: InMemoryFleet, width: int, scheme: str) -> None:
     fleet.push("_all", {"log_level": "DEBUG"}, for_s=600)
     fleet.push("stt-worker@site-1", {"temperature": 0.9, "model": "long " * 30})
     fleet.push("stt-worker", {"retry.attempts": "many", "headers": {"token": "sesame", "version": "1"}}, force=True)
-    page = open_page(address, viewport={"width": width, "height": 1000}, color_scheme=scheme)
+    set_screen(page, width, scheme, height=1000)
     expect(row(page, "retry.attempts").locator(".chip.error")).to_contain_text("nas rejects it: ")
     page.get_by_label("Details of temperature").click()
-    assert axe.run(page).response["violations"] == []
-    assert page.evaluate("document.scrollingElement.scrollWidth") == width
+    assert_accessible(page)
 
 
-def test_a_draft_is_stored_only_if_the_server_finds_no_secret(page: Page) -> None:
+def test_a_draft_is_stored_only_if_the_server_finds_no_secret(own_page: Page) -> None:
+    page = own_page
     page.evaluate("""() => {
       window.writes = [];
       Object.defineProperty(window, "sessionStorage", {

@@ -1,7 +1,9 @@
 """A value that people type on the page is the value that the workers use."""
 
+import json
 from collections.abc import Iterator
 from datetime import timedelta
+from pathlib import Path
 from typing import Any, Literal
 
 import pytest
@@ -10,8 +12,15 @@ from pydantic import Field, SecretStr
 
 from tars_settings import Fleet, Settings
 from tests.support.fleets import BrokerFleet, WorkerProcess
-from tests.test_mask import PASSWORDS
-from tests.ui.conftest import control, push, push_button, row
+from tests.support.waiting import wait_until
+from tests.ui.actions import (
+    control,
+    push,
+    push_button,
+    row,
+)
+
+PASSWORDS = json.loads((Path(__file__).parents[1] / "passwords.json").read_text())
 
 
 class SttSettings(Settings, service="stt-worker"):
@@ -38,6 +47,7 @@ class SttSettings(Settings, service="stt-worker"):
 @pytest.fixture(scope="module")
 def workers(fleet: BrokerFleet) -> Iterator[dict[str, WorkerProcess]]:
     worker = WorkerProcess(fleet, SttSettings, fleet.environment("kitchen"))
+    wait_until(lambda: worker.state.status.state == "ready")
     yield {"kitchen": worker}
     worker.kill()
 

@@ -4,23 +4,19 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import Browser, Page, expect
+from playwright.sync_api import Page, expect
 
 from tars_settings.ui import create_app
 from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet, WorkerProcess
-from tests.support.web import open_browser, serve_app
+from tests.support.web import serve_app
+from tests.ui.actions import (
+    assert_accessible,
+)
 from tests.ui.fleets import Crowd, incident
 from tests.ui.robot import TtsSettings
 
 MARKUP = "<img src=x id=injected>"
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    """A browser that does not depend on the broker and workers of the other UI tests."""
-    with open_browser() as browser:
-        yield browser
 
 
 @pytest.fixture
@@ -30,13 +26,15 @@ def crowd() -> Iterator[Crowd]:
 
 
 @pytest.fixture
-def page(crowd: Crowd, browser: Browser) -> Iterator[Page]:
-    errors = []
-    with serve_app(create_app(crowd.fleet, lambda _: "ann")) as url, browser.new_page(base_url=url) as page:
-        page.on("pageerror", errors.append)
-        page.goto("/")
-        yield page
-    assert not errors
+def address(crowd: Crowd) -> Iterator[str]:
+    with serve_app(create_app(crowd.fleet, lambda _: "ann")) as address:
+        yield address
+
+
+@pytest.fixture
+def page(address: str, tab: Page) -> Page:
+    tab.goto(address)
+    return tab
 
 
 def test_one_screen_names_the_site_and_the_change_and_rolls_it_back(page: Page, crowd: Crowd) -> None:
@@ -80,7 +78,7 @@ def test_pushed_and_reported_text_stays_text(page: Page, crowd: Crowd) -> None:
     page.get_by_label("Search the fleet").fill("injected")
     expect(page.get_by_label("Overrides")).to_contain_text(MARKUP)
     expect(page.locator("#injected")).to_have_count(0)
-    assert pytest.importorskip("axe_playwright_python.sync_playwright").Axe().run(page).response["violations"] == []
+    assert_accessible(page)
 
 
 def test_a_phone_reaches_every_service_and_the_history(page: Page, crowd: Crowd) -> None:
@@ -107,11 +105,12 @@ def test_no_health_is_shown_while_the_server_is_unreachable(page: Page) -> None:
     expect(page.get_by_text("healthy")).to_have_count(0)
 
 
-def test_no_health_is_shown_while_the_broker_is_unreachable(browser: Browser, tmp_path: Path) -> None:
+def test_no_health_is_shown_while_the_broker_is_unreachable(tab: Page, tmp_path: Path) -> None:
+    page = tab
     with Mosquitto() as broker:
         fleet = BrokerFleet(broker, tmp_path)
         worker = WorkerProcess(fleet, TtsSettings, fleet.environment())
-        with fleet.operator() as ann, serve_app(create_app(ann, lambda _: "ann")) as url, browser.new_page() as page:
+        with fleet.operator() as ann, serve_app(create_app(ann, lambda _: "ann")) as url:
             page.goto(url)
             expect(page.get_by_text("1 healthy")).to_be_visible()
             broker.stop()

@@ -1,0 +1,94 @@
+"""The server of `tars-settings ui`: its token, and its end."""
+
+import json
+import signal
+import urllib.request
+from collections.abc import Iterator
+from http.client import HTTPResponse
+from urllib.error import HTTPError
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from tars_settings import Fleet
+from tests.support.waiting import wait_until
+from tests.ui.actions import (
+    control,
+    push,
+    row,
+)
+from tests.ui.conftest import Command, OpenPage
+
+
+@pytest.fixture(scope="module")
+def address(ui_command: Command) -> Iterator[str]:
+    with ui_command() as (_, address):
+        yield address
+
+
+def request(address: str, path: str, body: object = None, **headers: str) -> HTTPResponse:
+    base, token = address.split("/#token=")
+    data = None if body is None else json.dumps(body).encode()
+    return urllib.request.urlopen(
+        urllib.request.Request(base + path, data, headers={"Authorization": f"Bearer {token}"} | headers)
+    )
+
+
+def test_the_printed_address_lets_the_user_push(own_page: Page, ben: Fleet) -> None:
+    control(own_page, "vad_threshold").fill("0.7")
+    push(own_page)
+    expect(row(own_page, "vad_threshold")).to_contain_text("Set by ann (ops-1)")
+    assert "token" not in own_page.url
+    wait_until(lambda: ben.values("stt-worker").get("vad_threshold") == 0.7)
+
+
+def test_a_push_is_refused_if_another_one_was_faster(address: str, ben: Fleet) -> None:
+    epoch = ben.push("stt-worker", {"beam_size": 6}).epoch
+    push = {"scope": "stt-worker", "texts": {"beam_size": "7"}, "unset": [], "reason": "", "for_s": 0}
+    with pytest.raises(HTTPError, match="409") as caught:
+        request(address, "/api/push", push | {"expect_epoch": epoch - 1})
+    with caught.value as response:
+        assert f"is {epoch}, not {epoch - 1}" in json.load(response)["error"]
+    assert ben.values("stt-worker")["beam_size"] == 6
+
+
+@pytest.mark.parametrize(
+    "headers",
+    [
+        {"Host": "attacker.example"},
+        {"Host": "127.0.0.1.attacker.example:80"},
+        {"Origin": "https://attacker.example"},
+        {"Origin": "http://127.0.0.1:1"},
+        {"Origin": "null"},
+        {"Authorization": ""},
+        {"Authorization": "Bearer \xe9"},
+    ],
+    ids=str,
+)
+def test_requests_from_elsewhere_are_rejected(address: str, headers: dict[str, str]) -> None:
+    with pytest.raises(HTTPError, match="403") as caught:
+        request(address, "/api/state", **headers)
+    caught.value.close()
+
+
+def test_without_the_token_the_page_says_where_to_find_it(new_tab: OpenPage, address: str) -> None:
+    page = new_tab()
+    page.goto(address.split("#")[0])
+    expect(page.get_by_role("alert")).to_have_text("Open the URL shown in the terminal. It contains the access token.")
+
+
+def test_a_page_notices_a_silent_server_and_its_end(open_page: OpenPage, ui_command: Command) -> None:
+    with ui_command() as (process, address):
+        page = open_page(address)
+        page.clock.install()
+        page.reload()
+        control(page, "microphone.gain").focus()  # This scrolls to the end.
+        process.send_signal(signal.SIGSTOP)
+        wait_until(lambda: page.clock.run_for(2_000) or page.get_by_role("alert").count())
+        expect(page.get_by_role("alert")).to_contain_text("Cannot reach the server")
+        process.send_signal(signal.SIGCONT)
+        wait_until(lambda: page.clock.run_for(2_000) or not page.get_by_role("alert").count())
+        process.send_signal(signal.SIGINT)
+        assert process.wait(60) == 0
+        expect(page.get_by_role("alert")).to_contain_text("Run `tars-settings ui` again")
+        expect(page.get_by_role("alert")).to_be_in_viewport()
