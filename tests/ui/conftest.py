@@ -26,6 +26,11 @@ OpenPage = Callable[..., Page]
 BROWSER = pytest.StashKey[SharedBrowser]()
 
 
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Let tests fork workers while the browser runs. asyncio may wait for Playwright in a thread that holds no lock."""
+    item.add_marker(pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning"))
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> Generator[None, None, None]:
     """Close the browser before a test of another folder, which Playwright's event loop and processes would disturb."""
