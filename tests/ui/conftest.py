@@ -114,9 +114,10 @@ def server(ann: Fleet) -> Iterator[str]:
 
 
 @pytest.fixture
-def address(server: str, ann: Fleet) -> str:
-    """The address of the page, whose server has received all earlier pushes."""
+def address(server: str, ann: Fleet, ben: Fleet) -> str:
+    """The address of the page. Both operators have received all earlier pushes."""
     ann.refresh()
+    ben.refresh()
     return server
 
 

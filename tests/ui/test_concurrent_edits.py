@@ -21,6 +21,7 @@ def test_a_change_by_somebody_else_is_not_overwritten_unseen(page: Page, ben: Fl
     expect(control(page, "vad_threshold")).to_be_focused()
     push(page)
     expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
+    ben.refresh()
     assert ben.values("stt-worker")["vad_threshold"] == 0.9
 
 

@@ -33,6 +33,7 @@ def test_what_was_typed_is_there_again_when_the_tab_comes_back(page: Page, ben: 
     expect(control(page, "cloud.key")).to_have_value("")
     push(page)
     expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
+    ben.refresh()
     assert ben.history("stt-worker")[0].for_s == 3600
     page.reload()
     expect(control(page, "silence")).to_have_value("9s")
@@ -112,6 +113,7 @@ def test_changes_are_visible_from_other_services_until_they_are_pushed(page: Pag
     control(page, "humor").fill("60")
     push(page)
     expect(page.get_by_role("status")).to_contain_text("1 of 1 worker applied it")
+    ben.refresh()
     assert ben.values("router")["humor"] == 60
     expect(page.get_by_label("Other changes")).to_contain_text("stt-worker: 1 change")
     page.get_by_label("Other changes").get_by_role("link").click()

@@ -78,6 +78,7 @@ def show(page: Page, address: str) -> None:
     expect(page.get_by_role("heading", level=1)).to_have_text("tts-worker")
 
 
+@pytest.mark.usefixtures("short_waits")
 def test_the_application_starts_without_the_broker(tab: Page, tmp_path: Path) -> None:
     with Mosquitto() as broker, ExitStack() as stack:
         fleet = BrokerFleet(broker, tmp_path).operator()
@@ -91,6 +92,7 @@ def test_the_application_starts_without_the_broker(tab: Page, tmp_path: Path) ->
             expect(tab.get_by_role("alert")).to_have_count(0)
 
 
+@pytest.mark.usefixtures("short_waits")
 def test_a_push_that_failed_without_the_broker_is_forgotten_when_it_is_back(tab: Page, tmp_path: Path) -> None:
     with Mosquitto() as broker:
         fleet = BrokerFleet(broker, tmp_path)

@@ -27,6 +27,7 @@ def test_a_failed_push_keeps_its_reason_and_duration(page: Page, ben: Fleet) -> 
     expect(page.get_by_role("heading", name="No response")).to_be_visible()
     push(page)
     expect(page.get_by_role("status")).to_contain_text("3 of 3 workers applied it")
+    ben.refresh()
     assert (ben.history("stt-worker")[0].for_s, ben.history("stt-worker")[0].reason) == (3600, "party")
 
 
@@ -56,6 +57,7 @@ def test_whatever_gets_lost_the_page_says_what_is_true(page: Page, ben: Fleet, f
     page.on("request", lambda request: "/api/state" in request.url and streams.append(request))
     first = 10 + 2 * list(FAULTS).index(fault)
     for value in f"{first}s", f"{first + 1}s":
+        ben.refresh()
         epoch = ben.last_epoch("stt-worker")
         for path in ("check", "push", "undo"):
             page.route(f"**/api/{path}", FAULTS[fault], times=1)
@@ -63,6 +65,7 @@ def test_whatever_gets_lost_the_page_says_what_is_true(page: Page, ben: Fleet, f
         push(page)
         expect(result).to_have_text("3 of 3 workers applied it" if is_pushed else "No response")
         if not is_pushed:
+            ben.refresh()
             assert ben.last_epoch("stt-worker") == epoch
             push(page)
             expect(result).to_have_text("3 of 3 workers applied it")

@@ -50,6 +50,7 @@ def test_a_value_that_workers_would_refuse_is_pushed_only_on_purpose(page: Page,
     expect(anyway).to_have_count(0)
     push(page)
     expect(page.get_by_label("Last push")).to_contain_text("would reject wake_words")
+    ben.refresh()
     assert ben.last_epoch("stt-worker") == epoch
     anyway.click()
     expect(page.get_by_role("status")).to_contain_text("0 of 3 workers applied it")

@@ -160,6 +160,7 @@ def test_a_canary_rollout_starts_from_the_panel(page: Page, ben: Fleet, workers:
     expect(page.get_by_role("form")).to_have_count(0)
     wait_until(lambda: workers["studio"].state.settings["vad_threshold"] == 0.65)
     assert workers["kitchen"].state.settings["vad_threshold"] == 0.5
+    ben.refresh()
     assert len(ben.snapshot("stt-worker").rollouts("stt-worker")) == 1
     ben.abort_rollout("stt-worker")
 

@@ -55,6 +55,7 @@ def workers(fleet: BrokerFleet) -> Iterator[dict[str, WorkerProcess]]:
 @pytest.fixture(autouse=True)
 def _defaults(ben: Fleet) -> None:
     """Begin each test without pushed values."""
+    ben.refresh()
     if keys := [assignment.key for assignment in ben.assignments("stt-worker")]:
         ben.push("stt-worker", unset=keys)
 

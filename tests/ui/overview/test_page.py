@@ -105,6 +105,7 @@ def test_no_health_is_shown_while_the_server_is_unreachable(page: Page) -> None:
     expect(page.get_by_text("healthy")).to_have_count(0)
 
 
+@pytest.mark.usefixtures("short_waits")
 def test_no_health_is_shown_while_the_broker_is_unreachable(tab: Page, tmp_path: Path) -> None:
     page = tab
     with Mosquitto() as broker:
