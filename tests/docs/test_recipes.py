@@ -91,7 +91,6 @@ def test_openfeature_reads_pushed_values(tars_fleet: InMemoryFleet, monkeypatch:
     api.shutdown()
 
 
-@pytest.mark.filterwarnings("ignore:Using `httpx`")  # Newer releases of FastAPI prefer another package.
 def test_an_admin_application_lists_and_changes_settings(tars_fleet: InMemoryFleet) -> None:
     from fastapi.testclient import TestClient
 
