@@ -94,9 +94,9 @@ def parse_duration_option(option: str, text: str) -> int:
 def _parse_json(name: str, text: str) -> Any:
     try:
         return json.loads(text)
-    except (ValueError, RecursionError):
+    except (ValueError, RecursionError):  # The message omits the text, which can contain a secret.
         raise UsageError(
-            f"{name}:={text} is not valid JSON. Use JSON such as {name}:=null, or {name}=TEXT for a string"
+            f"the value of {name} is not valid JSON. Use JSON such as {name}:=null, or {name}=TEXT for a string"
         ) from None
 
 

@@ -97,7 +97,7 @@ def test_a_typed_change_is_what_the_worker_uses(
         (["token=**********"], 1, "the value of token is masked: enter the real value"),
         (["title=Gr\udcfc\udcdfe"], 1, "title cannot be pushed, because JSON cannot express its value"),
         (["title=x", "--reason", "x" * 1001], 1, "the reason has 1001 characters: the limit is 1000"),
-        (["title:=x"], 2, "title:=x is not valid JSON. Use JSON such as title:=null"),
+        (["title:=x"], 2, "the value of title is not valid JSON. Use JSON such as title:=null"),
         (["title:x"], 2, "title:x has no value"),
         (["title@nowhere"], 3, "nowhere cannot be read: No such file"),
     ],
