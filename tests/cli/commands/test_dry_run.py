@@ -33,7 +33,7 @@ BRANCHES = {
     "unset api level --for 1h": 0,
     "unset api --all": 0,
     "unset api@canary --all --force": 0,
-    "rollback api": 0,
+    "rollback api": 1,  # During a rollout, the latest change is ambiguous.
     "rollback api 2 --yes": 0,
     "rollback api --to 1": 0,
     "rollback api@canary": 0,
