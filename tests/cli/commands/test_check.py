@@ -157,9 +157,10 @@ def test_secrets_stay_secret(check: Check, ann: Person) -> None:
     ],
 )
 def test_what_cannot_be_loaded_is_a_sentence(
-    check: Check, ann: Person, tmp_path: Path, path: str, message: str
+    ann: Person, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, path: str, message: str
 ) -> None:
-    check(SAME)
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "next_app.py").write_text(HEAD + SAME)
     (tmp_path / "broken.py").write_text("1 / 0")
     assert message in " ".join(ann.type("check", path, exit_code=2).replace("│", " ").split())
 

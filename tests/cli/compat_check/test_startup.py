@@ -132,28 +132,61 @@ def site(ann: Person, workers: Workers, tmp_path: Path, monkeypatch: pytest.Monk
     return Site(ann, workers, tmp_path)
 
 
-@pytest.mark.parametrize(
+ACCEPTED = [
+    SAME,
+    ("= App()", "= fetch(App)"),
+    ("= App()", "= join(App).start().current"),
+    ("# more", "prepared: str"),
+    ('region: str = "eu"', "region: str"),
+]
+REJECTED = [
+    FEWER_THREADS,
+    NO_DEFAULT,
+    NEW_SETTING,
+    ("pool: int = 1", "pool: int = Field(1, le=5)"),
+    NEW_PREFIX,
+    NO_REGION,
+    NO_PASSWORD,
+]
+LOSING_A_VALUE = [("threads: int = 1", 'threads: int = Field(1, alias="THREADS")')]
+UNVERIFIED = [
+    ("# more", RULE.format("self.threads < 5")),  # `is_issued` fails first, on a placeholder.
+    ("token: SecretStr", "token: SecretStr = Field(min_length=20)"),
+    ('"tok-"', '"key-"'),
+    ("# more", "prepared: int"),
+    ('FilePath = "host.pem"', 'FilePath = "other.pem"'),
+    (KEYS, "dict[str, SecretStr] = Field({}, max_length=1)"),
+    (KEYS, "dict[int, SecretStr] = {}"),
+    ('"APP_", ', '"APP_", enable_decoding=False, '),
+    ('".env", ', '".env", env_file_encoding="utf-16", '),
+]
+for_each_verdict = pytest.mark.parametrize(
     ("exit_code", "starts", "edits"),
     [
-        (0, True, [SAME, ("= App()", "= fetch(App)"), ("= App()", "= join(App).start().current")]),
-        (0, True, [("# more", "prepared: str"), ('region: str = "eu"', "region: str")]),
-        (1, False, [FEWER_THREADS, NO_DEFAULT, NEW_SETTING, ("pool: int = 1", "pool: int = Field(1, le=5)")]),
-        (1, False, [NEW_PREFIX, NO_REGION]),
-        (5, False, [("# more", RULE.format("self.threads < 5"))]),  # `is_issued` fails first, on a placeholder.
-        (4, True, [("threads: int = 1", 'threads: int = Field(1, alias="THREADS")')]),
-        (5, False, [("token: SecretStr", "token: SecretStr = Field(min_length=20)"), ('"tok-"', '"key-"')]),
-        (5, False, [("# more", "prepared: int"), ('FilePath = "host.pem"', 'FilePath = "other.pem"')]),
-        (1, False, [NO_PASSWORD]),
-        (5, False, [(KEYS, "dict[str, SecretStr] = Field({}, max_length=1)"), (KEYS, "dict[int, SecretStr] = {}")]),
-        (5, False, [('"APP_", ', '"APP_", enable_decoding=False, ')]),
-        (5, False, [('".env", ', '".env", env_file_encoding="utf-16", ')]),
+        pytest.param(0, True, ACCEPTED, id="accepted"),
+        pytest.param(1, False, REJECTED, id="rejected"),
+        pytest.param(4, True, LOSING_A_VALUE, id="losing a value"),
+        pytest.param(5, False, UNVERIFIED, id="unverified"),
     ],
 )
-def test_the_verdict_matches_a_real_startup(site: Site, exit_code: int, starts: bool, edits: list[Edit]) -> None:
+
+
+@for_each_verdict
+def test_each_release_gets_its_verdict(site: Site, exit_code: int, starts: bool, edits: list[Edit]) -> None:
     with site.worker():
-        results = {edit: site.check(edit) for edit in edits}
-    for edit, (code, report) in results.items():
-        assert (code, site.starts(edit)) == (exit_code, starts), json.dumps([edit, report])
+        for edit in edits:
+            code, report = site.check(edit)
+            assert code == exit_code, json.dumps([edit, report])
+    assert site.starts(edits[0]) == starts
+
+
+@pytest.mark.release
+@for_each_verdict
+def test_each_verdict_matches_a_real_startup(site: Site, exit_code: int, starts: bool, edits: list[Edit]) -> None:
+    with site.worker():
+        pass
+    for edit in edits:
+        assert site.starts(edit) == starts, f"{edit} has exit code {exit_code}"
 
 
 def test_what_was_not_checked_is_named(site: Site) -> None:

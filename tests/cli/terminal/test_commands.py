@@ -5,14 +5,19 @@ import pty
 import re
 import shlex
 import subprocess
+import sys
 import termios
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from io import StringIO
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from pydantic import Field, SecretStr
 
 from tars_settings import Settings
+from tars_settings.cli.app import run
 from tests.support.command_line import Person, Workers
 from tests.support.waiting import wait_until
 
@@ -37,7 +42,7 @@ class StrictStt(Stt, service=SERVICE):
 @pytest.fixture(autouse=True)
 def _fleet(ann: Person, workers: Workers) -> None:
     """Two workers, one of which rejects a value."""
-    ann.environment |= {"TERM": "xterm", "NO_COLOR": "", "COLUMNS": "", "PYTHONIOENCODING": "utf-8"}
+    ann.environment |= {"TERM": "xterm", "NO_COLOR": "", "COLUMNS": ""}
     workers.join("kitchen", Stt, TARS_SETTINGS_GROUPS="ground-floor")
     workers.join("living-room-satellite", StrictStt)
     ann.type("push", GROUP, f"{OTHER_KEY}=900", "openai_api_key=sesame")
@@ -45,17 +50,26 @@ def _fleet(ann: Person, workers: Workers) -> None:
 
 
 def on_terminal(person: Person, line: str, width: int = 80) -> str:
-    """Run a command with a terminal as its stdout and stderr, and return its output with the styles."""
+    """Run a command in this process with a terminal as its stdout and stderr, and return its output with the styles."""
     terminal, end = pty.openpty()
     termios.tcsetwinsize(end, (40, width))
-    process = person.start(*shlex.split(line), stdin=subprocess.DEVNULL, stdout=end, stderr=end)
-    os.close(end)
+    with ThreadPoolExecutor() as pool:
+        shown = pool.submit(read_until_closed, terminal)
+        with (
+            open(end, "w", encoding="utf-8") as screen,
+            patch.dict(os.environ, person.environment),
+            patch.multiple(sys, stdin=StringIO(), stdout=screen, stderr=screen, __stdout__=screen),
+        ):
+            run(shlex.split(line))
+    return shown.result()
+
+
+def read_until_closed(terminal: int) -> str:
     shown = b""
-    with suppress(OSError):  # Raised when the process has exited.
+    with suppress(OSError):  # Raised when the other end is closed.
         while data := os.read(terminal, 65536):
             shown += data
     os.close(terminal)
-    process.wait(20)
     return re.sub(r"[^\n]*\r", "", shown.decode().replace("\r\n", "\n"))  # Status lines are overwritten.
 
 
@@ -71,7 +85,6 @@ def test_output_fits_and_names_stay_whole(ann: Person, tmp_path: Path, width: in
     bob.type("push", SERVICE, f"{OTHER_KEY}=200", "--reason", REASON)
     bob.type("push", SERVICE, f"{OTHER_KEY}=300", "--for", "1h", "--reason", REASON)
     (file := tmp_path / "fleet.json").write_text(f'{{"{SERVICE}": {{"{KEY}": 2}}}}')
-    ann.environment["PYTHONPATH"] = str(Path(__file__).parents[3])
     expected = {
         "list": [SERVICE, GROUP],
         f"list {SERVICE}": [KEY, OTHER_KEY, f"tars-settings status {SERVICE}"],
@@ -95,6 +108,17 @@ def test_output_fits_and_names_stay_whole(ann: Person, tmp_path: Path, width: in
         assert [name for name in names if name not in shown] == [], f"{line}\n{shown}"
         too_long = [row for row in shown.splitlines() if len(row) > width and " " in row.strip()]
         assert too_long == [], f"{line}\n{shown}"
+
+
+@pytest.mark.new_interpreter
+def test_a_process_of_its_own_shows_the_same(ann: Person) -> None:
+    ann.environment["PYTHONIOENCODING"] = "utf-8"
+    terminal, end = pty.openpty()
+    termios.tcsetwinsize(end, (40, 80))
+    with ann.start("list", SERVICE, stdin=subprocess.DEVNULL, stdout=end, stderr=end):
+        os.close(end)
+        shown = read_until_closed(terminal)
+    assert shown == on_terminal(ann, f"list {SERVICE}")
 
 
 def test_list_marks_rejections_and_overrides(ann: Person) -> None:
