@@ -8,8 +8,7 @@ import pytest
 from tars_settings.cli import app
 from tars_settings.cli.terminal import output
 from tars_settings.cli.terminal.output import show_if_slow, warn
-from tests.fleet.test_queries import Join
-from tests.support.command_line import Person
+from tests.support.command_line import Person, Workers
 from tests.support.waiting import wait_until
 
 
@@ -54,9 +53,9 @@ def test_a_warning_replaces_the_status_line(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 def test_commands_announce_their_steps_only_on_a_terminal(
-    ann: Person, join: Join, monkeypatch: pytest.MonkeyPatch
+    ann: Person, workers: Workers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    join("kitchen")
+    workers.join("kitchen")
     steps: list[str] = []
     monkeypatch.setattr(app, "show_if_slow", lambda text: steps.append(text) or show_if_slow(text))
     ann.type("push", "stt-worker", "vad_threshold=0.6")

@@ -23,6 +23,7 @@ from tars_settings.protocol.status import Status
 from tars_settings.testing import InMemoryFleet
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import OldSttSettings, Person, SttSettings, invent_worker, read_status
+from tests.support.interleaving import during_the_bake_time
 from tests.support.runtimes import SkewedClock, change_runtime
 from tests.support.waiting import wait_until
 
@@ -80,10 +81,6 @@ def lose_microphone(kitchen: Live[Any], _: subprocess.Popen[str]) -> None:
     kitchen.set_problem("microphone", "too quiet")
 
 
-def leave(kitchen: Live[Any], _: subprocess.Popen[str]) -> None:
-    kitchen.close()
-
-
 def press_ctrl_c_often(_: Live[Any], process: subprocess.Popen[str]) -> None:
     while process.poll() is None:
         process.send_signal(signal.SIGINT)
@@ -92,25 +89,16 @@ def press_ctrl_c_often(_: Live[Any], process: subprocess.Popen[str]) -> None:
 
 
 @pytest.mark.parametrize(
-    ("cause", "after", "message", "reason", "exit_code"),
+    ("cause", "message", "reason", "exit_code"),
     [
         (
             lose_microphone,
-            "10m",
             "stt-worker@kitchen  microphone: too quiet",
             "stt-worker@kitchen microphone: too quiet",
             1,
         ),
         (
-            leave,
-            "3s",
-            "stt-worker@kitchen  went offline during the rollout",
-            "stt-worker@kitchen went offline during the rollout",
-            1,
-        ),
-        (
             press_ctrl_c_often,
-            "10m",
             "Rollout aborted and rolled back; stt-worker is unchanged",
             "the command was interrupted",
             130,
@@ -119,7 +107,6 @@ def press_ctrl_c_often(_: Live[Any], process: subprocess.Popen[str]) -> None:
 )
 def test_the_former_values_return_after(
     cause: Callable[[Live[Any], subprocess.Popen[str]], None],
-    after: str,
     message: str,
     reason: str,
     exit_code: int,
@@ -128,7 +115,7 @@ def test_the_former_values_return_after(
     hall: Live[Any],
     start: Callable[..., subprocess.Popen[str]],
 ) -> None:
-    process = start("canary", "--after", after)
+    process = start("canary", "--after", "10m")
     wait_until(lambda: canary.current.vad_threshold == 0.9)
     ann.type("push", "stt-worker@hall", "silence_s=2", "--for", "1h")
     output = ann.run("status", "stt-worker").output
@@ -146,16 +133,21 @@ def test_the_former_values_return_after(
     assert ann.read("get", "stt-worker@canary", "vad_threshold") == hall.current.vad_threshold == 0.5
 
 
+def test_the_former_values_return_if_a_canary_stays_offline(ann: Person, canary: Live[Any], hall: Live[Any]) -> None:
+    with during_the_bake_time(canary.close):
+        output = ann.type("push", "stt-worker", VALUE, "--first", "canary", exit_code=1)
+    assert "stt-worker@kitchen  went offline during the rollout" in output
+    assert ann.read("history", "stt-worker") == []
+    reason = "take back push 1: stt-worker@kitchen went offline during the rollout"
+    assert ann.read("history", "stt-worker@canary")[0]["reason"] == reason
+    assert ann.read("get", "stt-worker@canary", "vad_threshold") == hall.current.vad_threshold == 0.5
+
+
 @pytest.mark.parametrize("scope", ["stt-worker", "stt-worker@canary", "stt-worker@kitchen"])
-def test_a_push_of_the_same_setting_by_somebody_else_stops_it(
-    scope: str, ann: Person, canary: Live[Any], start: Callable[..., subprocess.Popen[str]]
-) -> None:
-    process = start("canary", "--after", "10m")
-    wait_until(lambda: canary.current.vad_threshold == 0.9)
-    ann.type("push", scope, "vad_threshold=0.7")
-    output, _ = process.communicate(timeout=30)
+def test_a_push_of_the_same_setting_by_somebody_else_stops_it(scope: str, ann: Person, canary: Live[Any]) -> None:
+    with during_the_bake_time(lambda: ann.type("push", scope, "vad_threshold=0.7")):
+        output = ann.type("push", "stt-worker", VALUE, "--first", "canary", exit_code=1)
     assert f"changed vad_threshold of {scope} during the rollout" in output
-    assert process.returncode == 1
     assert ann.read("get", scope, "vad_threshold") == 0.7
 
 
@@ -186,26 +178,17 @@ def test_it_accuses_nobody_if_the_values_have_ended_while_the_computer_slept(
             trial.require_stages_active()
 
 
-def test_a_push_of_another_setting_does_not_stop_it(
-    ann: Person, canary: Live[Any], start: Callable[..., subprocess.Popen[str]]
-) -> None:
-    process = start("canary", "--after", "3s")
-    wait_until(lambda: canary.current.vad_threshold == 0.9)
-    ann.type("push", "stt-worker", "silence_s=2")
-    process.communicate(timeout=30)
-    assert process.returncode == 0
+def test_a_push_of_another_setting_does_not_stop_it(ann: Person, canary: Live[Any]) -> None:
+    with during_the_bake_time(lambda: ann.type("push", "stt-worker", "silence_s=2")):
+        ann.type("push", "stt-worker", VALUE, "--first", "canary")
     assert ann.read("get", "stt-worker", "vad_threshold") == 0.9
 
 
 def test_a_canary_that_exits_cleanly_and_is_restarted_does_not_stop_it(
-    ann: Person, canary: Live[Any], join: Join, start: Callable[..., subprocess.Popen[str]]
+    ann: Person, canary: Live[Any], join: Join
 ) -> None:
-    process = start("canary", "--after", "3s")
-    wait_until(lambda: canary.current.vad_threshold == 0.9)
-    canary.close()
-    join("kitchen", TARS_SETTINGS_GROUPS="canary,berlin")
-    output, _ = process.communicate(timeout=30)
-    assert process.returncode == 0, output
+    with during_the_bake_time(canary.close, lambda: join("kitchen", TARS_SETTINGS_GROUPS="canary,berlin")):
+        ann.type("push", "stt-worker", VALUE, "--first", "canary")
     assert ann.read("get", "stt-worker", "vad_threshold") == 0.9
 
 

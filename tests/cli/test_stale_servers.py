@@ -16,7 +16,8 @@ import pytest
 from tars_settings import BrokerError, Fleet, fetch
 from tars_settings.connection import mqtt, probe
 from tars_settings.protocol.crypto import Signer
-from tests.support.brokers import Mosquitto, free_port
+from tests.support.brokers import Mosquitto
+from tests.support.closed_ports import closed_port
 from tests.support.command_line import Person, SttSettings
 from tests.support.limited_broker import limit
 from tests.support.runtimes import SetRuntime
@@ -238,8 +239,9 @@ def test_doctor_accepts_a_healthy_cluster(ben: Person, nodes: list[Node], broker
 
 def test_doctor_reports_unreachable_and_stale_servers(ben: Person, nodes: list[Node]) -> None:
     nodes[0].freeze()
-    ben.environment[BROKER] = url_of(dead := free_port(), *(node.port for node in nodes))
-    unreachable, stale = diagnose(ben)
+    with closed_port() as dead:
+        ben.environment[BROKER] = url_of(dead, *(node.port for node in nodes))
+        unreachable, stale = diagnose(ben)
     assert f":{dead}: connection refused" in unreachable
     assert f":{nodes[0].port} is stale" in stale
 

@@ -22,6 +22,7 @@ from tars_settings.protocol.lines import Line, join_lines, parse_lines, sign_lin
 from tars_settings.protocol.status import Status
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import TOPICS, Person, SttSettings, Workers, invent_schema, invent_worker
+from tests.support.runtimes import SetRuntime
 from tests.support.waiting import wait_until
 
 Join = Callable[..., Any]
@@ -86,7 +87,7 @@ def test_a_broker_changes_nothing(ann: Person, join: Join, broker: Mosquitto) ->
 
 
 def test_an_old_report_delays_no_push(
-    ann: Person, join: Join, broker: Mosquitto, monkeypatch: pytest.MonkeyPatch
+    ann: Person, join: Join, broker: Mosquitto, monkeypatch: pytest.MonkeyPatch, set_runtime: SetRuntime
 ) -> None:
     kitchen = join("kitchen")
     topic = TOPICS.status("stt-worker", "kitchen")
@@ -96,7 +97,9 @@ def test_an_old_report_delays_no_push(
     assert ann.read("status")["workers"][0]["state"] == "ready", "nobody can know better at once"
     half_an_hour_later = time.time() + 1800
     monkeypatch.setattr(time, "time", lambda: half_an_hour_later)
-    assert ann.read("push", "stt-worker", "vad_threshold=0.4")["offline"] == ["stt-worker@kitchen"]
+    set_runtime(broker.url, query_timeout_s=3600.0, preflight_timeout_s=3600.0)
+    assert ann.read("push", "stt-worker", "vad_threshold=0.4", "--timeout", "1h")["offline"] == ["stt-worker@kitchen"]
+    set_runtime(broker.url, query_timeout_s=0.1, preflight_timeout_s=0.1)  # No response can come.
     ann.type("status", "--forget")
     assert ann.read("status")["workers"] == []
 

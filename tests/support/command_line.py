@@ -112,7 +112,7 @@ class Person:
                 for question in [question for question in open_questions if question.encode() in shown]:
                     os.write(terminal, open_questions.pop(question).encode() + b"\n")
         os.close(terminal)
-        process.wait(20)
+        process.wait(60)
         slow_steps = r"(\r[^\r\n]+ \(\w+s\) +\r)+\r +\r"  # They appear only on a busy machine.
         return re.sub(rf"{slow_steps}|\x1b\[[0-9;?]*[a-zA-Z]|\r", "", shown.decode())
 

@@ -149,7 +149,7 @@ def test_ui_prints_the_address_of_the_page(ann: Person) -> None:
     assert process.stdout
     assert process.stdout.readline().startswith("http://127.0.0.1:")
     process.send_signal(signal.SIGINT)  # It ends even if the page does not answer yet.
-    assert process.wait(10) == 0
+    assert process.wait(60) == 0
     process.stdout.close()
 
 

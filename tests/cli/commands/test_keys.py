@@ -20,11 +20,24 @@ from tars_settings.protocol.status import Status
 from tars_settings.protocol.writing import journal_writer
 from tests.support.brokers import Mosquitto
 from tests.support.clocks import fixed_clock
-from tests.support.command_line import TOPICS, Audio, OldSttSettings, Person, SttSettings, TtsSettings, invent_worker
+from tests.support.closed_ports import closed_port
+from tests.support.command_line import (
+    TOPICS,
+    Audio,
+    OldSttSettings,
+    Person,
+    SttSettings,
+    TtsSettings,
+    invent_worker,
+    read_status,
+)
+from tests.support.interleaving import once_the_push_is_stored
 from tests.support.runtimes import SetRuntime
-from tests.support.waiting import assert_fast, wait_until
+from tests.support.waiting import wait_until
 
 Join = Callable[..., Any]
+HOUR_S = 3600.0
+"""A timeout that would fail the test if a command waited for it."""
 
 
 @pytest.fixture
@@ -103,7 +116,8 @@ def test_init_does_not_replace_the_root_key_of_another_fleet(broker: Mosquitto, 
 
 def test_an_init_that_fails_can_be_repeated(ann: Person, broker: Mosquitto, tmp_path: Path) -> None:
     bob = Person("bob", tmp_path)
-    assert "connection refused" in bob.type("init", "mqtt://127.0.0.1:1", exit_code=3)
+    with closed_port() as port:
+        assert "connection refused" in bob.type("init", f"mqtt://127.0.0.1:{port}", exit_code=3)
     bob.environment["TARS_SETTINGS_PREFIX"] = "bobs/settings"
     bob.type("init", broker.url)
     del bob.environment["TARS_SETTINGS_PREFIX"]
@@ -121,7 +135,9 @@ def test_an_init_that_was_killed_can_be_repeated(broker: Mosquitto, tmp_path: Pa
     assert names(ann) == ["operator"]
 
 
-def test_a_colleague_can_push_after_their_key_was_added(ann: Person, join: Join, tmp_path: Path) -> None:
+def test_a_colleague_can_push_after_their_key_was_added(
+    ann: Person, join: Join, tmp_path: Path, broker: Mosquitto, set_runtime: SetRuntime
+) -> None:
     join("kitchen")
     bob = Person("bob", tmp_path, ann.fleet)
     assert "tars-settings keys new" in bob.type("push", "stt-worker", "vad_threshold=0.6", exit_code=3)
@@ -130,9 +146,9 @@ def test_a_colleague_can_push_after_their_key_was_added(ann: Person, join: Join,
     assert "does not list your writer key" in bob.type("push", "stt-worker", "vad_threshold=0.6", exit_code=1)
     ann.type("keys", "add", "bob", key, "stt-worker.vad_threshold")
     bob.type("push", "stt-worker", "vad_threshold=0.6")
-    refusal: list[str] = []  # No worker answers him, so he does not wait for an answer.
-    assert_fast(lambda: refusal.append(bob.type("push", "stt-worker", "silence_s=2", exit_code=1)), 5)
-    assert "bob may not set silence_s" in refusal[0]
+    # No worker answers him, so he does not wait for an answer.
+    set_runtime(broker.url, query_timeout_s=HOUR_S, preflight_timeout_s=HOUR_S)
+    assert "bob may not set silence_s" in bob.type("push", "stt-worker", "silence_s=2", exit_code=1)
     assert "You can already change settings" in bob.type("keys", "new")
 
 
@@ -368,16 +384,21 @@ def test_on_a_terminal_no_key_is_revoked_before_a_person_has_seen_which_secrets_
 
 
 def test_invented_workers_neither_delay_a_revocation_nor_approve_a_push(
-    ann: Person, bob: Person, join: Join, broker: Mosquitto
+    ann: Person, bob: Person, join: Join, broker: Mosquitto, set_runtime: SetRuntime
 ) -> None:
     """S5."""
     join("attic", OldSttSettings)
     for number in range(500):
         invent_worker(ann.fleet, broker, f"ghost-{number}", Status("ready", journals=("0" * 32,)))
-    started_s = time.monotonic()
-    ann.type("keys", "revoke", "bob")
-    assert time.monotonic() - started_s < 10
-    result = ann.read("push", "stt-worker", "vad_threshold=0.9", "--yes", "--timeout", "0.5s", exit_code=1)
+    set_runtime(broker.url, query_timeout_s=HOUR_S, preflight_timeout_s=HOUR_S)
+    with patch.object(keys, "TIMEOUT_S", HOUR_S):
+        ann.type("keys", "revoke", "bob")
+
+    def wait_for_the_rejection() -> None:
+        wait_until(lambda: read_status(ann.fleet, broker, "stt-worker", "attic").refused)
+
+    with once_the_push_is_stored(wait_for_the_rejection):
+        result = ann.read("push", "stt-worker", "vad_threshold=0.9", "--yes", "--timeout", "0.5s", exit_code=1)
     assert [refusal["worker"] for refusal in result["refused"]] == ["stt-worker@attic"]
     assert result["applied"] == []
 

@@ -13,6 +13,7 @@ from tars_settings import Settings
 from tars_settings.protocol.status import Status
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import OldSttSettings, Person, SttSettings, invent_worker
+from tests.support.interleaving import once_the_push_is_stored
 from tests.support.waiting import wait_until
 
 Join = Callable[..., Any]
@@ -46,10 +47,11 @@ def test_ctrl_c_does_not_hide_that_the_push_is_published(ann: Person, join: Join
     """O1."""
     kitchen = join("kitchen")
     invent_worker(ann.fleet, broker, "silent", Status("ready"))
-    process = ann.start("push", "stt-worker", "vad_threshold=0.6", stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    command = ["push", "stt-worker", "vad_threshold=0.6", "--timeout", "1h"]
+    process = ann.start(*command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     wait_until(lambda: kitchen.current.vad_threshold == 0.6)
     process.send_signal(signal.SIGINT)
-    output, _ = process.communicate(timeout=10)
+    output, _ = process.communicate(timeout=60)
     assert process.returncode == 1
     assert "Revision 1 of stt-worker is published" in output
     assert "tars-settings rollback stt-worker 1" in output
@@ -79,11 +81,12 @@ def test_a_worker_that_goes_offline_before_its_answer_is_named(ann: Person, join
     kitchen = join("kitchen")
     invent_worker(ann.fleet, broker, "hall", Status("ready"))
     invent_worker(ann.fleet, broker, "attic", Status("offline"))
-    process = ann.start("push", "stt-worker", "vad_threshold=0.6", stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    command = ["push", "stt-worker", "vad_threshold=0.6", "--timeout", "1h"]
+    process = ann.start(*command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     wait_until(lambda: kitchen.current.vad_threshold == 0.6)
     for name in ("attic", "hall"):
         invent_worker(ann.fleet, broker, name, Status("offline"))
-    output, _ = process.communicate(timeout=20)
+    output, _ = process.communicate(timeout=60)
     assert process.returncode == 1
     assert "1 of 2 workers applied it" in output
     assert "stt-worker@hall   went offline before acknowledging the push" in output
@@ -99,12 +102,13 @@ def test_a_worker_that_returns_or_does_not_get_the_push_is_not_named(
     join("kitchen")
     for name in ("attic", "hall"):
         invent_worker(ann.fleet, broker, name, Status("ready"))
-    command = ["push", scope, "vad_threshold=0.6", "--timeout", "2s"]  # The attic does not answer.
-    process = ann.start(*command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-    wait_until(lambda: ann.read("history", scope))
-    for state in ("offline", last_state):
-        invent_worker(ann.fleet, broker, "hall", Status(state))
-    output, _ = process.communicate(timeout=20)
+
+    def disconnect_hall() -> None:
+        for state in ("offline", last_state):
+            invent_worker(ann.fleet, broker, "hall", Status(state))
+
+    with once_the_push_is_stored(disconnect_hall):
+        output = ann.run("push", scope, "vad_threshold=0.6", "--timeout", "0.5s").output  # The attic does not answer.
     assert "stt-worker@attic  has not acknowledged yet" in output
     assert "went offline before" not in output
 

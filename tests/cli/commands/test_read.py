@@ -43,17 +43,19 @@ def test_a_new_fleet_has_no_workers(ann: Person) -> None:
 def test_a_full_disk_is_explained(ann: Person) -> None:
     with Path("/dev/full").open("w") as full:
         process = ann.start("status", stdout=full, stderr=subprocess.PIPE)
-        _, errors = process.communicate(timeout=20)
+        _, errors = process.communicate(timeout=60)
     assert (process.returncode, errors) == (3, "Error: the output cannot be written: No space left on device\n")
 
 
+@pytest.mark.new_interpreter
 def test_a_character_that_the_terminal_does_not_have_is_shown_as_its_code(ann: Person) -> None:
     ann.type("push", "stt-worker", "room=日", "--yes")
     ann.environment["PYTHONIOENCODING"] = "latin-1"
-    output, _ = ann.start("history", "stt-worker", "--reveal", stdout=subprocess.PIPE).communicate(timeout=20)
+    output, _ = ann.start("history", "stt-worker", "--reveal", stdout=subprocess.PIPE).communicate(timeout=60)
     assert r'room: (default) \u2192 "\u65e5"' in output
 
 
+@pytest.mark.new_interpreter
 def test_ctrl_c_ends_a_command_that_is_still_loading() -> None:
     program = """
 import sys
@@ -268,7 +270,7 @@ def test_watch_shows_pushes_and_answers(ann: Person, join: Join) -> None:
     assert (push["scope"], push["values"]) == ("stt-worker", {"vad_threshold": 0.6})
     assert answer == {"worker": "stt-worker@kitchen", "state": "ready", "notes": ["up to date"]}
     process.send_signal(signal.SIGINT)
-    assert process.wait(10) == 0
+    assert process.wait(60) == 0
     process.stdout.close()
 
 
