@@ -29,7 +29,7 @@ def _short_waits(short_waits: None, monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture
 def broker(broker: Mosquitto, set_runtime: SetRuntime) -> Mosquitto:
     """A broker whose workers and operators report and save without delay."""
-    set_runtime(broker.url, report_delay_s=0.0, save_delay_s=0.0)
+    set_runtime(broker.url, report_delay_s=0.0, save_delay_s=0.0, sync_to_disk=False)
     return broker
 
 

@@ -174,34 +174,36 @@ class Present(Settings, service="app"):
 VALUES = st.dictionaries(st.sampled_from("abc"), st.integers(0, 9), min_size=1)
 
 
-@settings(max_examples=40)
-@given(st.lists(VALUES, max_size=5), st.dictionaries(st.sampled_from("abc"), st.integers(0, 9)), st.booleans())
-def test_the_answer_is_what_status_says_after_the_release(
-    pushes: list[dict[str, int]], limits: dict[str, int], has_renamed: bool
-) -> None:
-    fields: dict[str, Any] = {name: (int, Field(default=0, le=limit)) for name, limit in limits.items()}
-    if has_renamed:
-        fields["z"] = (int, Field(default=0, le=5, validation_alias=AliasChoices("z", "a")))
-        fields.pop("a", None)
-    future = create_model("Future", __base__=Settings, **fields)
-    future.model_config["service"] = "app"
-    with InMemoryFleet() as fleet:
-        with join(Present):
-            wait_for_worker(fleet, "app")
-            for values in pushes:
-                fleet.push("app", values)
-            (evidence,) = collect_evidence(fleet, "app", ()).values()
-        startup = Startup(Release(future), evidence)
-        assert startup.run
-        refused = sorted((r.scope, r.epoch, r.key, r.message) for r in startup.run.snapshot.refused)
-        unknown = sorted(startup.unused_pushes())
+@pytest.mark.parametrize("examples", [15, pytest.param(40, marks=pytest.mark.release)])
+def test_the_answer_is_what_status_says_after_the_release(examples: int) -> None:
+    @settings(max_examples=examples)
+    @given(st.lists(VALUES, max_size=5), st.dictionaries(st.sampled_from("abc"), st.integers(0, 9)), st.booleans())
+    def check(pushes: list[dict[str, int]], limits: dict[str, int], has_renamed: bool) -> None:
+        fields: dict[str, Any] = {name: (int, Field(default=0, le=limit)) for name, limit in limits.items()}
+        if has_renamed:
+            fields["z"] = (int, Field(default=0, le=5, validation_alias=AliasChoices("z", "a")))
+            fields.pop("a", None)
+        future = create_model("Future", __base__=Settings, **fields)
+        future.model_config["service"] = "app"
+        with InMemoryFleet() as fleet:
+            with join(Present):
+                wait_for_worker(fleet, "app")
+                for values in pushes:
+                    fleet.push("app", values)
+                (evidence,) = collect_evidence(fleet, "app", ()).values()
+            startup = Startup(Release(future), evidence)
+            assert startup.run
+            refused = sorted((r.scope, r.epoch, r.key, r.message) for r in startup.run.snapshot.refused)
+            unknown = sorted(startup.unused_pushes())
 
-        def is_confirmed() -> bool:
-            fleet.refresh()
-            (worker,) = fleet.workers("app")
-            answers = sorted((r.scope, r.epoch, r.key, r.message) for r in worker.status.refused)
-            return (answers, sorted(worker.status.unknown)) == (refused, unknown)
+            def is_confirmed() -> bool:
+                fleet.refresh()
+                (worker,) = fleet.workers("app")
+                answers = sorted((r.scope, r.epoch, r.key, r.message) for r in worker.status.refused)
+                return (answers, sorted(worker.status.unknown)) == (refused, unknown)
 
-        with join(future):
-            wait_until(is_confirmed)
-    assert not startup.run.attempt.missing
+            with join(future):
+                wait_until(is_confirmed)
+        assert not startup.run.attempt.missing
+
+    check()

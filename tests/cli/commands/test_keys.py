@@ -514,7 +514,10 @@ def test_a_rotation_is_not_finished_until_the_broker_has_every_message(
         ann.type("keys", "rotate", "read")
         broker.change_acl(f"topic read #\ntopic readwrite {TOPICS.trust}")
         broker.restart()
+        catch_up = client.Client.catch_up
         with monkeypatch.context() as impatient:
+            # Only the wait for the denied message may time out.
+            impatient.setattr(client.Client, "catch_up", lambda self, _, *topics: catch_up(self, 60, *topics))
             impatient.setattr(keys, "TIMEOUT_S", 1.0)
             assert "system/config/app/" in ann.type("keys", "rotate", "read", "--finish", exit_code=3)
 

@@ -204,18 +204,22 @@ def world(tars_fleet: InMemoryFleet, tmp_path: Path) -> Iterator[World]:
 
 random_values = settings(
     derandomize=True,
-    max_examples=30,
     phases=[Phase.generate, Phase.shrink],  # Explaining a failure could take longer than a test may.
     suppress_health_check=[HealthCheck.function_scoped_fixture],  # All examples of a test change one fleet.
 )
+with_examples = pytest.mark.parametrize("examples", [12, pytest.param(30, marks=pytest.mark.release)])
 
 
-@random_values
-@given(changes())
-def test_a_push_with_unset_keys_leaves_exactly_the_wanted_values(world: World, change: Change) -> None:
-    for values in change:
-        world.push(values)
-        world.check(values)
+@with_examples
+def test_a_push_with_unset_keys_leaves_exactly_the_wanted_values(world: World, examples: int) -> None:
+    @settings(random_values, max_examples=examples)
+    @given(changes())
+    def check(change: Change) -> None:
+        for values in change:
+            world.push(values)
+            world.check(values)
+
+    check()
 
 
 def test_a_push_that_repeats_the_last_value_can_unset_another_one(tars_fleet: InMemoryFleet) -> None:
@@ -225,31 +229,37 @@ def test_a_push_that_repeats_the_last_value_can_unset_another_one(tars_fleet: In
     assert tars_fleet.values("app") == {"title": "a"}
 
 
-@random_values
-@given(changes(), st.sampled_from([".yaml", ".toml", ".json", ".env"]))
-def test_a_pushed_file_and_unset_leave_exactly_the_wanted_values(world: World, change: Change, suffix: str) -> None:
-    file = world.write(suffix, change.wanted)
-    world.push(change.present)
-    world.ann.type("push", "app", "--file", file)
-    if surplus := sorted(change.present.keys() - change.wanted):
-        world.ann.type("unset", "app", *surplus)
-    world.check(change.wanted)
+@with_examples
+def test_a_pushed_file_and_unset_leave_exactly_the_wanted_values(world: World, examples: int) -> None:
+    @settings(random_values, max_examples=examples)
+    @given(changes(), st.sampled_from([".yaml", ".toml", ".json", ".env"]))
+    def check(change: Change, suffix: str) -> None:
+        file = world.write(suffix, change.wanted)
+        world.push(change.present)
+        world.ann.type("push", "app", "--file", file)
+        if surplus := sorted(change.present.keys() - change.wanted):
+            world.ann.type("unset", "app", *surplus)
+        world.check(change.wanted)
+
+    check()
 
 
-@random_values
-@given(
-    # The dicts of several scopes are mixed, so only one scope has any.
-    changes("title", "note", "audio.gain", "audio.eq.mid"),
-    changes(),
-    changes("title", "note", "audio.device", "audio.eq.mid"),
-    st.sampled_from([".yaml", ".toml", ".json"]),
-)
-def test_apply_with_prune_leaves_exactly_the_values_of_the_file(
-    world: World, all_services: Change, service: Change, worker: Change, suffix: str
-) -> None:
-    scopes = {"_all": all_services, "app": service, "app@test": worker}
-    file = world.write(suffix, {scope: nest(change.wanted) for scope, change in scopes.items()})
-    for scope, change in scopes.items():
-        world.push(change.present, scope)
-    world.ann.type("apply", file, "--prune")
-    world.check(all_services.wanted | service.wanted | worker.wanted)
+@with_examples
+def test_apply_with_prune_leaves_exactly_the_values_of_the_file(world: World, examples: int) -> None:
+    @settings(random_values, max_examples=examples)
+    @given(
+        # The dicts of several scopes are mixed, so only one scope has any.
+        changes("title", "note", "audio.gain", "audio.eq.mid"),
+        changes(),
+        changes("title", "note", "audio.device", "audio.eq.mid"),
+        st.sampled_from([".yaml", ".toml", ".json"]),
+    )
+    def check(all_services: Change, service: Change, worker: Change, suffix: str) -> None:
+        scopes = {"_all": all_services, "app": service, "app@test": worker}
+        file = world.write(suffix, {scope: nest(change.wanted) for scope, change in scopes.items()})
+        for scope, change in scopes.items():
+            world.push(change.present, scope)
+        world.ann.type("apply", file, "--prune")
+        world.check(all_services.wanted | service.wanted | worker.wanted)
+
+    check()
