@@ -14,6 +14,7 @@ from tests.support.command_line import TOPICS, Person, invent_worker
 from tests.support.operators import publish_deltas
 from tests.support.runtimes import SkewedClock
 from tests.support.waiting import wait_until
+from tests.support.worker_mishaps import plan_without_backoff
 
 Steps = Iterator[None]
 YEAR_S = 365 * 86400
@@ -82,7 +83,7 @@ def forged_message(scene: Scene) -> Steps:
 @row("reported", "is repeatedly corrupted", "find out who writes to it, stop them and wait 10 minutes")
 def repeatedly_corrupted_topic(scene: Scene) -> Steps:
     scene.monkeypatch.setattr(repair, "REPAIRS_BEFORE_BACKOFF", 0)
-    scene.monkeypatch.setattr(repair.Schedule, "plan", _plan_immediately)
+    scene.monkeypatch.setattr(repair.Schedule, "plan", plan_without_backoff)
     scene.monkeypatch.setattr(client, "MAX_WAIT_S", 0.05)
     scene.set_clock(clock := TimerClock())
     live = scene.join()
@@ -92,10 +93,6 @@ def repeatedly_corrupted_topic(scene: Scene) -> Steps:
     wait_until(lambda: live.status.problems and scene.broker.retained(topic))
     yield
     clock.elapsed_s = 601
-
-
-def _plan_immediately(schedule: repair.Schedule, topic: str, now_s: float, delay_s: float = 0.0) -> None:
-    schedule._planned.setdefault(topic, (now_s, now_s + delay_s))
 
 
 @row("fleet", "no fleet on this broker matches your fleet key", "worker", exit_code=3)

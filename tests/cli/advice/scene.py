@@ -18,6 +18,7 @@ from tars_settings.connection.runtime import Clock
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, Workers
 from tests.support.runtimes import SetRuntime
+from tests.support.worker_mishaps import stop_completely
 
 SERVICE = "stt-worker"
 OPEN_ACL = "topic readwrite #"
@@ -47,9 +48,7 @@ class Scene:
 
     def stop(self, live: Live[Any]) -> None:
         """Shut a worker down, and wait until it has disconnected and released its name."""
-        worker = live._worker
-        live.close()
-        assert worker is None or worker.client.wait_until_stopped(30)
+        stop_completely(live)
 
     def restart(self, live: Live[Any], model: Any = AppSettings, **variables: str) -> Live[Any]:
         self.stop(live)

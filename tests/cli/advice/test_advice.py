@@ -13,21 +13,15 @@ from typing import Any
 import pytest
 
 from tars_settings.cli.commands import doctor
-from tars_settings.connection.client import Client
-from tars_settings.connection.fork import diagnose_fork
 from tars_settings.errors import BrokerError
-from tars_settings.fleet.history.inversions import find_order_problems
-from tars_settings.fleet.observer import Observer
 from tars_settings.fleet.snapshot.advice import ADVICE
 from tars_settings.fleet.snapshot.notes import PROBLEMS, REMARKS
-from tars_settings.live.worker import LocalWorker
-from tars_settings.protocol.gossip.peer import Peer
-from tars_settings.protocol.store import JournalStore
 from tars_settings.ui.page_state import describe_page
 from tests.cli.advice import fleet_rows, worker_rows
 from tests.cli.advice.scene import OPEN_ACL, ROWS, SERVICE, Row, Scene
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, Workers
+from tests.support.problem_sources import SOURCES
 from tests.support.runtimes import SetRuntime, SkewedClock
 from tests.support.waiting import wait_until
 
@@ -40,19 +34,6 @@ KINDS_NOT_IN_STATUS = {
 """The kinds of notes that describe one run of another command, and so leave nothing to clear."""
 KINDS_OF_OLD_RELEASES = ("old version",)
 """tests/compatibility/test_entries.py provokes and clears these, with the real earlier releases."""
-SOURCES: tuple[Any, ...] = (
-    Client._report,
-    LocalWorker._own_problems,
-    LocalWorker.update_settings,
-    Observer.problems,
-    Peer.problems,
-    Peer.denials,
-    Peer.key_problem.fget,  # type: ignore[attr-defined]
-    JournalStore.skipped_pushes,
-    diagnose_fork,
-    find_order_problems,
-)
-"""The functions that write problems as free text."""
 TEXTS_WITHOUT_ROW = {
     "the broker denies": "mosquitto's ACL file never denies a subscription",
     "the broker has no valid trust document": "a worker in this state publishes no status, and `status` fails earlier",

@@ -21,6 +21,7 @@ from tests.cli.advice.scene import SERVICE, AppSettings, Scene, row
 from tests.support.command_line import TOPICS, invent_worker
 from tests.support.runtimes import SkewedClock, change_runtime
 from tests.support.waiting import wait_until
+from tests.support.worker_mishaps import full_disk, get_last_will, wait_for_subscriptions
 
 Steps = Iterator[None]
 FORGET = "Check its host, network and log, and start it. If it is retired, run `tars-settings status --forget`"
@@ -119,8 +120,7 @@ def restart_only_value(scene: Scene) -> Steps:
 
 def _lose_connection(scene: Scene) -> None:
     live = scene.join()
-    assert live._worker
-    will = live._worker.last_will()
+    will = get_last_will(live)
     scene.stop(live)
     scene.broker.publish(will.topic, will.payload)
 
@@ -305,9 +305,8 @@ def early_expiry(scene: Scene) -> Steps:
 @row("reported", "another host is also named", "give each a unique name with TARS_SETTINGS_INSTANCE")
 def duplicate_name(scene: Scene) -> Steps:
     first = scene.join()
-    assert first._worker
     wait_until(lambda: first.status.answers)
-    first._worker.client.catch_up(30)  # It now watches its status topic.
+    wait_for_subscriptions(first)  # It now watches its status topic.
     directory = {"TARS_SETTINGS_STATE_DIR": str(scene.directory / "clone")}
     clone = scene.join(**directory)
     yield
@@ -319,7 +318,7 @@ def duplicate_name(scene: Scene) -> Steps:
 def failed_save(scene: Scene) -> Steps:
     scene.monkeypatch.setattr(saver, "SAVE_RETRY_S", 0.05)
     live = scene.join()
-    with patch.object(live._worker, "save", side_effect=OSError(28, "No space left on device")):
+    with full_disk(live):
         scene.ann.run("push", SERVICE, "volume=2")
         yield
 

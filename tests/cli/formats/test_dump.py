@@ -2,6 +2,7 @@
 
 import re
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -116,7 +117,7 @@ def test_a_file_that_would_be_read_as_other_values_is_not_written(
 ) -> None:
     """The rules for writing have a mistake here, as they had before."""
     tars_fleet.push("app", {"text": "a b"})
-    monkeypatch.setattr(saved_values, "_literal", lambda value: '"a"')
+    monkeypatch.setattr(saved_values, "json", SimpleNamespace(dumps=lambda *_, **__: '"a"'))
     monkeypatch.setattr(saved_values, "write_variable", lambda name, value: f"{name}=a")
     for name in ("app.yaml", "app.toml", ".env"):
         assert "was not written" in ann.type("list", "app", "--save", tmp_path / name, exit_code=3)

@@ -1,0 +1,36 @@
+"""What can happen to a worker in this process, but cannot be caused or awaited through the public API."""
+
+from contextlib import AbstractContextManager
+from typing import Any
+from unittest.mock import patch
+
+from tars_settings import Live
+from tars_settings.protocol.events import Publish
+from tars_settings.protocol.gossip.repair import Schedule
+
+
+def stop_completely(live: Live[Any]) -> None:
+    """Shut a worker down, and wait until it has disconnected and released its name."""
+    worker = live._worker
+    live.close()
+    assert worker is None or worker.client.wait_until_stopped(30)
+
+
+def get_last_will(live: Live[Any]) -> Publish:
+    """Return the message that the broker publishes if the worker loses its connection."""
+    return live._worker.last_will()
+
+
+def wait_for_subscriptions(live: Live[Any]) -> None:
+    """Wait until the broker has handled everything that a worker has sent."""
+    live._worker.client.catch_up(30)
+
+
+def full_disk(live: Live[Any]) -> AbstractContextManager[object]:
+    """Let every attempt of a worker to save its values fail inside the block."""
+    return patch.object(live._worker, "save", side_effect=OSError(28, "No space left on device"))
+
+
+def plan_without_backoff(schedule: Schedule, topic: str, now_s: float, delay_s: float = 0.0) -> None:
+    """A replacement for `Schedule.plan`, with which a member repairs a topic again at once."""
+    schedule._planned.setdefault(topic, (now_s, now_s + delay_s))
