@@ -8,7 +8,6 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from functools import partialmethod
 from typing import Any
 from unittest.mock import patch
 
@@ -312,8 +311,7 @@ def test_a_trial_that_could_not_begin_takes_no_push_of_a_colleague_back(
 def test_a_worker_that_has_not_received_the_values_stops_it(ann: Person, broker: Mosquitto) -> None:
     invent_worker(ann.fleet, broker, "kitchen", Status("ready", at=int(time.time()), groups=("canary",)))
     options = ("--first", "canary", "--after", "1s", "--timeout", "1s", "--yes")
-    with patch.object(Fleet, "roll_back", partialmethod(Fleet.roll_back, timeout_s=1)):  # It ignores `--timeout`.
-        text = ann.type("push", "stt-worker", VALUE, *options, exit_code=1)
+    text = ann.type("push", "stt-worker", VALUE, *options, exit_code=1)
     assert "stt-worker@kitchen  has not received" in text
     assert ann.read("history", "stt-worker") == []
 

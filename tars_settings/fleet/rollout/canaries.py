@@ -79,7 +79,7 @@ class Canaries:
         else:
             outcome = self._outcome or _describe_cause(cause)
         result: Literal["completed", "aborted"] = "completed" if is_completed else "aborted"
-        if failures := end_stages(self._fleet, self._stages, result, outcome, self._plan.by):
+        if failures := end_stages(self._fleet, self._stages, result, outcome, self._plan.by, self._plan.timeout_s):
             raise BrokerError(describe_failures(failures))
 
     def check(self) -> None:

@@ -11,6 +11,7 @@ from tars_settings.fleet.credentials import login_name
 from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.history.unfinished import find_open
+from tars_settings.fleet.push.publisher import TIMEOUT_S
 from tars_settings.fleet.rollout.operator import Operator
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.reasons import MAX_OUTCOME_LENGTH, with_note
@@ -23,7 +24,12 @@ def find_rollout(fleet: Operator, service: str, rollout_id: str) -> Rollout | No
 
 
 def end_stages(
-    fleet: Operator, stages: Mapping[str, int], result: Literal["completed", "aborted"], outcome: str, by: str
+    fleet: Operator,
+    stages: Mapping[str, int],
+    result: Literal["completed", "aborted"],
+    outcome: str,
+    by: str,
+    timeout_s: float = TIMEOUT_S,
 ) -> list[tuple[str, BrokerError | PushError]]:
     """Roll back the stages that are still in effect. *stages* maps scopes to revisions.
 
@@ -35,7 +41,7 @@ def end_stages(
             fleet.refresh()  # After Ctrl-C, the push may still be in flight.
             if value := _in_effect(fleet, scope, epoch):
                 step = value.rollout and replace(value.rollout, result=result, outcome=outcome[:MAX_OUTCOME_LENGTH])
-                fleet._signing(step).roll_back(scope, epoch, reason=outcome, by=by)
+                fleet._signing(step).roll_back(scope, epoch, reason=outcome, by=by, timeout_s=timeout_s)
         except BrokerError as error:
             failures.append((scope, error))
         except PushError as error:
