@@ -17,12 +17,12 @@ from tars_settings import Fleet
 from tars_settings.errors import ConfigurationError
 from tars_settings.fleet.push import publisher
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer, decrypt
-from tars_settings.protocol.gossip import catchup
 from tars_settings.protocol.lines import Line, join_lines, parse_lines, sign_line
 from tars_settings.protocol.status import Status
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import TOPICS, Person, SttSettings, Workers, invent_schema, invent_worker
 from tests.support.runtimes import SetRuntime
+from tests.support.short_silence import short_silence
 from tests.support.waiting import wait_until
 
 Join = Callable[..., Any]
@@ -203,6 +203,7 @@ def test_a_revoked_key_changes_nothing(ann: Person, join: Join, broker: Mosquitt
     assert (kitchen.current.vad_threshold, kitchen.current.silence_s) == (0.5, 2)
 
 
+@short_silence()
 def test_a_replaced_fleet_key_reads_nothing_new(
     ann: Person, workers: Workers, broker: Mosquitto, member: Member, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -219,7 +220,6 @@ def test_a_replaced_fleet_key_reads_nothing_new(
         new_key = ann.read("keys", "rotate", "read", "--finish")["environment"]["TARS_SETTINGS_FLEET_KEY"]
         ann.type("push", "stt-worker", "api_key=new")
         # Those with the old key wait for a message that they can read.
-        monkeypatch.setattr(catchup, "TIMEOUT_S", 0.2)
         monkeypatch.setattr(publisher, "MAX_LATE_S", 0.0)
         with pytest.raises(ConfigurationError, match="your fleet key was rotated"):
             page.push("stt-worker", {"api_key": "older"})

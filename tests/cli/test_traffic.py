@@ -9,6 +9,7 @@ import pytest
 from pydantic import SecretStr
 
 from tars_settings import Settings
+from tars_settings.fleet.push import pending
 from tars_settings.mask import MASK
 from tars_settings.protocol.crypto import Cipher, FleetKey
 from tars_settings.protocol.status import Status, encode_status
@@ -33,8 +34,9 @@ def ben(ann: Person, tmp_path: Path) -> Person:
 
 
 @pytest.fixture
-def measure(ann: Person, broker: Mosquitto, join: Join) -> Iterator[Measure]:
+def measure(ann: Person, broker: Mosquitto, join: Join, monkeypatch: pytest.MonkeyPatch) -> Iterator[Measure]:
     """Runs a command of Ann's through the proxy. The fleet has one worker, in the group berlin."""
+    monkeypatch.setattr(pending, "REPUBLISH_AFTER_S", 30.0)  # A busy worker must not cause a repetition.
     join("kitchen", TARS_SETTINGS_GROUPS="berlin")
     ann.type("push", "stt-worker", "silence_s=2")
     with count_traffic(broker.port) as traffic:
@@ -61,8 +63,7 @@ def measure(ann: Person, broker: Mosquitto, join: Join) -> Iterator[Measure]:
     ],
 )
 def test_round_trips_of(command: str, round_trips: int, measure: Measure) -> None:
-    # A process that stalls between two requests makes the proxy count one too many, so it gets more attempts.
-    assert any(measure(*command.format(value).split()).round_trips <= round_trips for value in range(3, 7))
+    assert measure(*command.format(3).split()).round_trips <= round_trips
 
 
 def test_workers_of_other_services_cost_no_bytes(ann: Person, broker: Mosquitto, measure: Measure) -> None:
@@ -74,8 +75,8 @@ def test_workers_of_other_services_cost_no_bytes(ann: Person, broker: Mosquitto,
     cipher = Cipher(FleetKey.parse(ann.fleet["TARS_SETTINGS_FLEET_KEY"]), TOPICS)
     for topic in (TOPICS.status("door", f"w{number}") for number in range(40)):
         broker.publish(topic, cipher.encrypt(topic, encode_status(Status("ready"))))
-    for command in commands:  # A push is repeated if a busy worker acknowledges late.
-        assert any(size(command, value) <= 1.1 * before[command] for value in range(4, 7))
+    for command in commands:
+        assert size(command, 4) <= 1.1 * before[command]
 
 
 def test_values_of_other_services_cost_get_no_bytes_and_push_no_subscriptions(ann: Person, measure: Measure) -> None:

@@ -22,12 +22,12 @@ from tars_settings.connection.mqtt import Connection
 from tars_settings.errors import BrokerError
 from tars_settings.protocol.crypto import FleetKey, Signer
 from tars_settings.protocol.events import Effect, Event, Now, Subscribed
-from tars_settings.protocol.gossip import catchup
 from tars_settings.protocol.gossip.peer import Peer
 from tests.support.brokers import Mosquitto
 from tests.support.expired_waits import record_expired_waits
 from tests.support.fleets import BrokerFleet
 from tests.support.servers import serve
+from tests.support.short_silence import short_silence
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.usefixtures("short_waits")
@@ -84,10 +84,8 @@ def test_a_worker_follows_again_after_a_thousand_failed_connections(
     assert len(caplog.messages) == 1
 
 
-def test_a_worker_with_the_key_of_another_fleet_changes_nothing(
-    fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(catchup, "TIMEOUT_S", 0.5)
+@short_silence()
+def test_a_worker_with_the_key_of_another_fleet_changes_nothing(fleet: BrokerFleet) -> None:
     before = fleet.broker.retained("#")
     stranger = FleetKey.create(Signer(b"s" * 32).public_key, b"s" * 32)
     with patch.dict(os.environ, TARS_SETTINGS_FLEET_KEY=str(stranger)), join(SttSettings) as live:

@@ -2,24 +2,23 @@
 
 import time
 from collections.abc import Iterator
-from unittest.mock import patch
 
 from tars_settings.connection import client
 from tars_settings.fleet import observer
-from tars_settings.protocol.gossip import catchup, repair
+from tars_settings.protocol.gossip import repair
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.status import Status
 from tests.cli.advice.scene import OPEN_ACL, SERVICE, Scene, row
 from tests.support.command_line import TOPICS, Person, invent_worker
 from tests.support.operators import publish_deltas
 from tests.support.runtimes import SkewedClock
+from tests.support.short_silence import short_silence
 from tests.support.waiting import wait_until
 from tests.support.worker_mishaps import plan_without_backoff
 
 Steps = Iterator[None]
 YEAR_S = 365 * 86400
 PUSH_AGAIN = "push volume again to choose its value"
-SHORT_CATCH_UP = patch.object(catchup, "TIMEOUT_S", 0.3)
 """Without the current trust document, each command waits for this timeout."""
 
 
@@ -65,7 +64,7 @@ def operator_with_a_rotated_key(scene: Scene) -> Steps:
     ben = scene.add_operator("ben")
     new_key = _rotate_fleet_key(scene)
     scene.ann = ben
-    with SHORT_CATCH_UP:
+    with short_silence():
         yield
     ben.environment |= new_key
 
@@ -102,7 +101,7 @@ def broker_without_data(scene: Scene) -> Steps:
     scene.stop(scene.join())
     scene.broker.restart(empty=True)
     scene.ann = Person("carl", scene.directory, ben.fleet)
-    with SHORT_CATCH_UP:
+    with short_silence():
         yield
     scene.join()
 
@@ -114,7 +113,7 @@ def outdated_trust_document(scene: Scene) -> Steps:
     scene.push("volume=2")
     scene.broker.publish(TOPICS.trust, old)
     scene.ann = Person("carl", scene.directory, owner.fleet)
-    with SHORT_CATCH_UP:
+    with short_silence():
         yield
     owner.type("status")
 

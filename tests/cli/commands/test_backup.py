@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from tars_settings.protocol.gossip import catchup
 from tars_settings.testing import InMemoryFleet
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person
+from tests.support.short_silence import short_silence
 
 Join = Callable[..., Any]
 
@@ -159,9 +159,7 @@ def test_a_new_computer_accepts_a_backup_if_it_is_as_new_as_the_root_key(ann: Pe
         assert bob.read("get", "stt-worker", "vad_threshold", "--reveal") == 0.6
 
 
-def test_a_file_of_another_fleet_is_refused(
-    ann: Person, broker: Mosquitto, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_file_of_another_fleet_is_refused(ann: Person, broker: Mosquitto, tmp_path: Path) -> None:
     bob = Person("bob", tmp_path)
     bob.environment["TARS_SETTINGS_PREFIX"] = "bobs/settings"
     bob.type("init", broker.url)
@@ -171,8 +169,8 @@ def test_a_file_of_another_fleet_is_refused(
         carl.type("init", other_broker.url)
         messages, export = broker.retained(), carl.type("export", "-")
         carl.environment["TARS_SETTINGS_BROKER"] = broker.url
-        monkeypatch.setattr(catchup, "TIMEOUT_S", 1.0)  # He waits for a message that he can read.
-        assert "set TARS_SETTINGS_PREFIX" in carl.type("import", "-", stdin=export, exit_code=3)
+        with short_silence():  # He waits for a message that he can read.
+            assert "set TARS_SETTINGS_PREFIX" in carl.type("import", "-", stdin=export, exit_code=3)
         assert broker.retained() == messages
     assert "line 1 is not part of a tars-settings export" in ann.type("import", "-", stdin="hello", exit_code=3)
     assert "cannot be read" in ann.type("import", "/nowhere", exit_code=3)
