@@ -1,0 +1,133 @@
+"""The fleet's values on this host: last-known-good values, and those that the kill switch pins."""
+
+from dataclasses import replace
+from typing import Any
+
+import msgspec
+import pytest
+
+from tars_settings.config import FleetConfig
+from tars_settings.protocol.merge import Assignment, merge
+from tars_settings.protocol.names import Topics
+from tars_settings.protocol.store import JournalStore
+from tars_settings.settings import stored_values
+from tars_settings.settings.stored_values import (
+    apply_kill_switch,
+    decode_assignments,
+    encode_assignments,
+    fill_gaps,
+    load_assignments,
+    load_last_known_good,
+    open_last_known_good,
+)
+from tests.support.assignments import push
+from tests.support.stored_fleets import StoredFleet
+
+SERVICE = "stt-worker"
+
+
+@pytest.fixture
+def frozen(fleet: StoredFleet) -> FleetConfig:
+    """The configuration of a process with the kill switch on."""
+    return replace(fleet.config, may_follow=False)
+
+
+def restart(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Forget what a new process would not know."""
+    monkeypatch.setattr(stored_values, "_frozen", {})
+    monkeypatch.setattr(stored_values, "_captured", {})
+
+
+def values(config: FleetConfig) -> dict[str, Any]:
+    return merge(load_assignments(config, SERVICE))
+
+
+def save(config: FleetConfig, assignments: list[Assignment]) -> None:
+    files = open_last_known_good(config, SERVICE, "test", sync=False)
+    for name, content in encode_assignments(config, SERVICE, assignments).items():
+        files.save(name, content)
+
+
+def test_there_are_no_values_without_a_fleet_key(fleet: StoredFleet) -> None:
+    fleet.push(SERVICE, {"size": 1})
+    save(fleet.config, push(1, {"size": 1}))
+    config = replace(fleet.config, fleet_key=None)
+    assert (load_assignments(config, SERVICE), load_last_known_good(config, SERVICE)) == ((), ())
+
+
+def test_last_known_good_values_follow_the_current_groups(fleet: StoredFleet) -> None:
+    config = replace(fleet.config, groups=("a", "b"))
+    assignments = [push(1, {"size": scope}, scope)[0] for scope in config.scopes_of(SERVICE)]
+    save(config, assignments)
+    for groups in (("b", "a"), ("b",), ()):
+        current = replace(config, groups=groups)
+        assert tuple(it.scope for it in load_last_known_good(current, SERVICE)) == current.scopes_of(SERVICE)
+    main = decode_assignments(encode_assignments(config, SERVICE, assignments)[SERVICE])
+    assert tuple(it.scope for it in main) == fleet.config.scopes_of(SERVICE)
+    assert list(encode_assignments(fleet.config, SERVICE, [])) == [SERVICE]
+
+
+def test_a_frozen_script_keeps_its_values_until_a_script_runs_without_the_kill_switch(
+    fleet: StoredFleet, frozen: FleetConfig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fleet.push(SERVICE, {"size": 1})
+    assert values(frozen) == {"size": 1}
+    fleet.push(SERVICE, {"size": 2})
+    restart(monkeypatch)
+    assert values(frozen) == merge(load_last_known_good(frozen, SERVICE)) == {"size": 1}
+    assert values(fleet.config) == {"size": 2}
+    assert values(frozen) == {"size": 2}
+
+
+def test_only_a_worker_ends_the_freeze_of_a_worker(
+    fleet: StoredFleet, frozen: FleetConfig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fleet.push(SERVICE, {"size": 1})
+    apply_kill_switch(frozen, SERVICE)
+    fleet.push(SERVICE, {"size": 2})
+    restart(monkeypatch)
+    assert values(fleet.config) == {"size": 2}
+    assert values(frozen) == {"size": 1}
+    apply_kill_switch(fleet.config, SERVICE)
+    assert values(frozen) == {"size": 2}
+
+
+@pytest.mark.parametrize(("is_same_process", "size"), [(True, 1), (False, 2)])
+def test_a_worker_adopts_the_frozen_values_of_its_own_process_only(
+    fleet: StoredFleet, frozen: FleetConfig, monkeypatch: pytest.MonkeyPatch, is_same_process: bool, size: int
+) -> None:
+    fleet.push(SERVICE, {"size": 1})
+    values(frozen)
+    fleet.push(SERVICE, {"size": 2})
+    if not is_same_process:
+        restart(monkeypatch)
+    apply_kill_switch(frozen, SERVICE)
+    assert values(frozen) == {"size": size}
+
+
+def test_a_freeze_pins_what_the_service_last_ran_plus_the_values_of_its_instance(
+    fleet: StoredFleet, frozen: FleetConfig
+) -> None:
+    save(fleet.config, push(1, {"size": 1}))
+    fleet.push("_all", {"for_all": 2})
+    fleet.push(SERVICE, {"size": 2})
+    fleet.push(f"{SERVICE}@pi-3", {"own": 2})
+    assert values(frozen) == {"size": 1, "own": 2}
+
+
+def test_a_freeze_prefers_the_saved_values_of_an_instance(fleet: StoredFleet, frozen: FleetConfig) -> None:
+    save(fleet.config, push(1, {"own": 1}, f"{SERVICE}@pi-3"))
+    fleet.push(f"{SERVICE}@pi-3", {"own": 2})
+    assert values(frozen) == {"own": 1}
+
+
+def test_known_values_replace_only_the_missing_journals_of_trusted_writers(fleet: StoredFleet) -> None:
+    fleet.push(SERVICE, {"size": 2})
+    scopes = fleet.config.scopes_of(SERVICE)
+    store = JournalStore(fleet.key, Topics(fleet.config.prefix), scopes)
+    store.load(fleet.replica.load())
+    [current] = store.assignments(scopes)
+    lost = msgspec.structs.replace(current, scope="_all", epoch=9)
+    outdated = msgspec.structs.replace(current, value=1)
+    untrusted = msgspec.structs.replace(lost, writer_id="revoked")
+    assert fill_gaps([current], store, scopes, [outdated, untrusted, lost]) == [lost, current]
