@@ -88,7 +88,7 @@ class App(Base):
     @field_validator("direct")
     @classmethod
     def _direct(cls, value, info):
-        return helper(value) + 215 if any(name in ("old_name", "other") for name in info.data) else 0
+        return helper(value) + 215 if any(name in ("other", "old_name") for name in info.data) else 0
 
     @field_validator("constants")
     @classmethod

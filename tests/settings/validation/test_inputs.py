@@ -22,6 +22,8 @@ from tars_settings import Settings, SettingsConfigDict
 from tars_settings.protocol.merge import Assignment
 from tars_settings.settings.fields import fields_of
 from tars_settings.settings.model import read_local_values
+from tars_settings.settings.provenance import LocalValues
+from tars_settings.settings.validation.inputs import build_input
 from tars_settings.settings.validation.resolver import Resolver
 from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot, reject_changes, select
 from tars_settings.settings.validation.value_parsing import to_field_input
@@ -106,6 +108,8 @@ def test_a_pushed_value_is_converted_for_the_type_of_its_field(name: str, pushed
         ({"derived.rate": 1}, {"size": 3}, {"derived": Audio(gain=3, sampleRate=1)}),
         ({"derived.rate": 1, "size": 4}, {}, {"derived": Audio(gain=4, sampleRate=1)}),
         ({"derived.rate": 1}, {"derived": {"gain": 5}}, {"derived": Audio(gain=5, sampleRate=1)}),
+        ({"audio": {"rate": 1}}, {}, {"audio": Audio(gain=2, sampleRate=1)}),
+        ({"spare.rate": 1}, {"spare": None}, {"spare": None}),
         ({"limits.b": 2}, {}, {"limits": {"a": 1, "b": 2}}),
         ({"limits": {"b": 2}}, {}, {"limits": {"b": 2}}),
         ({"limits": {}}, {}, {"limits": {}}),
@@ -217,3 +221,26 @@ def test_the_error_for_a_missing_value_says_how_to_set_it() -> None:
 
     with pytest.raises(ValidationError, match=r"set STT_URL, or run `tars-settings push stt-worker url=\.\.\.`"):
         build_snapshot(Required, read_local_values(Required), push(1, {"size": 1}))
+
+
+def test_all_local_values_win_in_a_class_without_the_fleet_source() -> None:
+    result = build_input(Stt, {"size": 2, "label": "a"}, LocalValues({"size": 3}, None, {}))
+    assert (result.values, result.hidden) == ({"size": 3, "label": "a"}, ["size"])
+
+
+def test_a_pinned_dict_replaces_the_local_one() -> None:
+    result = build_input(Stt, {}, LocalValues({"room": {"spare": {"gain": 3}}}, {}, {}))
+    assert result.pin({("room", "spare"): {"sampleRate": 1}, ("size",): 2}, {}) == {"size": 2}
+    assert result.values == {"room": {"spare": {"sampleRate": 1}}}
+
+
+def test_a_pushed_object_uses_the_aliases_of_the_union_member_that_has_all_of_its_fields() -> None:
+    class Robot(BaseModel):
+        lives: int = Field(alias="fuses")
+        volts: int
+
+    class Home(Settings, service="stt-worker"):
+        pet: Cat | Robot | None = None
+
+    snapshot = build_snapshot(Home, read_local_values(Home), push(1, {"pet": {"lives": 2, "volts": 5}}))
+    assert snapshot.settings.pet == Robot(fuses=2, volts=5)
