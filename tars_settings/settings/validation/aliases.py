@@ -64,9 +64,12 @@ def _fields_by_variable(model: type[BaseModel]) -> dict[str, str]:
     """Map environment variables to field names, omitting variables that are also a field name or alias."""
     fields = fields_of(model)
     names = {name for field in fields.values() for name in (field.name, *field.inputs)}
-    # Version 0.5.0 published the prefixed name even if an alias repeats it, so values can be stored under that key.
-    prefix, is_case_sensitive = model.model_config.get("env_prefix", ""), model.model_config.get("case_sensitive")
-    prefixed = {f"{prefix}{name}": name for name, field in fields.items() if name in field.inputs}
-    found = {key if is_case_sensitive else key.upper(): name for key, name in prefixed.items()}
-    found |= {variable: name for name in fields for variable in variables(model, name)}
+    found = {}
+    for name, field in fields.items():
+        # Version 0.5.0 published the prefixed name even if an alias repeats it, so values can be stored under that key.
+        if name in field.inputs:
+            prefixed = model.model_config.get("env_prefix", "") + name
+            found[prefixed if model.model_config.get("case_sensitive") else prefixed.upper()] = name
+    for name in fields:
+        found |= dict.fromkeys(variables(model, name), name)
     return {variable: name for variable, name in found.items() if variable not in names}

@@ -104,14 +104,22 @@ def _environment_defaults(statement: Statement) -> dict[str, Fingerprint]:
 def _file_options(statement: Statement) -> list[str]:
     """Return the source of the options in a statement that select dotenv files and secrets directories."""
     nodes = statement.parse() if any(option in statement.text for option in _FILE_OPTIONS) else ()
-    parts = (part for node in nodes for it in ast.walk(node) for part in (it, *_as_keywords(it)))
+    parts: list[ast.AST] = []
+    for node in nodes:
+        for inner in ast.walk(node):
+            parts += [inner, *_as_keywords(inner)]
     return [ast.unparse(part) for part in parts if defined_names(part) & _FILE_OPTIONS]
 
 
 def _as_keywords(node: ast.AST) -> list[ast.keyword]:
     """Return the entries of a dict literal as keyword arguments, so that both spellings have the same digest."""
-    entries = zip(node.keys, node.values, strict=True) if isinstance(node, ast.Dict) else ()
-    return [ast.keyword(str(key.value), value) for key, value in entries if isinstance(key, ast.Constant)]
+    if not isinstance(node, ast.Dict):
+        return []
+    keywords = []
+    for key, value in zip(node.keys, node.values, strict=True):
+        if isinstance(key, ast.Constant):
+            keywords.append(ast.keyword(str(key.value), value))
+    return keywords
 
 
 def _definitions(model: type[BaseModel]) -> dict[str, Any]:
