@@ -1,12 +1,20 @@
 """The `TARS_SETTINGS_*` variables."""
 
+import os
 import socket
 from pathlib import Path
 
 import pytest
 
 from tars_settings import ConfigurationError, Settings, SettingsConfigDict, join
-from tars_settings.config import default_instance, load_config
+from tars_settings.config import (
+    FleetConfig,
+    default_instance,
+    fleet_variables,
+    load_config,
+    record_host,
+    resolve_config,
+)
 from tars_settings.protocol.crypto import FleetKey, Signer
 from tars_settings.protocol.names import is_name
 from tars_settings.settings.model import config_of, read_local_values
@@ -225,3 +233,95 @@ def test_a_key_can_use_either_base64_alphabet(monkeypatch: pytest.MonkeyPatch) -
     for text in (key, key.replace("-", "+").replace("_", "/")):
         monkeypatch.setenv("TARS_SETTINGS_WRITER_KEY", text)
         assert str(load_config().writer_key) == key
+
+
+def config_with(**variables: object) -> FleetConfig:
+    variables = {"STATE_DIR": "state"} | variables
+    return resolve_config({}, {f"TARS_SETTINGS_{name}": str(value) for name, value in variables.items()})
+
+
+@pytest.mark.parametrize(
+    ("variables", "missing"), [({"BROKER": "mqtt://kitchen"}, "FLEET_KEY"), ({"FLEET_KEY": FLEET_KEY}, "BROKER")]
+)
+def test_a_fleet_needs_both_a_broker_and_a_fleet_key(variables: dict[str, object], missing: str) -> None:
+    config = config_with(**variables)
+    assert (config.has_fleet, config.follows_fleet) == (False, False)
+    with pytest.raises(ConfigurationError, match=f"TARS_SETTINGS_{missing} is not set"):
+        config.require_fleet()
+
+
+@pytest.mark.parametrize(("text", "follows"), [("", True), ("ON", True), ("No", False)])
+def test_the_kill_switch_stops_live_updates_and_keeps_the_fleet(text: str, follows: bool) -> None:
+    config = config_with(BROKER="mqtt://kitchen", FLEET_KEY=FLEET_KEY, FOLLOW=text).require_fleet()
+    assert (config.has_fleet, config.follows_fleet) == (True, follows)
+    assert config.fleet_dir == Path.cwd() / "state" / FLEET_KEY.fleet_id
+
+
+def test_groups_rank_between_the_service_and_the_instance_in_their_order() -> None:
+    config = config_with(GROUPS="rev-b, berlin,,rev-b", INSTANCE="pi")
+    assert config.scopes_of("app") == ("_all", "app", "app@rev-b", "app@berlin", "app@pi")
+
+
+def test_a_worker_has_at_most_32_groups_with_valid_names() -> None:
+    groups = ",".join(f"g{number}" for number in range(32))
+    assert len(config_with(GROUPS=groups).groups) == 32
+    for text in (f"{groups},more", "berlin,Paris"):
+        with pytest.raises(ConfigurationError, match="GROUPS is invalid"):
+            config_with(GROUPS=text)
+
+
+def test_a_root_id_is_pinned_in_the_fleet_key_and_ignored_without_one() -> None:
+    assert config_with(FLEET_KEY=FLEET_KEY, ROOT_ID="a" * 32).require_fleet_key().later_roots == ("a" * 32,)
+    assert config_with(WRITER_KEY=WRITER, ROOT_ID="a" * 32).fleet_key is None
+
+
+def test_operators_fall_back_to_the_file_in_the_state_directory(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setenv("TARS_SETTINGS_STATE_DIR", str(tmp_path))
+    assert FleetConfig.from_env().broker is None
+    (tmp_path / "operator.env").write_text("TARS_SETTINGS_BROKER=mqtt://kitchen")
+    assert FleetConfig.from_env().broker == "mqtt://kitchen"
+
+
+def test_the_variables_are_reported_as_written_and_the_environment_wins(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TARS_SETTINGS_BROKER", "")
+    dotenv = {"TARS_SETTINGS_BROKER": "mqtt://kitchen", "TARS_SETTINGS_GROUPS": "a, b", "OTHER": "c"}
+    assert fleet_variables(dotenv) == {"BROKER": "", "GROUPS": "a, b"}
+
+
+def test_an_empty_broker_keeps_the_other_variables() -> None:
+    assert config_with(BROKER="''", INSTANCE="pi").instance == "pi"
+
+
+@pytest.mark.parametrize(
+    ("home", "state_dir"), [("/home/ann", "/home/ann/.local/state/tars-settings"), ("~", "/var/lib/tars-settings")]
+)
+def test_the_state_directory_is_in_the_home_directory_if_there_is_one(
+    monkeypatch: pytest.MonkeyPatch, home: str, state_dir: str
+) -> None:
+    monkeypatch.delenv("XDG_STATE_HOME", raising=False)
+    monkeypatch.setattr(os.path, "expanduser", lambda path: str(path).replace("~", home))
+    assert config_with(STATE_DIR="", INSTANCE="pi").state_dir == Path(state_dir).absolute()
+
+
+@pytest.mark.parametrize("name", ["./missing", "{}/missing"])
+def test_a_missing_key_file_is_not_taken_for_a_key(tmp_path: Path, name: str) -> None:
+    with pytest.raises(ConfigurationError, match="missing cannot be read"):
+        config_with(FLEET_KEY=name.format(tmp_path))
+
+
+@pytest.mark.parametrize(
+    "text", ['TARS_SETTINGS_INSTANCE=pi\nA="\nTARS_SETTINGS_INSTANCE=x\n"', "A=pi\nTARS_SETTINGS_INSTANCE=${A}"]
+)
+def test_other_lines_of_a_dotenv_file_can_quote_or_define_a_variable(tmp_path: Path, text: str) -> None:
+    (tmp_path / ".env").write_text(text)
+    assert load_config([tmp_path / ".env"]).instance == "pi"
+
+
+def test_an_instance_belongs_to_the_first_host_that_used_it(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    claim_process_number(tmp_path, "app@ann-b-lan").release()
+    for host in ("ann-b.lan", "ann.office"):
+        monkeypatch.setattr(socket, "gethostname", lambda host=host: host)
+        record_host(tmp_path, "ann-b-lan", sync=False)
+    assert default_instance(tmp_path) == "ann-office"

@@ -73,3 +73,16 @@ def test_names_inside_of_an_object_count_too() -> None:
         "users": [{"name": "ann", "password": MASK}],
         "pair": ("a", 1),
     }
+
+
+def test_a_secret_of_any_type_is_masked_entirely_unless_it_is_none() -> None:
+    assert [mask_value(value, is_secret=True) for value in (5, "", {"a": 1}, None)] == [MASK, MASK, MASK, None]
+
+
+def test_the_entries_of_a_dict_are_named_by_their_whole_path() -> None:
+    assert mask_value({"openai": "hush"}, key="api_keys") == {"openai": MASK}
+    assert mask_value({"key": "F1"}) == {"key": "F1"}
+
+
+def test_a_password_is_masked_in_a_setting_with_an_ordinary_name() -> None:
+    assert mask_value("mqtt://ann:hush@host", key="url") == f"mqtt://ann:{MASK}@host"

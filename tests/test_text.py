@@ -1,9 +1,11 @@
 """Text that people read: ordinary characters stay, and nothing can control a terminal."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from tars_settings.schema.parsing import parse_duration
-from tars_settings.text import format_exact_duration, list_names, printable
+from tars_settings.text import author, format_exact_duration, has_words, list_names, plural, printable, to_text
 
 
 @pytest.mark.parametrize(
@@ -36,3 +38,25 @@ def test_a_long_list_of_names_ends_with_the_number_of_the_others(limit: int, exp
 @pytest.mark.parametrize("seconds", [0, 59, 90, 3600, 3601, 90_061])
 def test_an_exact_duration_parses_back_to_its_seconds(seconds: int) -> None:
     assert parse_duration(format_exact_duration(seconds)) == seconds
+
+
+def test_an_exact_duration_omits_empty_units() -> None:
+    assert list(map(format_exact_duration, (0, 3605, 90_061))) == ["0s", "1h5s", "1d1h1m1s"]
+
+
+@pytest.mark.parametrize(("words", "is_found"), [("", True), ("GAIN mic", True), ("gain rate", False), ("nm", False)])
+def test_a_search_needs_every_word_in_any_order_and_case(words: str, is_found: bool) -> None:
+    assert has_words(["audio.gain", "Microphone"], words) == is_found
+
+
+def test_only_a_count_of_one_is_singular() -> None:
+    assert [plural(count, "worker") for count in (0, 1, 1200)] == ["0 workers", "1 worker", "1,200 workers"]
+
+
+def test_a_string_is_written_verbatim_and_other_values_as_json() -> None:
+    assert list(map(to_text, ("ä", ["ä"], None))) == ["ä", '["ä"]', "null"]
+
+
+@pytest.mark.parametrize(("by", "shown"), [("", "ops"), ("ops", "ops"), ("ann", "ann (ops)")])
+def test_an_author_is_the_user_and_the_writer_key_if_they_differ(by: str, shown: str) -> None:
+    assert author(SimpleNamespace(by=by, writer="ops")) == shown
