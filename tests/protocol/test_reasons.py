@@ -5,6 +5,7 @@ from msgspec import Raw
 from msgspec.structs import replace
 
 from tars_settings import Assignment, Rollback, RolloutStep
+from tars_settings.protocol import reasons
 from tars_settings.protocol.journal import Delta, encode_delta, parse_delta
 from tars_settings.protocol.reasons import encode_field, parse_rollback, parse_rollout, rollback_of
 from tars_settings.protocol.writing.compaction import Entry, compact
@@ -70,3 +71,54 @@ def test_compaction_drops_the_fields_only_as_the_very_last_resort() -> None:
     *kept, last = (entries[0].text for entries, _ in versions)
     assert all(b'"rollout"' in text and b'"rollback"' in text for text in kept)
     assert last == b'{"epoch":1,"at":0,"set":{"a":1}}'
+
+
+def push_with(reason: str = "", scope: str = "app@canary", rollout: RolloutStep | None = None) -> Assignment:
+    return Assignment(scope, "a", 1, 9, "", "ann", 0, reason=reason, rollout=rollout)
+
+
+def test_the_markers_are_those_that_older_versions_parse() -> None:
+    markers = reasons.undo_marker(5), reasons.restore_marker(5), reasons.canary_marker("app")
+    assert markers == ("take back push 5", "return to push 5", "first try for app")
+    assert reasons.promotion_note("app") == "pushed to app"
+
+
+def test_a_note_follows_its_marker_once_and_within_the_length_limit() -> None:
+    assert [reasons.with_note(*pair) for pair in (("m", ""), ("m", "x"), ("m: x", "x"))] == ["m", "m: x", "m: x"]
+    assert len(reasons.with_note("m", "x" * 1000)) == 1000
+
+
+@pytest.mark.parametrize(
+    ("reason", "shown", "note", "since"),
+    [
+        ("take back push 5: oops", "Rollback of revision 5: oops", "oops", 5),
+        ("return to push 0", "Rollback to revision 0", "", 1),
+        ("first try for app: new", "Canary for app: new", "new", None),
+        ("take back push 5 now", "take back push 5 now", "take back push 5 now", None),
+    ],
+)
+def test_a_marker_is_the_whole_reason_or_precedes_a_colon(
+    reason: str, shown: str, note: str, since: int | None
+) -> None:
+    assert (reasons.format_reason(reason), reasons.without_marker(reason)) == (shown, note)
+    assert reasons.rolled_back_since(push_with(reason)) == since
+
+
+def test_only_free_text_that_reads_like_a_marker_gets_a_space() -> None:
+    assert list(map(reasons.as_free_text, ("return to push 3", "noise"))) == [" return to push 3", "noise"]
+
+
+@pytest.mark.parametrize(
+    ("push", "is_canary"),
+    [
+        (push_with("first try for app"), True),
+        (push_with("first try for app", "app"), False),
+        (push_with("first try for other"), False),
+        (push_with("noise"), False),
+        (push_with(rollout=replace(STEP, stage=0)), True),
+        (push_with("first try for app", rollout=replace(STEP, stage=0, result="aborted")), False),
+        (push_with(scope="app", rollout=STEP), False),
+    ],
+)
+def test_a_canary_is_a_push_that_starts_a_stage_in_a_group_of_its_service(push: Assignment, is_canary: bool) -> None:
+    assert reasons.is_canary(push) == is_canary

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.lines import Line
-from tars_settings.protocol.trust import Trust, TrustDocument, Writer
+from tars_settings.protocol.trust import Trust, TrustDocument, Writer, is_grant
 from tests.simulator.fleet import LEAVER, NEW_ROOTS, NEWCOMER, OPS, ROOT, sign_deltas, sign_trust, without
 from tests.simulator.world import SERVICE, TOPICS
 from tests.support.journals import message, new_store
@@ -108,3 +108,8 @@ def test_journals_of_a_removed_writer_are_ignored_and_not_lost() -> None:
         *message(TOPICS.trust, [sign_trust(replace(document, version=2, root=NEW_ROOT.public_key), ROOT, NEW_ROOT)])
     )
     assert len(store.journals(SERVICE)) == 1
+
+
+def test_a_grant_is_a_star_or_a_scope_with_an_optional_key() -> None:
+    assert all(map(is_grant, ("*", "_all", "stt@pi", "stt.audio.gain")))
+    assert not any(map(is_grant, ("", "Stt", "stt.", "stt.q.a-b", "*.audio")))

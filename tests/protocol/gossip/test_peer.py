@@ -1,5 +1,6 @@
 """Catching up and repairs, event by event."""
 
+import math
 from random import Random
 
 import pytest
@@ -7,16 +8,22 @@ import pytest
 from tars_settings.protocol.events import (
     CatchUpRequested,
     Connected,
+    Disconnected,
     Event,
     Now,
+    OtherReceived,
     Publish,
+    PublishDenied,
     Received,
+    ScopesAdded,
     SettingsChanged,
     Subscribe,
     Subscribed,
+    TakenBack,
     TimerElapsed,
+    Written,
 )
-from tars_settings.protocol.gossip.peer import Peer
+from tars_settings.protocol.gossip.peer import TRUNCATED, Peer, catch_up_interval_s
 from tars_settings.protocol.gossip.rebroadcast import CHANGE_DELAY_S
 from tars_settings.protocol.gossip.repair import Schedule
 from tars_settings.protocol.journal import Delta
@@ -246,3 +253,130 @@ def test_a_question_during_the_first_reading_does_not_end_the_regular_ones() -> 
     driver.wait(70)
     driver.answer({TOPICS.trust: TRUST_PAYLOAD, TOPIC: NEW})
     assert driver.value == 2
+
+
+RETAINED = {TOPICS.trust: TRUST_PAYLOAD, TOPIC: OLD}
+WRITE = Written(TOPIC, (sign_deltas(OPS, Delta(2, 0, values={"a": 2})),))
+
+
+def caught_up() -> Driver:
+    driver = Driver({})
+    driver.answer(RETAINED)
+    return driver
+
+
+def test_a_long_keepalive_stretches_the_catch_up_interval_up_to_two_hours() -> None:
+    assert list(map(catch_up_interval_s, (None, 10, 100, 1000))) == [600, 600, 2000, 7200]
+
+
+def test_a_peer_reports_its_connection_and_the_progress_of_its_catch_up() -> None:
+    driver = Driver({})
+    peer, driver.s = driver.peer, 2
+    driver.handle(OtherReceived(True))
+    assert (peer.is_connected, peer.is_catching_up, peer.progress_s, peer.problems(driver.now)) == (True, True, 2, [])
+    driver.answer(RETAINED)
+    driver.handle(OtherReceived(True))
+    assert (peer.is_connected, peer.is_catching_up, peer.progress_s) == (True, False, -math.inf)
+    driver.handle(Disconnected(), OtherReceived(True), Subscribed((TOPIC,)), PublishDenied(TOPIC, ""), WRITE)
+    assert (peer.is_connected, peer.is_catching_up, peer.progress_s) == (False, False, -math.inf)
+    assert (peer.problems(driver.now), peer.denials(), driver.published) == ([], [], [])
+
+
+def test_a_write_is_not_persisted_until_the_broker_returns_it() -> None:
+    """W5."""
+    driver = caught_up()
+    driver.handle(WRITE)
+    assert (driver.value, driver.published) == (2, [TOPIC])
+    assert (driver.peer.messages([TOPIC]), driver.peer.confirmed_store.payload(TOPIC)) == ({TOPIC: OLD}, OLD)
+    driver.handle(CatchUpRequested((TOPIC,)))
+    driver.answer(RETAINED | {TOPIC: NEW})
+    assert (driver.peer.messages([TOPIC]), driver.peer.confirmed_store.payload(TOPIC)) == ({TOPIC: NEW}, NEW)
+
+
+@pytest.mark.parametrize("events", [[], [CatchUpRequested()], [Disconnected()]], ids=["idle", "reading", "offline"])
+def test_a_write_that_is_reverted_does_not_return(events: list[Event]) -> None:
+    driver = caught_up()
+    driver.handle(WRITE, *events)
+    changes = driver.changes
+    driver.handle(TakenBack(TOPIC, OLD))
+    assert (driver.value, driver.changes) == (1, changes + 1)
+    driver.answer(RETAINED)
+    assert driver.value == 1
+
+
+def test_a_write_during_a_catch_up_outlasts_it() -> None:
+    driver = caught_up()
+    driver.handle(CatchUpRequested(), WRITE)
+    driver.answer(RETAINED)
+    assert driver.value == 2
+
+
+def test_an_added_scope_applies_from_the_local_cache_and_is_read_from_the_broker() -> None:
+    driver, topic = Driver(RETAINED), TOPICS.journal("tts", OPS.key_id)
+    cached = dict([message(topic, [sign_deltas(OPS, Delta(1, 0, values={"b": 1}), scope="tts")])])
+    driver.handle(ScopesAdded(("tts",), cached))
+    assert merge(driver.peer.assignments(["tts"])) == {"b": 1}
+    assert any(topic in topics for topics in driver.subscribed)
+    driver.answer(RETAINED)
+    assert merge(driver.peer.assignments(["tts"])) == {"b": 1}
+
+
+def test_a_denied_message_brings_the_next_catch_up_forward_to_one_minute() -> None:
+    """R5."""
+    driver = caught_up()
+    driver.handle(CatchUpRequested())
+    driver.answer(RETAINED)
+    driver.handle(PublishDenied("other", "not authorized"))
+    driver.wait(59)
+    assert not driver.peer.is_catching_up
+    driver.wait(2)
+    assert driver.peer.is_catching_up
+
+
+def test_denied_subscriptions_are_summarised_by_scope() -> None:
+    driver, common = Driver({}), TOPICS.journal("_all", OPS.key_id)
+    driver.answer({TOPICS.trust: TRUST_PAYLOAD}, (TOPIC, common))
+    assert driver.peer.problems(driver.now) == [f"the broker denies {common} and 1 more: let this user read it"]
+    assert driver.peer.denials(SERVICE) == [f"the broker denies {TOPIC}: let this user read it"]
+
+
+def test_a_silent_broker_is_a_problem_and_is_asked_again_after_five_seconds() -> None:
+    """R4, R5."""
+    driver = Driver(RETAINED)
+    driver.wait(9)
+    assert (driver.peer.problems(driver.now), driver.peer.is_catching_up) == ([TRUNCATED], False)
+    driver.wait(2)
+    assert driver.peer.is_catching_up
+
+
+def test_a_broker_without_a_trust_document_is_a_problem() -> None:
+    driver = Driver({})
+    driver.answer({})
+    driver.wait(6)
+    (problem,) = driver.peer.problems(driver.now)
+    assert problem.startswith("the broker has no valid trust document")
+
+
+def test_only_a_payload_without_a_valid_line_counts_as_forged() -> None:
+    driver = caught_up()
+    driver.handle(Received(TOPIC, b""), Received(TOPIC, OLD), Received(TOPIC, NEW))
+    assert driver.peer.forged_messages == 0
+    driver.handle(Received(TOPIC, b"corrupt"))
+    assert driver.peer.forged_messages == 1
+
+
+def test_only_a_live_trust_document_counts_as_the_replay_of_a_bridge() -> None:
+    driver = caught_up()
+    driver.handle(Received(TOPIC, OLD))
+    assert driver.peer.replays == 0
+    driver.handle(Received(TOPICS.trust, TRUST_PAYLOAD))
+    assert driver.peer.replays == 1
+
+
+def test_a_value_that_expired_through_a_clock_error_is_reported() -> None:
+    deltas = Delta(1, START_UNIX_S, values={"a": 1}, for_s=60), Delta(2, START_UNIX_S, values={"b": 1})
+    peer = Driver(RETAINED | dict([message(TOPIC, [sign_deltas(OPS, *deltas)])])).peer
+    assert (peer.ended, peer.ended_early()) == (set(), [])
+    peer.handle(TimerElapsed(), Now(1, START_UNIX_S + 7200))
+    peer.handle(TimerElapsed(), Now(2, START_UNIX_S + 2))
+    assert (peer.ended, [a.key for a in peer.ended_early()]) == ({(SERVICE, START_UNIX_S, 60)}, ["a"])
