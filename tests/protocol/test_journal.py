@@ -62,3 +62,9 @@ def test_signatures_that_anybody_could_have_added_are_not_passed_on() -> None:
 def test_a_newer_push_without_keys_does_not_keep_a_journal() -> None:
     empty = Delta(9, 9)
     assert journal(Delta(2, 2, values={"a": 2})).covers(journal(Delta(1, 1, values={"a": 1}), empty))
+
+
+def test_a_delta_omits_the_keys_that_its_value_for_an_ancestor_lacks() -> None:
+    delta = Delta(1, 0, values={"a": {"x": 1}, "text": "x"}, removed=("gone",))
+    keys = "a", "a.x", "other.x", "a.y", "a.x.y", "text.x", "gone.x"
+    assert tuple(filter(delta.omits, keys)) == keys[3:]

@@ -380,3 +380,12 @@ def test_a_value_that_expired_through_a_clock_error_is_reported() -> None:
     peer.handle(TimerElapsed(), Now(1, START_UNIX_S + 7200))
     peer.handle(TimerElapsed(), Now(2, START_UNIX_S + 2))
     assert (peer.ended, [a.key for a in peer.ended_early()]) == ({(SERVICE, START_UNIX_S, 60)}, ["a"])
+
+
+def test_restarting_a_catch_up_does_not_extend_its_five_minutes() -> None:
+    """R4."""
+    driver = Driver({})
+    for seconds in range(4, 300, 4):
+        driver.s = seconds
+        driver.handle(CatchUpRequested())
+    assert driver.peer.next_timer_s == 300
