@@ -1,0 +1,63 @@
+"""Reading and writing a single retained message."""
+
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from tars_settings.connection import retained
+from tars_settings.connection.retained import read_retained, write_retained
+from tars_settings.errors import BrokerError
+from tars_settings.protocol.events import Disconnected, PublishDenied, Received, Subscribed
+
+
+@pytest.fixture
+def connect(monkeypatch):
+    """Return a connection that delivers one event for each poll. After the last, polls use up their timeout."""
+    clock = SimpleNamespace(now_s=100.0)
+    monkeypatch.setattr(retained, "time", SimpleNamespace(monotonic=lambda: clock.now_s))
+
+    def connect(*events):
+        queue = list(events)
+
+        def poll(timeout_s):
+            assert clock.now_s < 200, "the call never gives up"
+            clock.now_s += 0 if queue else timeout_s
+            return [queue.pop(0)] if queue else []
+
+        return Mock(poll=poll)
+
+    return connect
+
+
+def test_only_the_retained_message_of_the_topic_is_returned(connect):
+    others = [Subscribed(("a",)), Received("a", b"live"), Received("b", b"b", retained=True), PublishDenied("b", "no")]
+    connection = connect(*others, Received("a", b"stored", retained=True))
+    assert read_retained(connection, "a") == b"stored"
+    connection.subscribe.assert_called_once_with(["a"])
+    assert read_retained(connect(*others), "a") is None
+
+
+@pytest.mark.parametrize(
+    ("event", "message"),
+    [
+        (Subscribed(("a",), denied=("a",)), "does not let this user read a"),
+        (PublishDenied("a", "quota"), "does not let this user write to a: quota"),
+        (Disconnected("restart"), "closed the connection: restart"),
+    ],
+)
+def test_a_denial_or_a_lost_connection_is_an_error(connect, event, message):
+    with pytest.raises(BrokerError, match=message):
+        read_retained(connect(event), "a")
+
+
+def test_a_write_is_read_back_until_the_broker_has_stored_it(connect):
+    connection = connect(Received("a", b"old", retained=True), Received("a", b"new", retained=True))
+    write_retained(connection, "a", b"new")
+    connection.publish.assert_called_once_with("a", b"new")
+    assert connection.subscribe.call_count == 2
+
+
+def test_a_write_that_the_broker_does_not_retain_is_an_error(connect):
+    with pytest.raises(BrokerError, match="enable retained messages"):
+        write_retained(connect(Received("a", b"new")), "a", b"new")
