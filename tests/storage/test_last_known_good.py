@@ -253,3 +253,28 @@ def test_several_processes_can_write_at_once(directory: Path) -> None:
     children = [fork(partial(save_often, content)) for content in contents]
     assert [os.waitpid(child, 0)[1] for child in children] == [0, 0, 0]
     assert len(list(directory.iterdir())) == 1
+
+
+def test_content_may_have_exactly_the_maximum_size(store: LastKnownGood, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(last_known_good, "MAX_CONTENT_BYTES", 4)
+    store.save("stt", b"1234")
+    with pytest.raises(StorageError, match="5 bytes exceed the size limit"):
+        store.save("stt", b"12345")
+    assert store.load("stt") == b"1234"
+
+
+def test_only_bytes_are_fetched_from_the_database(tmp_path: Path) -> None:
+    with pytest.raises(ValueError, match="not bytes"):
+        BytesDisk(tmp_path).fetch(1, None, "text", _read=False)
+
+
+def test_equal_content_of_a_version_without_fingerprints_is_not_written_again(
+    directory: Path, store: LastKnownGood, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with monkeypatch.context() as old_version:
+        old_version.setattr(last_known_good, "_fingerprint", lambda *_: b"")
+        store.save("stt", SETTINGS)
+    store.close()
+    saved = (directory / "stt.cache").read_bytes()
+    store.save("stt", SETTINGS)
+    assert (directory / "stt.cache").read_bytes() == saved

@@ -314,3 +314,30 @@ print(*names - {"_missing_stdlib_info"})  # Python 3.15 does not list this one.
 """
     command = [sys.executable, "-c", program]
     assert subprocess.run(command, check=True, capture_output=True, text=True).stdout.split() == ["tars_settings"]
+
+
+def test_topics_are_listed_without_their_payloads(path: Path) -> None:
+    assert Replica(path).topics() == []
+    Replica(path, sync=False).save(MESSAGES)
+    assert sorted(Replica(path).topics()) == sorted(MESSAGES)
+
+
+def test_an_empty_file_is_an_empty_replica(path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    path.parent.mkdir(mode=0o700)
+    path.touch()
+    assert Replica(path).load() == {}
+    assert (list(path.parent.iterdir()), caplog.messages) == ([path], [])
+
+
+@pytest.mark.parametrize("row", ["('a', 'text')", "(x'61', x'61')", "('a', NULL)"])
+def test_a_row_of_another_type_means_that_the_file_is_damaged(path: Path, row: str) -> None:
+    Replica(path, sync=False).save({})
+    change(path, f"INSERT INTO messages VALUES {row}")
+    assert Replica(path).load() == {}
+    assert [file.name for file in path.parent.iterdir()] == ["replica.db.damaged"]
+
+
+def test_a_message_may_have_exactly_the_maximum_size(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(module, "MAX_STORED_PAYLOAD_BYTES", 1000)
+    Replica(path, sync=False).save({"fits": bytes(1000), "too large": bytes(1001)})
+    assert Replica(path).load() == {"fits": bytes(1000)}
