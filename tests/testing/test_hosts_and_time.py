@@ -128,3 +128,50 @@ def test_invalid_arguments_are_rejected(fleet: InMemoryFleet) -> None:
         fleet.join(App, instance="No Name")
     with pytest.raises(TypeError, match="not a string"):
         fleet.join(App, groups="east")
+
+
+@pytest.mark.parametrize("seconds", [float("inf"), float("nan")])
+def test_the_clock_advances_only_by_a_finite_time(fleet: InMemoryFleet, seconds: float) -> None:
+    with pytest.raises(ValueError, match="expected a finite number"):
+        fleet.advance(seconds)
+
+
+def test_joining_again_restarts_only_the_same_class_on_the_same_host(fleet: InMemoryFleet) -> None:
+    class Other(Settings, service="app"):
+        rate: int = 1
+
+    lives = [fleet.join(App()), fleet.join(App), fleet.join(Other), fleet.join(App, instance="two")]
+    fleet.push("app", {"rate": 2})
+    assert [live.current.rate for live in lives] == [1, 2, 2, 2]
+
+
+def test_the_groups_of_the_environment_stay_but_another_fleet_does_not(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in {"GROUPS": "east", "ROOT_ID": "0" * 32, "FOLLOW": "no"}.items():
+        monkeypatch.setenv(f"TARS_SETTINGS_{name}", value)
+    with InMemoryFleet() as fleet:
+        fleet.push("app@east", {"rate": 2})
+        assert (fetch(App).rate, fleet.join(App).current.rate) == (2, 1)
+
+
+def test_closing_an_inner_fleet_leaves_the_workers_of_the_outer_one(fleet: InMemoryFleet) -> None:
+    earlier = fleet.join(App)
+    with InMemoryFleet() as inner:
+        later, own = fleet.join(App, instance="two"), inner.join(App).watch()
+    assert list(own) == []
+    fleet.push("app", {"rate": 2})
+    assert (earlier.current.rate, later.current.rate, fetch(App).rate) == (2, 2, 2)
+
+
+def test_a_fleet_that_stays_busy_is_a_timeout(fleet: InMemoryFleet) -> None:
+    with patch.object(fleet.broker, "wait_until_quiet", return_value=False):
+        for action in (fleet.settle, lambda: fleet.advance(1), lambda: fleet.join(App)):
+            with pytest.raises(TimeoutError, match="did not settle"):
+                action()
+
+
+def test_a_worker_that_does_not_get_ready_is_a_timeout(fleet: InMemoryFleet) -> None:
+    with (
+        patch("tars_settings.Live.wait_until_ready", return_value=False),
+        pytest.raises(TimeoutError, match="the worker on 'slow' was not ready"),
+    ):
+        fleet.join(App, instance="slow")

@@ -69,3 +69,9 @@ def test_a_new_speech_model_needs_a_restart(fleet: InMemoryFleet) -> None:
     assert [worker.status.restart for worker in fleet.workers()] == [("model",)]
     fleet.join(SttSettings)
     assert [worker.status.restart for worker in fleet.workers()] == [()]
+
+
+def test_a_wake_phrase_needs_five_characters() -> None:
+    assert WakeWordSettings(phrases=["robot"]).phrases == ["robot"]
+    with pytest.raises(ValueError, match="'tars' is too short"):
+        WakeWordSettings(phrases=["robot", "tars"])
