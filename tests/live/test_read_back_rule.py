@@ -78,3 +78,62 @@ def test_a_host_with_the_same_name_is_recognised_despite_clock_skew(skew_s: int)
     rule.on_published(OWN, 10)
     assert rule.on_received(replace(twin, at=twin.at + 1), retained=False) is Found.TWIN
     assert not rule.needs_repair
+
+
+def test_nothing_is_checked_before_the_first_status():
+    rule = ReadBack(2, 10)
+    rule.on_replay(10)
+    assert rule.on_received(None, retained=False) is None
+    assert (rule.next_s, rule.needs_repair, rule.watch_until_s) == (math.inf, False, 510)
+
+
+def test_a_replay_does_not_postpone_a_read_back():
+    rule = ReadBack(2, 0)
+    rule.on_published(OWN, 0)
+    rule.on_replay(1)
+    assert rule.next_s == 2
+
+
+def test_a_response_may_take_twice_the_delay():
+    rule = reading()
+    assert (rule.poll(5.9), rule.needs_repair) == (False, False)
+    assert (rule.poll(6), rule.needs_repair, rule.next_s) == (False, True, math.inf)
+
+
+def test_an_unconfirmed_repair_keeps_its_delay_until_the_status_changes():
+    rule = reading()
+    rule.poll(6)
+    rule.on_published(OWN, 6)
+    rule.on_published(replace(OWN, at=1007), 7)
+    assert rule.next_s == 11
+    rule.on_published(replace(OWN, trust=2), 8)
+    assert rule.next_s == 10
+
+
+@pytest.mark.parametrize(
+    ("run", "is_reading", "needs_repair"), [("own", False, False), ("own", True, True), ("old", False, True)]
+)
+def test_an_earlier_status_counts_as_an_echo_only_before_the_read_back(run, is_reading, needs_repair):
+    rule = ReadBack(2, 0)
+    rule.on_published(OWN, 0)
+    rule.poll(2 if is_reading else 1)
+    assert rule.on_received(replace(OWN, at=999, run=run), retained=False) is Found.OUTDATED
+    assert (rule.needs_repair, rule.next_s < math.inf) == (needs_repair, True)
+
+
+@pytest.mark.parametrize(
+    ("second", "found"),
+    [
+        (Status("ready", at=900, run="other"), Found.OUTDATED),
+        (Status("ready", at=899, run="other"), Found.OUTDATED),
+        (Status("ready", at=901, run="third"), Found.OUTDATED),
+        (Status("degraded", at=900, run="other"), Found.TWIN),
+        (Status("ready", at=1000, run="third"), Found.TWIN),
+        (Status("offline", at=2000, run="other"), Found.OFFLINE),
+    ],
+)
+def test_another_process_is_running_if_it_advances_or_is_as_recent_as_the_first_status(second, found):
+    rule = confirmed()
+    rule.on_published(replace(OWN, at=1600), 600)
+    rule.on_received(Status("ready", at=900, run="other"), retained=False)
+    assert rule.on_received(second, retained=False) is found

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from decimal import Decimal
 
 import pytest
-from pydantic import BaseModel, Field
+from pydantic import BaseModel, Field, RootModel
 
 from tars_settings import Settings, SettingsConfigDict, fetch, join
 from tars_settings.schema.model import describe, parse_schema
@@ -171,3 +171,14 @@ def test_the_commands_show_what_needs_a_restart(tars_fleet, tmp_path):
 
     assert "1 pending a restart" in ann.type("push", "shop", "port=81")
     assert re.search("shop@hall .*needs a restart to apply port", ann.run("status", "shop").output)
+
+
+def test_a_root_model_is_reported_like_the_value_that_it_wraps(tars_fleet):
+    class Wrapped(Settings, service="wrapped", restart=True):
+        shards: RootModel[dict[str, Db]] = RootModel[dict[str, Db]]({"a": Db()})
+
+    live = tars_fleet.join(Wrapped)
+    tars_fleet.push("wrapped", {"shards": {"a": {"timeout": 9}}})
+    assert (live.current.shards.root["a"].timeout, live.status.restart) == (9, ())
+    tars_fleet.push("wrapped", {"shards": {"a": {"port": 9}}})
+    assert live.status.restart == ("shards",)
