@@ -1,0 +1,113 @@
+"""Exporting a fleet, and restoring the export on a broker that has lost its data."""
+
+import json
+from collections.abc import Callable, Iterator
+
+import pytest
+from msgspec.structs import replace
+
+from tars_settings import ConfigurationError, Fleet
+from tars_settings.testing import InMemoryFleet
+from tests.fleet.members import other_host, owned_fleet
+from tests.support.command_line import TOPICS
+
+
+@pytest.fixture
+def owner() -> Iterator[InMemoryFleet]:
+    with owned_fleet() as fleet:
+        yield fleet
+
+
+def restore(fleet: InMemoryFleet, backup: list[bytes]) -> Fleet:
+    """Empty the broker, cut off the members that could repair it, and return an unopened operator on another host."""
+    with fleet.broker.lock:
+        fleet.broker.retained.clear()
+        for connection in fleet.broker.connections:
+            connection.subscriptions.clear()
+    return other_host(fleet, "new", backup)
+
+
+def test_an_export_starts_with_the_trust_document_and_repeats_no_line(tars_fleet: InMemoryFleet) -> None:
+    for scope, rate in [("api", 2), ("api", 3), ("web", 4)]:
+        tars_fleet.push(scope, {"rate": rate})
+    export, writer = tars_fleet.export(), tars_fleet.keys.writers[0].id
+    topics = [json.loads(line)["topic"] for line in export]
+    assert topics[0] == TOPICS.trust
+    assert set(topics[1:]) == {TOPICS.journal("api", writer), TOPICS.journal("web", writer)}
+    assert len(set(export)) == len(export)
+
+
+FORMATS: dict[str, Callable[[list[bytes]], list[bytes]]] = {
+    "lines": lambda lines: lines,
+    "reversed": lambda lines: lines[::-1],
+    "blank lines": lambda lines: [b"\n", *lines, b" "],
+    "array": lambda lines: [b"[" + b",".join(lines) + b"]"],
+    "spaces": lambda lines: [json.dumps(json.loads(line)).encode() for line in lines],
+}
+
+
+@pytest.mark.parametrize("name", FORMATS)
+def test_a_backup_restores_an_empty_broker(tars_fleet: InMemoryFleet, name: str) -> None:
+    tars_fleet.push("api", {"rate": 2})
+    tars_fleet.push("api@hall", {"burst": 3})
+    topics = {json.loads(line)["topic"] for line in tars_fleet.export()}
+    with restore(tars_fleet, FORMATS[name](tars_fleet.export())) as restored:
+        assert (restored.values("api", "hall"), restored.problems) == ({"rate": 2, "burst": 3}, ())
+        assert topics <= set(tars_fleet.broker.retained)
+
+
+def test_unusable_lines_are_skipped_and_reported(tars_fleet: InMemoryFleet) -> None:
+    tars_fleet.push("api", {"label": "original"})
+    tars_fleet.push("web", {"label": "intact"})
+    backup = [b"garbage", *(line.replace(b"original", b"modified") for line in tars_fleet.export())]
+    number = next(number for number, line in enumerate(backup, 1) if b"modified" in line)
+    with restore(tars_fleet, backup) as restored:
+        assert (restored.values("api"), restored.values("web")) == ({}, {"label": "intact"})
+        assert sorted(restored.problems) == [
+            "line 1 is not part of a tars-settings export",
+            f"line {number}, of api, was modified after the export and was skipped: use another copy",
+        ]
+
+
+def test_a_backup_without_a_valid_trust_document_is_rejected(tars_fleet: InMemoryFleet) -> None:
+    tars_fleet.push("api", {"rate": 2})
+    trust, journal = tars_fleet.export()
+    for backup, message in [
+        ([journal], "^this export belongs to another fleet"),
+        ([journal, trust.replace(b"new fleet", b"old fleet")], "^line 2, [^;]* was modified[^;]*$"),
+        ([b"x"] * 4, "^line 1 [^;]*; line 2 [^;]*; line 3 [^;]*$"),
+    ]:
+        with pytest.raises(ConfigurationError, match=message):
+            other_host(tars_fleet, "new", backup).open()
+
+
+def test_newer_pushes_in_the_local_cache_stay_in_effect(tars_fleet: InMemoryFleet) -> None:
+    tars_fleet.push("api", {"rate": 2})
+    old = tars_fleet.export()
+    tars_fleet.push("api", {"rate": 3})
+    tars_fleet.push("web", {"rate": 4})
+    with other_host(tars_fleet, "new"):
+        pass
+    with restore(tars_fleet, old) as restored:
+        assert (restored.values("api"), restored.values("web")) == ({"rate": 3}, {"rate": 4})
+
+
+def test_a_backup_restores_pushes_that_have_left_the_journal(tars_fleet: InMemoryFleet) -> None:
+    rates = list(range(2, 16))
+    for rate in rates:
+        tars_fleet.push("api", {"rate": rate})
+    with other_host(tars_fleet, "without-backup") as operator:
+        assert operator.history_gaps("api")
+    with restore(tars_fleet, tars_fleet.export()) as restored:
+        assert [push.values["rate"] for push in restored.history("api")] == rates[::-1]
+        assert restored.history_gaps("api") == []
+
+
+def test_a_backup_from_before_the_pinned_root_key_is_rejected(owner: InMemoryFleet) -> None:
+    backup = owner.export()
+    owner.keys.rotate_root()
+    pinned = replace(owner.config.require_fleet_key(), later_roots=(owner.keys.root_id,))
+    with pytest.raises(ConfigurationError, match="older than your root key"):
+        other_host(owner, "new", backup, fleet_key=pinned).open()
+    with other_host(owner, "new", owner.export(), fleet_key=pinned) as restored:
+        assert restored.worker_environment("api")["TARS_SETTINGS_ROOT_ID"] == owner.keys.root_id
