@@ -377,6 +377,7 @@ class Keys:
         # The history needs the writer's journals, but the client saves only those of trusted writers.
         with suppress(StorageError):
             self._client.save_now(store.topics.journal(scope, writer.id) for scope in store.scopes)
+        self._roster.add_writer(writer)
         writers = tuple(other for other in document.writers if other != writer)
         self._publish(replace(document, writers=writers, removed=(*document.removed, writer.id)), reason)
         scopes = (scope for scope in store.scopes if store.lines(store.topics.journal(scope, writer.id)))

@@ -7,6 +7,7 @@ from datetime import date, timedelta
 import pytest
 
 from tars_settings import Assignment, ConfigurationError
+from tars_settings.fleet.snapshot.revocation import find_replacement
 from tars_settings.testing import InMemoryFleet
 from tests.fleet.members import DAY_S, ApiSettings, colleague, other_host, owned_fleet, shifted_clock
 from tests.support.clocks import fixed_clock
@@ -113,3 +114,30 @@ def test_an_aborted_canary_is_listed_if_this_operator_may_not_cancel_it(owner: I
     with colleague(owner, "cy", "api.burst") as cy, other_host(owner, "reader", writer_key=None) as reader:
         for operator in (cy, reader):
             assert describe(operator.keys.find_lost("bob")) == [("api@kitchen", "rate", "unset")]
+
+
+def test_the_history_shows_a_revoked_value_as_the_previous_one_only_until_the_revocation(owner: InMemoryFleet) -> None:
+    owner.push("api", {"rate": 2, "burst": 2})
+    with colleague(owner, "bob") as bob:
+        bob.push("api", {"rate": 3, "burst": 3}, force=True)
+    owner.push("api", {"rate": 4})
+    owner.keys.revoke("bob")
+    owner.push("api", {"burst": 5})
+    assert [(push.writer, push.is_revoked, push.former) for push in owner.history("api")] == [
+        ("test", False, {"burst": 2}),
+        ("test", False, {"rate": 3}),
+        ("bob", True, {"rate": 2, "burst": 2}),
+        ("test", False, {}),
+    ]
+
+
+def test_a_lost_value_is_replaced_by_the_inherited_one_or_by_none(owner: InMemoryFleet) -> None:
+    owner.push("_all", {"label": "shared", "rate": 2})
+    owner.push("api", unset=["rate"])
+    with colleague(owner, "bob") as bob:
+        bob.push("api@hall", {"rate": 3, "burst": 3}, force=True)
+    found = {it.key: find_replacement(owner.snapshot(), it) for it in owner.keys.revoke("bob")}
+    assert {key: (it.value, it.source and (it.source.scope, it.source.key)) for key, it in found.items()} == {
+        "rate": (2, ("_all", "rate")),
+        "burst": (None, None),
+    }

@@ -67,6 +67,13 @@ class Roster:
         """Return the writers with the given IDs, skipping unknown IDs."""
         return [self._content.writers[writer_id] for writer_id in ids if writer_id in self._content.writers]
 
+    def add_writer(self, writer: Writer) -> None:
+        """Record a writer that may have been added since `load`."""
+        writers = self._content.writers
+        self._read()  # Other processes may have changed the file since this one loaded it.
+        self._content.writers |= writers | {writer.id: writer}
+        self._save()
+
     def removal(self, writer_id: str) -> Removal | None:
         """Return when a writer was removed, if that is recorded."""
         return self._content.removals.get(writer_id)
