@@ -7,8 +7,9 @@ import pytest
 from msgspec.structs import replace
 
 from tars_settings import ConfigurationError, Fleet
+from tars_settings.fleet.backup import compare_export
 from tars_settings.testing import InMemoryFleet
-from tests.fleet.members import other_host, owned_fleet
+from tests.fleet.members import colleague, other_host, owned_fleet
 from tests.support.command_line import TOPICS
 
 
@@ -111,3 +112,20 @@ def test_a_backup_from_before_the_pinned_root_key_is_rejected(owner: InMemoryFle
         other_host(owner, "new", backup, fleet_key=pinned).open()
     with other_host(owner, "new", owner.export(), fleet_key=pinned) as restored:
         assert restored.worker_environment("api")["TARS_SETTINGS_ROOT_ID"] == owner.keys.root_id
+
+
+def test_a_comparison_names_the_revision_that_restores_the_export(owner: InMemoryFleet) -> None:
+    owner.push("api", {"rate": 2})
+    owner.push("api", {"burst": 2})
+    owner.push("same", {"rate": 2})
+    owner.push("temporary", {"rate": 2}, for_s=600)
+    with colleague(owner, "bob") as bob:
+        bob.push("web", {"rate": 2}, force=True)
+    export = owner.export()
+    owner.push("api", {"rate": 3})
+    owner.keys.revoke("bob")
+    assert compare_export(export, owner.config.require_fleet_key(), owner.snapshot()) == [
+        ("api", 2, ["rate"], 2),
+        ("same", 1, [], None),
+        ("web", 1, ["rate"], None),
+    ]

@@ -13,6 +13,7 @@ from tars_settings.fleet.timeline import Entry, Timeline
 from tars_settings.mask import MASK
 from tars_settings.protocol.reasons import Rollback, canary_marker, undo_marker
 from tars_settings.testing import InMemoryFleet
+from tests.support.rollouts import abandon_rollout
 
 
 class App(Settings, service="app"):
@@ -162,3 +163,34 @@ def test_an_override_shows_the_inherited_value_unless_that_is_secret(fleet, key,
     fleet.push("app@porto", unset=[key])
     (removed,), (added,) = (entry.differences for entry in entries(fleet) if entry.scope == "app@porto")
     assert (added.old, added.old_source) == (removed.new, removed.new_source) == (shown, "app")
+
+
+def test_a_whole_dict_lists_the_default_entries_that_it_removes(fleet: InMemoryFleet) -> None:
+    fleet.push("app", {"limits.b": 2})
+    fleet.push("app", {"limits": {"b": 3}})
+    fleet.push("app", {"limits": {"b": 4}})
+    fleet.push("app", unset=["limits"])
+    fleet.push("_all", {"limits.c": 2})
+    fleet.push("app@hall", {"limits": {"c": 3}})
+    fleet.push("app", {"limits": {"a": 1, "c": 3}})
+    dropped = [
+        (entry.scope, entry.epoch, difference.old)
+        for entry in entries(fleet)
+        for difference in entry.differences
+        if difference.path and difference.old_source
+    ]
+    assert dropped == [("app@hall", 1, 1), ("app", 2, 1)]
+
+
+def test_a_rollout_is_one_entry_whose_pushes_can_be_described_separately(fleet: InMemoryFleet) -> None:
+    fleet.push("app", {"rate": 2})
+    abandon_rollout(fleet, "app", {"rate": 3}, ["porto"])
+    view = Timeline(fleet.snapshot(), "app")
+    ((rollout, at, describe),) = view.rollouts()
+    stage, push = view.pushes()
+    assert (rollout.values, at, describe()) == ({"rate": 3}, stage.at, view.page().entries[0])
+    assert [(it.kind, it.scope) for it in map(view.describe, (stage, push))] == [
+        ("canary", "app@porto"),
+        ("push", "app"),
+    ]
+    assert [entry.kind for entry in entries(fleet, search="rollout")] == ["rollout"]

@@ -1,0 +1,70 @@
+"""An edited dict becomes the smallest push that copies no temporary, inherited or masked value."""
+
+import json
+from typing import Any
+
+import pytest
+
+from tars_settings import Fleet, PushError, Settings
+from tars_settings.fleet.snapshot.diff import parse_edits
+from tars_settings.testing import InMemoryFleet
+
+
+class ApiSettings(Settings, service="api"):
+    limits: dict[str, int] = {"a": 1, "b": 2}
+    urls: dict[str, str] = {"db": "postgres://ann:sesame@db/main", "docs": "none"}
+
+
+@pytest.fixture
+def fleet(tars_fleet: InMemoryFleet) -> InMemoryFleet:
+    tars_fleet.join(ApiSettings, instance="hall")
+    return tars_fleet
+
+
+def edit(fleet: Fleet, scope: str, edited: dict[str, Any], key: str = "limits") -> tuple[dict[str, Any], list[str]]:
+    shown = fleet.mask("api", {setting.info.key: setting.value for setting in fleet.settings(scope)})
+    return parse_edits(fleet.snapshot(scope), scope, {key: json.dumps(edited)}, shown)
+
+
+def test_only_removing_a_default_entry_pushes_the_whole_dict(fleet: InMemoryFleet) -> None:
+    fleet.push("api", {"limits.c": 3})
+    assert edit(fleet, "api", {"a": 5, "b": 2, "c": 3}) == ({"limits.a": 5}, [])
+    assert edit(fleet, "api", {"a": 1, "b": 2}) == ({}, ["limits.c"])
+    assert edit(fleet, "api", {"b": 2, "c": 4, "d": 5}) == ({"limits": {"b": 2, "c": 4, "d": 5}}, [])
+    assert edit(fleet, "api", {"b": 2}) == ({"limits": {"b": 2}}, [])
+    assert edit(fleet, "api", {"a": 1, "b": 2, "c": 3}) == ({"limits": {"a": 1, "b": 2, "c": 3}}, [])
+
+
+def test_an_inherited_entry_is_neither_copied_nor_removed(fleet: InMemoryFleet) -> None:
+    fleet.push("_all", {"limits.c": 3})
+    assert edit(fleet, "api", {"a": 1, "b": 2, "c": 3}) == ({}, [])
+    assert edit(fleet, "api", {"b": 2, "c": 3}) == ({"limits": {"b": 2}}, [])
+    with pytest.raises(PushError, match=r"^limits.c is inherited from _all"):
+        edit(fleet, "api", {"a": 1, "b": 2})
+    fleet.push("_all", {"limits.b": 7})
+    with pytest.raises(PushError, match=r"limits.a is a default entry.* but limits.b is inherited from _all"):
+        edit(fleet, "api", {"b": 7, "c": 3})
+    assert edit(fleet, "api", {"b": 8, "c": 3}) == ({"limits": {"b": 8}}, [])
+
+
+def test_a_temporary_entry_is_not_made_permanent(fleet: InMemoryFleet) -> None:
+    fleet.push("api", {"limits.c": 3}, for_s=600)
+    with pytest.raises(PushError, match=r"but limits.c is temporary in api"):
+        edit(fleet, "api", {"b": 2, "c": 3})
+
+
+def test_a_whole_dict_pins_no_default_on_a_worker_and_copies_no_mask(fleet: InMemoryFleet) -> None:
+    with pytest.raises(PushError, match=r"api@hall would miss later pushes of limits.b to api"):
+        edit(fleet, "api@hall", {"b": 2})
+    assert edit(fleet, "api@hall", {"b": 3}) == ({"limits": {"b": 3}}, [])
+    masked = fleet.mask("api", {"urls": {"db": "postgres://ann:sesame@db/main"}})["urls"]
+    with pytest.raises(PushError, match=r"the default of urls.db is masked"):
+        edit(fleet, "api", masked, "urls")
+
+
+def test_edits_that_cannot_be_pushed_are_rejected(fleet: InMemoryFleet) -> None:
+    snapshot, shown = fleet.snapshot("api"), {"limits": {"a": 1, "b": 2, "own": 3}}
+    with pytest.raises(PushError, match=r"limits.own is set by the worker itself"):
+        parse_edits(snapshot, "api", {"limits": '{"a": 1, "b": 2}'}, shown)
+    with pytest.raises(PushError, match=r"^limits: "):
+        parse_edits(snapshot, "api", {"limits": '{"a": 1,'}, shown)
