@@ -68,7 +68,7 @@ def _fields_by_variable(model: type[BaseModel]) -> dict[str, str]:
     for name, field in fields.items():
         # Version 0.5.0 published the prefixed name even if an alias repeats it, so values can be stored under that key.
         if name in field.inputs:
-            prefixed = model.model_config.get("env_prefix", "") + name
+            prefixed = f"{model.model_config.get('env_prefix', '')}{name}"
             found[prefixed if model.model_config.get("case_sensitive") else prefixed.upper()] = name
     for name in fields:
         found |= dict.fromkeys(variables(model, name), name)

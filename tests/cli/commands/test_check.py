@@ -17,6 +17,7 @@ from tars_settings.cli.compat_check.evidence import collect_evidence
 from tars_settings.cli.compat_check.verdict import Startup
 from tars_settings.testing import InMemoryFleet
 from tests.support.command_line import Person, TtsSettings, Workers
+from tests.support.source_files import rewrite_module
 from tests.support.waiting import wait_for_worker, wait_until
 
 HEAD = """
@@ -43,7 +44,7 @@ def check(ann: Person, workers: Workers, tmp_path: Path, monkeypatch: pytest.Mon
     monkeypatch.chdir(tmp_path)
 
     def check(body: str, exit_code: int = 0, *more: str) -> str:
-        (tmp_path / "next_app.py").write_text(HEAD + body)
+        rewrite_module(tmp_path / "next_app.py", HEAD + body)
         sys.modules.pop("next_app", None)
         return ci.type("check", "next_app:Next", *more, exit_code=exit_code)
 

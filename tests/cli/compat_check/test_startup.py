@@ -16,6 +16,7 @@ from tars_settings.cli.compat_check.evidence import collect_evidence
 from tars_settings.cli.compat_check.process import check_in_child
 from tars_settings.cli.usage import UsageError
 from tests.support.command_line import Person, Workers
+from tests.support.source_files import rewrite_module
 from tests.support.waiting import wait_until
 
 RUNNING = """
@@ -114,7 +115,7 @@ class Site:
 
     def check(self, edit: Edit, ci: Person | None = None) -> tuple[int, dict[str, Any]]:
         assert edit[0] in RUNNING
-        Path("release.py").write_text(RUNNING.replace(*edit))
+        rewrite_module(Path("release.py"), RUNNING.replace(*edit))
         result = (ci or self.ci).run("check", "release:App", "--json")
         assert result.stdout, result.output
         assert not any(secret in result.output for secret in ("hunter2", "sesame", "swordfish"))
