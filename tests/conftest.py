@@ -1,5 +1,6 @@
 """Settings and fixtures for all tests."""
 
+import gc
 import signal
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack
@@ -25,6 +26,9 @@ from tests.support.worker_internals import close_frozen_workers
 # Each run has the same examples. Other processes can slow an example down.
 hypothesis.settings.register_profile("tests", deadline=None, derandomize=True)
 hypothesis.settings.load_profile("tests")
+
+# With thousands of collected tests in memory, the default threshold spends a tenth of the time on garbage collection.
+gc.set_threshold(50_000)
 
 # A shell starts background jobs with SIGINT ignored. The programs that tests end with Ctrl-C would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
