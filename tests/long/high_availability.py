@@ -48,7 +48,7 @@ def test_answers_are_true_and_no_push_is_lost_while_each_node_fails(setup: str, 
                 fail(index, fault)
                 getattr(cluster.nodes[index], remedy)()
                 trial.use_new_hosts(index)
-                trial.wait_until_settled(index)
+                trial.wait_until_settled(index, may_look_offline=may_fail)
 
         fail(0, "kill")
         down_until_s = time.monotonic() + LONG_OUTAGE_S
@@ -60,7 +60,7 @@ def test_answers_are_true_and_no_push_is_lost_while_each_node_fails(setup: str, 
 
         cluster.nodes[0].start()
         trial.wait_until_redundant()
-        trial.wait_until_settled()
+        trial.wait_until_settled(may_look_offline=may_fail)
         for index in indexes:
             trial.assert_nothing_is_lost(index)
         print("exit codes:", dict(sorted(trial.exit_codes.items())))
