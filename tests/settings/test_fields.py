@@ -8,7 +8,7 @@ from pydantic import AliasChoices, AliasPath, BaseModel, Field, RootModel, Secre
 from typing_extensions import TypeAliasType, TypedDict
 
 from tars_settings import Settings, SettingsConfigDict
-from tars_settings.settings.fields import is_secret, key_at, require_field, variables
+from tars_settings.settings.fields import fields_of, is_secret, key_at, require_field, variables
 
 Token = TypeAliasType("Token", SecretStr)
 Key = NewType("Key", SecretStr)
@@ -120,3 +120,16 @@ def test_a_key_that_cannot_be_set_is_an_error(key: str) -> None:
 )
 def test_the_location_of_an_error_belongs_to_a_key(location: tuple[int | str, ...], key: str) -> None:
     assert key_at(Everything, location) == key
+
+
+def test_the_fields_of_a_model_follow_a_forward_reference_that_is_resolved_later() -> None:
+    class Outer(BaseModel):
+        inner: "Inner"
+
+    assert list(fields_of(Outer)) == ["inner"]
+
+    class Inner(BaseModel):
+        password: SecretStr
+
+    Outer.model_rebuild()
+    assert fields_of(Outer)["inner"].annotation is Inner

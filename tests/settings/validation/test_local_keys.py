@@ -140,3 +140,21 @@ def test_keys_that_exceed_a_limit_of_the_status_are_not_reported(excess: int) ->
 
 def test_the_name_of_a_source_is_cut_to_fit_the_status() -> None:
     assert group_by_source([LocalKey("a", "x" * 1000, False)]) == (LocalKeys("x" * MAX_STATUS_TEXT_LENGTH, ("a",)),)
+
+
+def test_a_local_field_of_a_nested_model_is_not_overridable(monkeypatch: pytest.MonkeyPatch) -> None:
+    class Microphone(BaseModel):
+        gain: float = 1.0
+        device: str = Field(default="", json_schema_extra={"local": True})
+
+    class FleetFirst(Settings, service="stt-worker", env_nested_delimiter="__"):
+        microphone: Microphone = Microphone()
+
+        @classmethod
+        def settings_customise_sources(cls, settings_cls: Any, **sources: Any) -> tuple[Any, ...]:
+            return FleetSettingsSource(settings_cls), sources["env_settings"]
+
+    monkeypatch.setenv("MICROPHONE__GAIN", "2")
+    monkeypatch.setenv("MICROPHONE__DEVICE", "hw:1")
+    overridable = {it.key: it.overridable for it in reported(FleetFirst)}
+    assert overridable == {"microphone.gain": True, "microphone.device": False}
