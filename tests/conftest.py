@@ -60,17 +60,25 @@ def pytest_xdist_auto_num_workers() -> Generator[None, int, int]:
 @pytest.hookimpl(tryfirst=True)  # xdist reads the groups in the same hook.
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Leave out the tests for a release, and let one process run all tests of a file that share a browser."""
-    if not config.getoption("release"):
-        config.hook.pytest_deselected(items=[item for item in items if _is_only_for_a_release(item)])
-        items[:] = [item for item in items if not _is_only_for_a_release(item)]
+    config.hook.pytest_deselected(items=[item for item in items if _is_left_out(item)])
+    items[:] = [item for item in items if not _is_left_out(item)]
     for item in items:
         path = item.path.relative_to(Path(__file__).parent)
         if path.parts[0] in ("answers", "ui"):
             item.add_marker(pytest.mark.xdist_group("-".join(path.with_suffix("").parts)))
 
 
-def _is_only_for_a_release(item: pytest.Item) -> bool:
-    return item.get_closest_marker("release") is not None
+def _is_left_out(item: pytest.Item) -> bool:
+    """Return whether a test is marked `release`, and the command line asks neither for those nor for it by name."""
+    config = item.config
+    if (
+        not item.get_closest_marker("release")
+        or config.getoption("release")
+        or config.getoption("markexpr") == "release"
+    ):
+        return False
+    names = {argument.rpartition("::")[2].partition("[")[0] for argument in config.args if "::" in argument}
+    return item.name.partition("[")[0] not in names
 
 
 @pytest.hookimpl(wrapper=True)

@@ -50,8 +50,9 @@ def test_it_has_the_same_arguments_streams_and_shutdown(servers, arguments, tmp_
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
 def test_a_signal_ends_it(servers, number):
-    command = [sys.executable, "-c", "print(flush=True); input()"]
-    with servers.installed(), subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+    # Python misses a signal that arrives just before a blocking read, so the program wakes up regularly.
+    command = [sys.executable, "-c", "import time\nprint(flush=True)\nwhile True: time.sleep(0.01)"]
+    with servers.installed(), subprocess.Popen(command, stdout=subprocess.PIPE) as process:
         process.stdout.readline()
         process.send_signal(number)
         assert process.wait() == -number
@@ -89,6 +90,12 @@ def test_a_startup_hook_on_the_search_path_runs(servers, tmp_path):
     (tmp_path / "sitecustomize.py").write_text("print('hook')")
     with servers.installed():
         assert run_python("pass", env=os.environ | {"PYTHONPATH": str(tmp_path)}) == "hook"
+
+
+def test_a_module_on_the_search_path_shadows_a_preloaded_one(servers, tmp_path):
+    (tmp_path / "yaml.py").write_text("print('own')")
+    with servers.installed():
+        assert run_python("import yaml", env=os.environ | {"PYTHONPATH": str(tmp_path)}) == "own"
 
 
 def test_an_interrupted_start_does_not_give_its_process_id_to_the_next_one(servers):

@@ -9,6 +9,7 @@ from tars_settings.cli import app
 from tars_settings.cli.terminal import output
 from tars_settings.cli.terminal.output import show_if_slow, warn
 from tests.support.command_line import Person, Workers
+from tests.support.interleaving import during_the_bake_time
 from tests.support.waiting import wait_until
 
 
@@ -65,3 +66,18 @@ def test_commands_announce_their_steps_only_on_a_terminal(
     monkeypatch.setattr(sys, "stderr", Terminal())
     assert app.run(["push", "stt-worker", "vad_threshold=0.7"]) == 0
     assert {"Reading from the broker", "Waiting for a response from stt-worker@kitchen"} <= set(steps)
+
+
+def test_a_piped_rollout_still_announces_its_steps_on_the_terminal(
+    ann: Person, workers: Workers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    workers.join("kitchen", TARS_SETTINGS_GROUPS="canary")
+    steps: list[str] = []
+    monkeypatch.setattr(app, "show_if_slow", lambda text: steps.append(text) or show_if_slow(text))
+    for name, value in ann.environment.items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.setattr(sys, "stdout", StringIO())
+    monkeypatch.setattr(sys, "stderr", Terminal())
+    with during_the_bake_time():
+        assert app.run(["push", "stt-worker", "vad_threshold=0.7", "--canary", "canary", "--force"]) == 0
+    assert "Waiting for a response from stt-worker@kitchen" in steps

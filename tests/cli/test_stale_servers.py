@@ -8,6 +8,7 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
@@ -235,6 +236,13 @@ def test_doctor_accepts_a_healthy_cluster(ben: Person, nodes: list[Node], broker
     assert all(f":{node.port} returns newly retained messages" in output for node in nodes)
     assert "2 servers share retained messages" in output
     wait_until(lambda: not broker.retained("system/config/+/_probe/+"))
+
+
+def test_doctor_checks_servers_whose_names_only_a_proxy_resolves(
+    ben: Person, nodes: list[Node], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(sys.modules, "socks", SimpleNamespace(get_default_proxy=lambda: "a proxy"))
+    assert "servers share retained messages" in ben.run("doctor").output
 
 
 def test_doctor_reports_unreachable_and_stale_servers(ben: Person, nodes: list[Node]) -> None:

@@ -7,7 +7,7 @@ from datetime import date, timedelta
 import pytest
 
 from tars_settings import Assignment, ConfigurationError
-from tars_settings.fleet.snapshot.revocation import find_replacement
+from tars_settings.fleet.snapshot.revocation import find_replacement, plan_revocation
 from tars_settings.testing import InMemoryFleet
 from tests.fleet.members import DAY_S, ApiSettings, colleague, other_host, owned_fleet, shifted_clock
 from tests.support.clocks import fixed_clock
@@ -141,3 +141,15 @@ def test_a_lost_value_is_replaced_by_the_inherited_one_or_by_none(owner: InMemor
         "rate": (2, ("_all", "rate")),
         "burst": (None, None),
     }
+
+
+@pytest.mark.parametrize(("elapsed_s", "is_ended"), [(599, False), (600, True)])
+def test_a_kept_temporary_value_ends_when_workers_drop_it(elapsed_s: int, is_ended: bool) -> None:
+    with InMemoryFleet(manual_clock=True) as fleet:
+        live = fleet.join(ApiSettings)
+        fleet.push("api", {"rate": 2}, for_s=600)
+        store = fleet.snapshot().pushes.store
+        (writer,), (journal,) = store.trust.writers.values(), store.journals("api")
+        fleet.advance(elapsed_s)
+        plan = plan_revocation(fleet.snapshot(), writer, {"api": journal.deltas}, may_cancel=lambda _: False)
+        assert [value.is_ended for value in plan.remaining["api"]] == [is_ended] == [live.current.rate == 1]

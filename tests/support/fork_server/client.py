@@ -4,8 +4,9 @@ Importing them is most of the cost of a short program. The result is an ordinary
 streams, signals and exit code. Anything unusual, such as an option of the interpreter, gets a new interpreter. So does
 every program of a test that is marked `new_interpreter`, and of `pytest --release`.
 
-Two differences remain: the programs of one server share a hash seed, and `/proc` shows the server's command line and
-environment for them.
+Some differences remain. The programs of one server share a hash seed, and `/proc` shows the server's command line and
+environment for them. Tracebacks include the server's frames, and a program that is not found fails with one. A module
+that runs with `-m` is no longer `__main__` while the interpreter shuts down.
 """
 
 import ctypes
@@ -22,6 +23,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 from unittest.mock import patch
+
+from tests.support.fork_server.server import PRELOADED
 
 SERVER = Path(__file__).with_name("server.py")
 CONSOLE_SCRIPT = str(Path(sys.executable).with_name("tars-settings"))
@@ -102,7 +105,7 @@ class ForkServers:
         if not arguments:
             return False
         directory = os.path.abspath(options["cwd"] or os.curdir)
-        if not os.path.isdir(directory) or _has_startup_hook(environment, directory):
+        if not os.path.isdir(directory) or _changes_startup(environment, directory):
             return False
         request = json.dumps({"arguments": arguments, "environment": environment, "directory": directory}).encode()
         if len(request) > MAX_REQUEST_BYTES:
@@ -153,10 +156,14 @@ def _is_read_at_startup(name: str) -> bool:
     return name.startswith(("PYTHON", "PYDANTIC_", "LANG", "LC_", "LD_", "TZ"))
 
 
-def _has_startup_hook(environment: Mapping[str, str], directory: str) -> bool:
-    """Return whether a new interpreter would import a `sitecustomize` from PYTHONPATH."""
-    folders = environment.get("PYTHONPATH", "").split(os.pathsep)
-    return any(Path(directory, folder, "sitecustomize.py").exists() for folder in folders if folder)
+def _changes_startup(environment: Mapping[str, str], directory: str) -> bool:
+    """Return whether PYTHONPATH has a `sitecustomize`, or its own version of a module that the server has imported."""
+    names = ["sitecustomize", *(name.partition(".")[0] for name in PRELOADED)]
+    for folder in filter(None, environment.get("PYTHONPATH", "").split(os.pathsep)):
+        for name in names:
+            if Path(directory, folder, f"{name}.py").exists() or Path(directory, folder, name).is_dir():
+                return True
+    return False
 
 
 def _find_python_arguments(command: Any, environment: Mapping[str, str]) -> list[str]:
