@@ -151,5 +151,6 @@ def test_a_kept_temporary_value_ends_when_workers_drop_it(elapsed_s: int, is_end
         store = fleet.snapshot().pushes.store
         (writer,), (journal,) = store.trust.writers.values(), store.journals("api")
         fleet.advance(elapsed_s)
-        plan = plan_revocation(fleet.snapshot(), writer, {"api": journal.deltas}, may_cancel=lambda _: False)
-        assert [value.is_ended for value in plan.remaining["api"]] == [is_ended] == [live.current.rate == 1]
+        kept = {"api@hall": journal.deltas}  # That scope's journal does not have the push, as after a compaction.
+        plan = plan_revocation(fleet.snapshot(), writer, kept, may_cancel=lambda _: False)
+        assert [value.is_ended for value in plan.remaining["api@hall"]] == [is_ended] == [live.current.rate == 1]
