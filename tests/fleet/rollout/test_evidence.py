@@ -12,7 +12,7 @@ from starlette.testclient import TestClient
 from tars_settings import Fleet, PushError, Settings, SettingsConfigDict
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
-from tests.support.command_line import Person
+from tests.support.command_line import TOPICS, Person
 from tests.support.faulty_links import faulty_links, newest_link
 from tests.support.limited_broker import limit
 from tests.support.runtimes import change_runtime
@@ -134,17 +134,21 @@ def test_eight_workers_are_queried_and_one_of_them_holds_the_value(tars_fleet, m
     for number in range(9):
         tars_fleet.join(Api(rate=3), instance=f"a{number}", groups=["canary"])
     tars_fleet.join(Api, instance="holder", groups=["canary"])
-    queries = []
+    topics, publish = [], tars_fleet.broker.publish
+    monkeypatch.setattr(tars_fleet.broker, "publish", lambda message: topics.append(message.topic) or publish(message))
 
-    def count_queries(progress):
-        if progress.bake_left_s is not None and not queries:
-            queries.append(lose_queries(tars_fleet, monkeypatch, "nobody", count=0))
-        if progress.push.scope == "api":
-            queries.append(list(queries[0]))
+    def forget_earlier_queries(progress):
+        if progress.bake_left_s is not None:
+            topics.clear()
 
-    assert tars_fleet.roll_out("api", VALUES, canary=["canary"], bake_s=0, force=True, on_progress=count_queries).is_ok
-    assert len(queries[1]) == 8
-    assert "system/config/api/_ask/holder" in queries[1]
+    result = tars_fleet.roll_out(
+        "api", VALUES, canary=["canary"], bake_s=0, force=True, on_progress=forget_earlier_queries
+    )
+    assert result.is_ok
+    promotion = topics.index(TOPICS.journal("api", tars_fleet.config.writer_key.key_id))
+    queries = [topic for topic in topics[:promotion] if "/_ask/" in topic]
+    assert len(queries) == 8
+    assert TOPICS.question("api", "holder") in queries
 
 
 def test_the_status_counts_for_a_canary_that_takes_no_queries(tars_fleet, other):
