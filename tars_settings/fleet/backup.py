@@ -13,7 +13,7 @@ from tars_settings.fleet.history.journals import Journals
 from tars_settings.fleet.snapshot.diff import diff_values, keys_to_prune
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.crypto import FleetKey
-from tars_settings.protocol.lines import parse_json, parse_lines, parse_with_source
+from tars_settings.protocol.lines import parse_json, parse_lines, parse_with_source, prepare_parsing
 from tars_settings.protocol.merge import Assignment, effective
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.store import JournalStore
@@ -152,3 +152,6 @@ def _add(store: JournalStore, entry: _Entry) -> bool:
         return True
     content = parse_json(entry.line, dict[str, Any])  # Another tool may have added whitespace.
     return bool(content and store.add_lines(entry.topic, parse_lines(msgspec.json.encode(content))))
+
+
+prepare_parsing(_Entry)

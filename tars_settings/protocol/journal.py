@@ -18,6 +18,7 @@ from tars_settings.protocol.lines import (
     encode_over,
     mark_lone_surrogates,
     parse_json,
+    prepare_parsing,
     replace_marks,
 )
 from tars_settings.protocol.names import (
@@ -345,3 +346,6 @@ def _fit_on_topic(journals: Collection[Journal]) -> bool:
 
 def _is_dropped_for(journal: Journal, other: Journal) -> bool:
     return other.covers(journal) and (other.id > journal.id or not journal.covers(other))
+
+
+prepare_parsing(JournalBody, Delta, _EpochOnly, _FutureDelta)

@@ -12,7 +12,7 @@ import msgspec
 from msgspec import Meta, Raw, Struct
 
 from tars_settings.limits import MAX_INTEGER, MAX_REASON_LENGTH
-from tars_settings.protocol.lines import parse_json
+from tars_settings.protocol.lines import parse_json, prepare_parsing
 from tars_settings.protocol.names import is_name, service_of
 
 ABSENT = Raw()
@@ -178,3 +178,6 @@ def is_canary(push: Push) -> bool:
         return step.stage < len(step.groups) and not step.result
     match = _MARKER.match(push.reason)
     return match is not None and match["service"] == service_of(push.scope) != push.scope
+
+
+prepare_parsing(Rollback, RolloutStep)

@@ -12,7 +12,7 @@ from msgspec import Meta, Struct
 
 from tars_settings.limits import MAX_SHADOWS, MAX_STATUS_ITEMS, MAX_STATUS_KEYS, MAX_STATUS_TEXT_LENGTH
 from tars_settings.protocol.journal import Count
-from tars_settings.protocol.lines import parse_json
+from tars_settings.protocol.lines import parse_json, prepare_parsing
 from tars_settings.protocol.names import overlap
 
 State = Literal["catching up", "ready", "degraded", "offline"]
@@ -135,3 +135,6 @@ def hash_schema(content: bytes) -> str:
 def truncate_strings(texts: Collection[str], limit: int = MAX_STATUS_ITEMS) -> tuple[str, ...]:
     """Truncate strings to fit in a status: at most *limit* items of at most 300 characters."""
     return tuple(text[:MAX_STATUS_TEXT_LENGTH] for text in list(texts)[:limit])
+
+
+prepare_parsing(Status)

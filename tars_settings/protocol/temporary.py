@@ -5,7 +5,7 @@ import math
 import msgspec
 
 from tars_settings.protocol.events import Now
-from tars_settings.protocol.lines import parse_json
+from tars_settings.protocol.lines import parse_json, prepare_parsing
 from tars_settings.protocol.merge import Assignment, Period
 from tars_settings.protocol.store import JournalStore
 
@@ -71,3 +71,6 @@ class TemporaryValues:
         ttls_s = (seconds for period, seconds in remaining_s.items() if period not in self.ended)
         self.next_expiry_s = now.s + min(ttls_s, default=math.inf)
         return bool(expired)
+
+
+prepare_parsing(Period)

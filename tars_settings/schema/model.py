@@ -13,7 +13,7 @@ from msgspec import UNSET, Struct, structs
 
 from tars_settings.limits import MAX_OPTIONS, MAX_SETTINGS
 from tars_settings.mask import mask_value
-from tars_settings.protocol.lines import parse_json
+from tars_settings.protocol.lines import parse_json, prepare_parsing
 from tars_settings.protocol.names import is_key, names_in
 
 _TYPES = {"string": "text", "array": "list"} | {name: name for name in ("number", "integer", "boolean", "object")}
@@ -288,3 +288,6 @@ def _type_name(schema: Schema) -> str:
     if schema.items and schema.items.type not in ("", "array"):
         return f"list of {_type_name(schema.items)}"
     return _FORMATS.get(schema.format) or _TYPES.get(schema.type, "any value")
+
+
+prepare_parsing(Schema)

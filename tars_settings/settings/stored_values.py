@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from tars_settings.config import FleetConfig
-from tars_settings.protocol.lines import parse_json
+from tars_settings.protocol.lines import parse_json, prepare_parsing
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import Topics, scopes_above
 from tars_settings.protocol.store import JournalStore
@@ -192,3 +192,6 @@ def decode_assignments(content: bytes | None) -> tuple[Assignment, ...]:
     """Return saved assignments, omitting temporary ones: this process cannot tell when they expire (rule V3)."""
     assignments = parse_json(content, list[Assignment]) if content else None
     return tuple(assignment for assignment in assignments or () if not assignment.for_s)
+
+
+prepare_parsing(Assignment)
