@@ -170,7 +170,9 @@ class PendingPush:
         start_s = time.monotonic()
         result = self._report_progress(min(start_s + REPUBLISH_AFTER_S, start_s + timeout_s), on_progress)
         if not result.is_complete and timeout_s > REPUBLISH_AFTER_S:
-            self._client.write(self._topic, self._client.peer.store.lines(self._topic))
+            # Until the client's thread has handled the write, the store still has the previous journal.
+            if self._recording is None or self._recording.is_written:
+                self._client.write(self._topic, self._client.peer.store.lines(self._topic))
             result = self._report_progress(start_s + timeout_s, on_progress)
         result = self._wait_for_reconnects(result, start_s + timeout_s)
         if not result.is_stored:

@@ -370,3 +370,20 @@ def test_a_broker_without_wildcards_is_enough(fleet: BrokerFleet) -> None:
         for number, (read, expected) in enumerate(reads):  # What one call has found, the next one knows.
             with fleet.operator(f"new-laptop-{number}", port) as operator:
                 assert read(operator) == expected
+
+
+def test_a_push_is_not_repeated_before_it_was_published(fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The repetition would be the previous journal, and replace the push on the broker."""
+    monkeypatch.setattr(push, "REPUBLISH_AFTER_S", 0.01)
+    write, catch_up, held = Client.write, Client.catch_up, []
+
+    def write_and_catch_up(client: Client, timeout_s: float, *topics: str, **options: Any) -> float:
+        while held:
+            write(client, *held.pop(0))
+        return catch_up(client, 60, *topics, **options)
+
+    with fleet.operator() as operator:
+        operator.push("web", {"volume": 7}, force=True)
+        monkeypatch.setattr(Client, "write", lambda _, *arguments: held.append(arguments))
+        monkeypatch.setattr(Client, "catch_up", write_and_catch_up)
+        assert operator.push("web", {"volume": 8}, force=True, timeout_s=0.1).is_stored
