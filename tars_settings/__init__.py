@@ -12,12 +12,12 @@ if TYPE_CHECKING:
     from tars_settings.errors import PushError as PushError
     from tars_settings.errors import StorageError as StorageError
     from tars_settings.errors import TarsSettingsError as TarsSettingsError
+    from tars_settings.fleet.admin.keys import Keys as Keys
+    from tars_settings.fleet.changes import Changes as Changes
     from tars_settings.fleet.fleet import Fleet as Fleet
-    from tars_settings.fleet.history.log import Changes as Changes
     from tars_settings.fleet.history.log import PastPush as PastPush
     from tars_settings.fleet.history.rollouts import Rollout as Rollout
     from tars_settings.fleet.history.rollouts import Stage as Stage
-    from tars_settings.fleet.keys import Keys as Keys
     from tars_settings.fleet.push.result import PushResult as PushResult
     from tars_settings.fleet.push.result import WorkerKey as WorkerKey
     from tars_settings.fleet.rollout.runner import RolloutResult as RolloutResult
@@ -59,9 +59,10 @@ _NAMES = {
     "config": "FleetConfig",
     "errors": "BrokerError ConfigurationError ConflictError NotOpenError PushError StorageError TarsSettingsError",
     "fleet.fleet": "Fleet",
-    "fleet.history.log": "Changes PastPush",
+    "fleet.changes": "Changes",
+    "fleet.history.log": "PastPush",
     "fleet.history.rollouts": "Rollout Stage",
-    "fleet.keys": "Keys",
+    "fleet.admin.keys": "Keys",
     "fleet.push.result": "PushResult WorkerKey",
     "fleet.rollout.runner": "RolloutResult",
     "fleet.snapshot.settings": "Setting",

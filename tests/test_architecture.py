@@ -55,7 +55,7 @@ LATE = {
     "asyncio",  # not needed by commands
     "dotenv",  # not needed without a .env file
     "pydantic_core",  # not needed by commands that read values
-    "tars_settings.fleet.preview.plan",  # not needed by commands that read values
+    "tars_settings.fleet.preview.preview",  # not needed by commands that read values
     "tars_settings.protocol.crypto",  # not needed without a fleet
     "tars_settings.settings.validation.inputs",
     "tars_settings.settings.stored_values",

@@ -11,9 +11,9 @@ from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.views.common import describe_rollout_conflicts, format_note, notes_table
 from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.errors import ObjectionError
+from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.credentials import load_operator_config
 from tars_settings.fleet.fleet import Fleet
-from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.push.result import PushResult, WorkerKey
 from tars_settings.fleet.snapshot.notes import Note, override_note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot

@@ -20,8 +20,8 @@ from tars_settings.cli.views.common import notes_table
 from tars_settings.cli.views.preview import preview
 from tars_settings.cli.views.rollout import describe_rollout, format_stages
 from tars_settings.errors import ObjectionError
+from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.fleet import Fleet
-from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.push.result import PushResult, describe_unvalidated
 from tars_settings.fleet.rollout.ending import find_rollout, plan_abort

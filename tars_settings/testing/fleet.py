@@ -15,7 +15,7 @@ from tars_settings.config import DEFAULT_TOPIC_PREFIX, PREFIX, resolve_config
 from tars_settings.connection.client import Client
 from tars_settings.connection.fork import clients, process_lock
 from tars_settings.connection.runtime import Runtime, use_runtime
-from tars_settings.fleet.create import create_keys
+from tars_settings.fleet.admin.create import create_keys
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.push.publisher import TIMEOUT_S
 from tars_settings.fleet.push.result import PushResult

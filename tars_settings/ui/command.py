@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.snapshot.diff import is_same
 from tars_settings.fleet.snapshot.masking import masked_keys
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot

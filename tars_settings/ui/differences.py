@@ -3,8 +3,9 @@
 from collections.abc import Iterable
 from functools import partial
 
-from tars_settings.fleet.preview.differences import Difference
-from tars_settings.fleet.preview.display import DiffLine, format_difference, format_value
+from tars_settings.fleet.display.differences import Difference
+from tars_settings.fleet.display.lines import DiffLine, format_difference
+from tars_settings.fleet.display.values import format_value
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 
 __all__ = ["DiffLine", "describe_differences"]

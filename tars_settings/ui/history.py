@@ -5,10 +5,11 @@ from functools import partial
 
 from msgspec import Struct
 
+from tars_settings.fleet.display.lines import Piece, value_text
+from tars_settings.fleet.display.timeline import Entry, Timeline
+from tars_settings.fleet.display.values import format_value
 from tars_settings.fleet.history.rollouts import Rollout, RolloutState, Stage
-from tars_settings.fleet.preview.display import Piece, format_value, value_text
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.timeline import Entry, Timeline
 from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import promotion_note
 from tars_settings.text import author

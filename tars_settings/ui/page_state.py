@@ -8,12 +8,12 @@ from msgspec.structs import replace
 
 from tars_settings.errors import ConfigurationError, ObjectionError, PushError
 from tars_settings.fleet.credentials import without_credentials
+from tars_settings.fleet.display.timeline import Timeline
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.history.rollouts import ACTIVE_STATES
-from tars_settings.fleet.snapshot.diff import parse_edits
+from tars_settings.fleet.push.edits import parse_edits
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.timeline import Timeline
 from tars_settings.mask import MASK, mask_value
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, service_of

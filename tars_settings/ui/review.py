@@ -9,15 +9,15 @@ from typing import Any
 from msgspec import Struct
 
 from tars_settings.errors import PushError
+from tars_settings.fleet.changes import Changes
+from tars_settings.fleet.display.values import format_value
 from tars_settings.fleet.fleet import Fleet, ask_worker
-from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.preview.caveats import describe_caveats, summarize_impact
-from tars_settings.fleet.preview.display import format_value
 from tars_settings.fleet.preview.impact import KEEPING_KINDS
-from tars_settings.fleet.preview.plan import preview_push
+from tars_settings.fleet.preview.preview import preview_push
+from tars_settings.fleet.push.edits import parse_edits
 from tars_settings.fleet.rollout.exemptions import Exemptions
 from tars_settings.fleet.rollout.plan import parse_groups
-from tars_settings.fleet.snapshot.diff import parse_edits
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker

@@ -12,7 +12,7 @@ import pytest
 import tars_settings
 from tars_settings import Settings
 from tars_settings.connection.runtime import resolve_runtime, use_runtime
-from tars_settings.fleet import create
+from tars_settings.fleet.admin import create
 from tars_settings.live.live import Live
 from tars_settings.testing import InMemoryFleet
 from tests.support.brokers import Mosquitto

@@ -15,7 +15,7 @@ import pytest
 from pydantic import field_validator
 
 from tars_settings import Fleet, Live, PastPush, PushError, PushResult, join
-from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.rollout.canaries import Canaries
 from tars_settings.fleet.rollout.plan import Plan
 from tars_settings.protocol.reasons import is_canary

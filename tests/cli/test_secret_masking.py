@@ -9,7 +9,7 @@ import pytest
 from pydantic import BaseModel, Field, PostgresDsn, SecretStr
 
 from tars_settings import Fleet, Settings, explain
-from tars_settings.fleet.timeline import Timeline
+from tars_settings.fleet.display.timeline import Timeline
 from tars_settings.settings.redact import Redactor
 from tars_settings.settings.schema_builder import encode_schema
 from tars_settings.testing import InMemoryFleet

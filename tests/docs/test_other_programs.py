@@ -152,7 +152,7 @@ class Host:
 
 @pytest.fixture
 def ann(broker: Mosquitto, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Person:
-    monkeypatch.setattr("tars_settings.fleet.create.QUIET_S", 0.05)
+    monkeypatch.setattr("tars_settings.fleet.admin.create.QUIET_S", 0.05)
     person = Person("ann", tmp_path)
     person.fleet = person.read("init", broker.url)["environment"]
     return person

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tars_settings import ConfigurationError, Fleet, FleetConfig, FleetKey, PushError, Signer
-from tars_settings.fleet.create import create_fleet
+from tars_settings.fleet.admin.create import create_fleet
 from tars_settings.testing import InMemoryFleet
 from tests.fleet.members import other_host
 from tests.support.brokers import Mosquitto

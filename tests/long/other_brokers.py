@@ -17,7 +17,7 @@ from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
 from tars_settings.connection.retained import write_retained
 from tars_settings.errors import BrokerError, PushError
-from tars_settings.fleet.create import create_fleet
+from tars_settings.fleet.admin.create import create_fleet
 from tars_settings.live.live import Live
 from tars_settings.protocol.crypto import Cipher
 from tars_settings.protocol.names import Topics

@@ -15,9 +15,9 @@ from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
 
 from tars_settings import PushError, explain
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.preview.differences import key_of_part
-from tars_settings.fleet.preview.plan import preview_push
+from tars_settings.fleet.changes import Changes
+from tars_settings.fleet.display.differences import key_of_part
+from tars_settings.fleet.preview.preview import preview_push
 from tars_settings.testing import InMemoryFleet
 from tests.model.hosts import Host, holds, to_key
 from tests.model.reference import UNSET, Entry, Scope, flatten, is_under, look_up, overlaps, overlay

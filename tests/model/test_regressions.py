@@ -4,8 +4,8 @@ import pytest
 from pydantic import BaseModel, Field
 
 from tars_settings import Settings
-from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.preview.plan import preview_push
+from tars_settings.fleet.changes import Changes
+from tars_settings.fleet.preview.preview import preview_push
 from tars_settings.testing import InMemoryFleet
 
 

@@ -8,7 +8,7 @@ from pydantic import SecretStr
 from starlette.testclient import TestClient
 
 from tars_settings import Settings
-from tars_settings.fleet.timeline import Timeline
+from tars_settings.fleet.display.timeline import Timeline
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
 from tars_settings.ui.page_state import check_text

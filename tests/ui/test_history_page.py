@@ -9,7 +9,7 @@ from playwright.sync_api import Page, expect
 from pydantic import BaseModel, SecretStr
 
 from tars_settings import Live, Settings
-from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.rollout.canaries import Canaries
 from tars_settings.fleet.rollout.plan import Plan
 from tars_settings.testing import InMemoryFleet

@@ -7,7 +7,7 @@ from playwright.sync_api import Page, expect
 
 from tars_settings import Fleet
 from tars_settings.errors import PushError
-from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.rollout.canaries import Canaries
 from tars_settings.fleet.rollout.plan import Plan
 from tars_settings.testing import InMemoryFleet

@@ -18,8 +18,8 @@ from tars_settings.cli.terminal.output import EXIT_DIFFERENT, Result
 from tars_settings.cli.views.common import notes_table
 from tars_settings.cli.views.preview import preview, with_differences
 from tars_settings.errors import PushError, StorageError
+from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.fleet import Fleet
-from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.snapshot.diff import diff_values, keys_to_prune
 from tars_settings.fleet.snapshot.masking import masked_keys
 from tars_settings.fleet.snapshot.notes import status_notes

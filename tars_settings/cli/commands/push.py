@@ -24,8 +24,8 @@ from tars_settings.cli.options import (
 from tars_settings.cli.pushing import preflight, push_and_wait, retrying_fleet
 from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, is_interactive, warn
 from tars_settings.cli.usage import UsageError
+from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.fleet import focused
-from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.push.conflicts import check_expected
 from tars_settings.fleet.snapshot.diff import diff_values
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot

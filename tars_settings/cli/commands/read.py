@@ -39,8 +39,8 @@ from tars_settings.cli.views.settings import (
     value_warnings,
 )
 from tars_settings.errors import ObjectionError
+from tars_settings.fleet.display.values import format_value
 from tars_settings.fleet.fleet import ask_worker, focused, require_snapshot
-from tars_settings.fleet.preview.display import format_value
 from tars_settings.fleet.queries import format_source
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.notes import local_notes

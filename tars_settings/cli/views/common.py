@@ -10,11 +10,12 @@ from msgspec.structs import replace
 from tars_settings.cli.terminal.output import Table, format_duration, format_time
 from tars_settings.cli.terminal.style import Span, Style
 from tars_settings.cli.terminal.table import Column
-from tars_settings.fleet.history.log import Changes, PastPush, for_all_at
+from tars_settings.fleet.admin.revocation import Replacement
+from tars_settings.fleet.changes import Changes
+from tars_settings.fleet.display.values import format_value
+from tars_settings.fleet.history.log import PastPush, for_all_at
 from tars_settings.fleet.history.unfinished import find_open
-from tars_settings.fleet.preview.display import format_value
 from tars_settings.fleet.snapshot.notes import Note, with_source
-from tars_settings.fleet.snapshot.revocation import Replacement
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment

@@ -9,10 +9,10 @@ from tars_settings.cli.terminal.output import format_duration, format_time
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.terminal.wrapping import escape, measure
 from tars_settings.cli.views.diff import diff_lines
+from tars_settings.fleet.display.timeline import Entry
+from tars_settings.fleet.display.values import format_value
 from tars_settings.fleet.history.rollouts import Rollout, Stage
-from tars_settings.fleet.preview.display import format_value
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.timeline import Entry
 from tars_settings.text import author
 
 MARGIN = len("12:00  ")

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from tars_settings.cli.terminal.output import format_duration
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.views.common import format_origin
-from tars_settings.fleet.preview.display import format_value
+from tars_settings.fleet.display.values import format_value
 from tars_settings.fleet.queries import format_source
 from tars_settings.fleet.snapshot.settings import Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot

@@ -1,7 +1,7 @@
 """The change history of a scope."""
 
 from bisect import bisect_left
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from itertools import groupby
 from operator import attrgetter
 from typing import Any
@@ -72,20 +72,6 @@ class PastPush(Struct, frozen=True, omit_defaults=True):
 def for_all_at(value: Assignment) -> int:
     """Return the Unix time at which a canary value is promoted to the whole service, or 0 for any other value."""
     return ends_at(value) - CANARY_MARGIN_S if value.for_s and is_canary(value) else 0
-
-
-class Changes(Struct, frozen=True):
-    """The contents of a push, as arguments for `Fleet.push`."""
-
-    values: Mapping[str, Any] = {}
-    unset: Sequence[str] = ()
-    reason: str = ""
-    for_s: int = 0
-
-    @property
-    def keys(self) -> tuple[str, ...]:
-        """The keys that the push sets or unsets."""
-        return (*self.values, *self.unset)
 
 
 def list_assignments(store: JournalStore, scope: str, past: Iterable[Journal] = ()) -> list[Assignment]:

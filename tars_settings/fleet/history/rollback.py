@@ -12,7 +12,8 @@ import msgspec
 from msgspec import UNSET
 
 from tars_settings.errors import PushError
-from tars_settings.fleet.history.log import Changes, PastPush, rename
+from tars_settings.fleet.changes import Changes
+from tars_settings.fleet.history.log import PastPush, rename
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge, split_assignments
 from tars_settings.protocol.names import keys_above
 from tars_settings.protocol.reasons import restore_marker, undo_marker

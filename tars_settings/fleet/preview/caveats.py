@@ -6,8 +6,8 @@ from typing import NamedTuple
 
 from msgspec import UNSET
 
-from tars_settings.fleet.preview.differences import DEFAULT
-from tars_settings.fleet.preview.display import Formatter, value_text
+from tars_settings.fleet.display.differences import DEFAULT
+from tars_settings.fleet.display.lines import Formatter, value_text
 from tars_settings.fleet.preview.impact import Caveat, Impact, Kind
 from tars_settings.text import plural
 

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from tars_settings.fleet.preview.differences import DEFAULT, TEMPORARY, Difference, find_differences, key_of_part
+from tars_settings.fleet.display.differences import DEFAULT, TEMPORARY, Difference, find_differences, key_of_part
 from tars_settings.fleet.push.shadowing import accepted
 from tars_settings.fleet.snapshot.diff import is_same
 from tars_settings.fleet.snapshot.settings import build_settings

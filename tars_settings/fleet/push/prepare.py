@@ -12,8 +12,8 @@ from typing import Any
 from msgspec import UNSET
 
 from tars_settings.errors import PushError
+from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.credentials import login_name
-from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.snapshot.old_versions import is_on_first_entry_version
 from tars_settings.fleet.snapshot.settings import Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot

@@ -7,8 +7,8 @@ from typing import Literal
 from msgspec.structs import replace
 
 from tars_settings.errors import BrokerError, PushError
+from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.credentials import login_name
-from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.history.unfinished import find_open
 from tars_settings.fleet.push.publisher import TIMEOUT_S

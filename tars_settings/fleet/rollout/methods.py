@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.push.publisher import TIMEOUT_S
 from tars_settings.fleet.rollout.ending import abort

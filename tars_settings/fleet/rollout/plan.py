@@ -9,7 +9,8 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from tars_settings.errors import PushError
-from tars_settings.fleet.history.log import CANARY_MARGIN_S, Changes
+from tars_settings.fleet.changes import Changes
+from tars_settings.fleet.history.log import CANARY_MARGIN_S
 from tars_settings.fleet.history.rollouts import GRACE_S
 from tars_settings.fleet.push.publisher import TIMEOUT_S
 from tars_settings.fleet.snapshot.notes import Note
@@ -87,7 +88,7 @@ def require_testable(scope: str, keys: Iterable[str], online: set[str], notes: C
 
 def check_stages(snapshot: FleetSnapshot, plan: Plan) -> None:
     """Raise PushError if the workers' schemas and statuses already show that a stage would fail `require_testable`."""
-    from tars_settings.fleet.preview.plan import preview_push  # Most commands do not need it, so imported lazily.
+    from tars_settings.fleet.preview.preview import preview_push  # Most commands do not need it, so imported lazily.
 
     for stage, scope in enumerate(plan.scopes):
         # A worker with a pending restart may have started with the new value.

@@ -11,9 +11,10 @@ from itertools import islice
 from typing import Any
 
 from tars_settings.errors import ObjectionError
+from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.history.inversions import find_inversions, is_in_future
 from tars_settings.fleet.history.journals import Journals
-from tars_settings.fleet.history.log import Changes, PastPush, is_complete_at, list_assignments, rename
+from tars_settings.fleet.history.log import PastPush, is_complete_at, list_assignments, rename
 from tars_settings.fleet.history.rollback import RollbackPlanner
 from tars_settings.fleet.history.rollouts import Rollout, RolloutReader
 from tars_settings.fleet.history.unfinished import require_no_rollout_to_undo

@@ -13,7 +13,7 @@ import pytest
 from tars_settings import Fleet
 from tars_settings.cli.commands import history
 from tars_settings.cli.views.history import format_records
-from tars_settings.fleet.timeline import Timeline
+from tars_settings.fleet.display.timeline import Timeline
 from tars_settings.protocol.journal import Delta
 from tests.support.command_line import OldSttSettings, Person
 from tests.support.operators import publish_deltas

@@ -13,7 +13,7 @@ from dotenv import dotenv_values
 
 from tars_settings import Fleet, Settings
 from tars_settings.connection import client
-from tars_settings.fleet import keys
+from tars_settings.fleet.admin import keys
 from tars_settings.fleet.history import roster as record
 from tars_settings.protocol.crypto import Cipher, FleetKey
 from tars_settings.protocol.status import Status

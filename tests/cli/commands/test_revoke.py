@@ -13,7 +13,7 @@ from unittest.mock import patch
 import pytest
 
 from tars_settings import Fleet, Live
-from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.rollout.canaries import Canaries
 from tars_settings.fleet.rollout.plan import Plan
 from tars_settings.protocol.status import Status

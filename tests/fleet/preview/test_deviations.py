@@ -10,8 +10,8 @@ from msgspec import UNSET
 from pydantic import BaseModel, Secret, SecretStr, model_validator
 
 from tars_settings import Fleet, Settings
-from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.preview.plan import preview_push
+from tars_settings.fleet.changes import Changes
+from tars_settings.fleet.preview.preview import preview_push
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import look_up
 from tars_settings.testing import InMemoryFleet

@@ -13,9 +13,9 @@ import pytest
 from pydantic import BaseModel, Field, SecretStr
 
 from tars_settings import Settings
-from tars_settings.fleet.history.log import Changes
+from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.preview.impact import KEEPING_KINDS
-from tars_settings.fleet.preview.plan import preview_push
+from tars_settings.fleet.preview.preview import preview_push
 from tars_settings.protocol.crypto import Cipher, FleetKey
 from tars_settings.protocol.merge import look_up
 from tars_settings.protocol.status import Status, encode_status

@@ -7,8 +7,8 @@ import pytest
 from pydantic import BaseModel, Field
 
 from tars_settings import Settings, explain
-from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.preview.plan import preview_push
+from tars_settings.fleet.changes import Changes
+from tars_settings.fleet.preview.preview import preview_push
 from tars_settings.testing import InMemoryFleet
 
 SERVICE, GROUP = "app", "app@east"

@@ -15,10 +15,10 @@ from typing import Any, Literal
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
+from tars_settings.fleet.display.differences import DEFAULT, Difference, find_differences
 from tars_settings.fleet.history.log import PastPush
 from tars_settings.fleet.history.past_values import PastValue, PastValues, Position, push_keys
 from tars_settings.fleet.history.rollouts import Rollout
-from tars_settings.fleet.preview.differences import DEFAULT, Difference, find_differences
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import look_up, put

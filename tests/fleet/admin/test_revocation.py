@@ -7,7 +7,7 @@ from datetime import date, timedelta
 import pytest
 
 from tars_settings import Assignment, ConfigurationError
-from tars_settings.fleet.snapshot.revocation import find_replacement, plan_revocation
+from tars_settings.fleet.admin.revocation import find_replacement, plan_revocation
 from tars_settings.testing import InMemoryFleet
 from tests.fleet.members import DAY_S, ApiSettings, colleague, other_host, owned_fleet, shifted_clock
 from tests.support.clocks import fixed_clock

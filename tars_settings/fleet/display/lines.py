@@ -8,13 +8,9 @@ from typing import Any, Literal
 
 from msgspec import UNSET, Struct
 
-from tars_settings.fleet.preview.differences import TEMPORARY, Difference, key_of_part
-from tars_settings.fleet.preview.words import Passage
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.display.differences import TEMPORARY, Difference, key_of_part
+from tars_settings.fleet.display.words import Passage
 from tars_settings.mask import MASK
-from tars_settings.protocol.names import service_of
-from tars_settings.schema.parsing import write_text
-from tars_settings.text import to_text
 
 _BLANK_LOOKING = re.compile(
     "[\u034f\u115f\u1160\u17b4\u17b5\u180b-\u180f\u2800\u3164\ufe00-\ufe0f\uffa0\U000e0100-\U000e01ef]"
@@ -65,15 +61,6 @@ def format_difference(difference: Difference, formatter: Formatter | None = None
     )
     pieces = _join(*_describe(difference, formatter))
     return DiffLine(difference.key, _sign(difference), _escape(difference.label), pieces, passages)
-
-
-def format_value(snapshot: FleetSnapshot, scope: str, key: str, value: object) -> str:
-    """Format a value for people to read. A duration is shown as `90s` or `8m20s` instead of in ISO 8601."""
-    if not (isinstance(value, str) and value.startswith("P")):  # Only a possible duration needs the schema.
-        return to_text(value)
-    text = write_text(snapshot.schema(service_of(scope)), key, value) or value
-    match = re.fullmatch(r"1m(\d+)s", text)
-    return f"{60 + int(match[1])}s" if match else text
 
 
 def value_text(key: str, value: Any, formatter: Formatter | None = None) -> str:

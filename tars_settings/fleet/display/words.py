@@ -5,7 +5,7 @@ from typing import Literal
 
 from msgspec import Struct
 
-from tars_settings.fleet.preview.alignment import align, gaps
+from tars_settings.fleet.display.alignment import align, gaps
 
 MAX_SHORT_LENGTH = 40
 """Single-line strings up to this length are easier to compare in full."""

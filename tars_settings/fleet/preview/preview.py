@@ -5,8 +5,8 @@ from collections.abc import Iterator, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from tars_settings.fleet.history.log import Changes
-from tars_settings.fleet.preview.differences import DEFAULT, Difference, find_differences, key_of_part
+from tars_settings.fleet.changes import Changes
+from tars_settings.fleet.display.differences import DEFAULT, Difference, find_differences, key_of_part
 from tars_settings.fleet.preview.impact import Impact, find_impact
 from tars_settings.fleet.preview.values import Outcome, ScopeValues
 from tars_settings.fleet.push.prepare import prepare_delta

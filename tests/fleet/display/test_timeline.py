@@ -7,9 +7,9 @@ import pytest
 from pydantic import SecretStr
 
 from tars_settings import Settings
-from tars_settings.fleet import timeline
-from tars_settings.fleet.preview.differences import find_differences
-from tars_settings.fleet.timeline import Entry, Timeline
+from tars_settings.fleet.display import timeline
+from tars_settings.fleet.display.differences import find_differences
+from tars_settings.fleet.display.timeline import Entry, Timeline
 from tars_settings.mask import MASK
 from tars_settings.protocol.reasons import Rollback, canary_marker, undo_marker
 from tars_settings.testing import InMemoryFleet

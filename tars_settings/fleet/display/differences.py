@@ -15,9 +15,9 @@ from typing import Any, Literal, NamedTuple
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
-from tars_settings.fleet.preview.alignment import Pair, align, gaps
-from tars_settings.fleet.preview.outline import holds_only_secrets, outline
-from tars_settings.fleet.preview.words import Passage, diff_words
+from tars_settings.fleet.display.alignment import Pair, align, gaps
+from tars_settings.fleet.display.outline import holds_only_secrets, outline
+from tars_settings.fleet.display.words import Passage, diff_words
 from tars_settings.mask import MASK
 from tars_settings.protocol.names import quote_name
 from tars_settings.schema.model import Schema

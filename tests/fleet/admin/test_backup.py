@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from tars_settings import ConfigurationError, Fleet
-from tars_settings.fleet.backup import compare_export
+from tars_settings.fleet.admin.backup import compare_export
 from tars_settings.testing import InMemoryFleet
 from tests.fleet.members import colleague, other_host, owned_fleet
 from tests.support.command_line import TOPICS

@@ -12,18 +12,18 @@ from msgspec.structs import replace
 
 from tars_settings.config import ENVIRONMENT_FILE, PREFIX, CompleteConfig
 from tars_settings.errors import BrokerError, ConfigurationError, PushError, StorageError
+from tars_settings.fleet.admin.revocation import Revocation, plan_revocation
+from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.credentials import (
     ROOT_KEY_FILE,
     load_root_key,
     require_writer_key,
     save_operator_config,
 )
-from tars_settings.fleet.history.log import Changes
 from tars_settings.fleet.history.roster import Removal, Roster
 from tars_settings.fleet.observer import MAX_NAMES, Observer, Recording
 from tars_settings.fleet.push.prepare import prepare_delta
 from tars_settings.fleet.push.signing import write_journal
-from tars_settings.fleet.snapshot.revocation import Revocation, plan_revocation
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
 from tars_settings.protocol.journal import Delta

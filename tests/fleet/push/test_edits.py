@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from tars_settings import Fleet, PushError, Settings
-from tars_settings.fleet.snapshot.diff import parse_edits
+from tars_settings.fleet.push.edits import parse_edits
 from tars_settings.testing import InMemoryFleet
 
 

@@ -13,8 +13,8 @@ import pytest
 from msgspec import UNSET
 
 from tars_settings.cli.views.diff import diff_lines
-from tars_settings.fleet.preview import alignment
-from tars_settings.fleet.preview.differences import Difference, find_differences
+from tars_settings.fleet.display import alignment
+from tars_settings.fleet.display.differences import Difference, find_differences
 from tars_settings.mask import MASK, mask_value
 from tests.support.sampling import sample
 

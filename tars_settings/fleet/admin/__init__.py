@@ -1,0 +1,1 @@
+"""Administration of a fleet: creating it, managing its keys, and backing it up."""
