@@ -51,11 +51,11 @@ def test_a_flag_and_its_old_spelling_are_equivalent(command: str, new: str, old:
 
 def test_durations_are_short_for_people_and_iso_for_scripts(ann: Person, workers: Workers, tmp_path: Path) -> None:
     workers.join("kitchen", AppSettings)
-    assert "90s" in ann.type("push", "app", "pause=90s", "--dry-run")
+    assert "1m30s" in ann.type("push", "app", "pause=90s", "--dry-run")
     ann.type("push", "app", "pause=90s", "label=P1D")
     for command in "list app", "history app", "explain app pause", "explain app@kitchen pause":
         output = ann.type(*command.split())
-        assert "90s" in output
+        assert "1m30s" in output
         assert "PT1" not in output
     assert "P1D" in ann.type("list", "app", "label"), "a string that looks like a duration is unchanged"
     assert ann.type("get", "app", "pause") == "PT1M30S\n"

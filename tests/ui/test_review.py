@@ -40,7 +40,7 @@ def test_the_panel_shows_the_diff_and_who_keeps_another_value(page: Page, ben: F
     expect(diff(page).get_by_role("listitem")).to_have_text(
         [
             '+language "auto" (default) → "de"',
-            "+silence 2s (default) → 90s",
+            "+silence 2s (default) → 1m30s",
             '+microphone.device "default" (default) → "<img src=x>"',
         ]
     )
@@ -55,13 +55,13 @@ def test_the_panel_shows_the_diff_and_who_keeps_another_value(page: Page, ben: F
 
 def test_the_review_the_result_and_the_rollback_show_the_same_diff(page: Page) -> None:
     control(page, "silence").fill("90")
-    expect(diff(page)).to_have_text("+silence 2s (default) → 90s")
+    expect(diff(page)).to_have_text("+silence 2s (default) → 1m30s")
     push(page)
     result = page.get_by_label("Last push")
-    expect(result.locator(".diff")).to_have_text("+silence (default) → 90s")  # The history stores no defaults.
+    expect(result.locator(".diff")).to_have_text("+silence (default) → 1m30s")  # The history stores no defaults.
     result.get_by_role("button", name="Roll back").click()
     rollback = page.get_by_label("Rollback", exact=True)
-    expect(rollback.locator(".diff")).to_have_text("−silence 90s → 2s (default)")  # noqa: RUF001
+    expect(rollback.locator(".diff")).to_have_text("−silence 1m30s → 2s (default)")  # noqa: RUF001
     rollback.get_by_role("button", name="Roll back").click()
     expect(control(page, "silence")).to_have_value("2s")
 

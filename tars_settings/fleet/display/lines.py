@@ -52,7 +52,7 @@ class DiffLine(Struct, frozen=True):
 def format_difference(difference: Difference, formatter: Formatter | None = None) -> DiffLine:
     """Return a difference as display strings.
 
-    *formatter* takes a key and a string. If it returns another text, such as `90s` for a duration, that is shown.
+    *formatter* takes a key and a string. If it returns another text, such as `1m30s` for a duration, that is shown.
     """
     has_lines = bool(difference.passages) and "\n" in difference.old + difference.new
     passages = tuple(

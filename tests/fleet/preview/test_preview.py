@@ -55,7 +55,7 @@ class App(OldApp, service="app"):
     [
         ([], "push app level=2", ["+ level: 1 (default) → 2"]),
         ([], "push app level=1", ["+ level: 1 (default) → 1"]),
-        ([], "push app pause=90s", ["+ pause: 30s (default) → 90s"]),
+        ([], "push app pause=90s", ["+ pause: 30s (default) → 1m30s"]),
         ([], "push app generated=7", ["+ generated: (default) → 7"]),
         (["push app level=2"], "push app level=2", ["= level: unchanged"]),
         (["push app level=2 --for 1h"], "push app level=2", ["~ level: 2 (temporary) → 2"]),
