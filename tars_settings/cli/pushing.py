@@ -8,16 +8,13 @@ from msgspec import Struct, structs
 
 from tars_settings.cli.terminal.output import Result, Table, confirm, format_duration, progress, warn
 from tars_settings.cli.terminal.style import Line, Span, Style
-from tars_settings.cli.views.common import describe_rollout_conflicts, format_note, notes_table
+from tars_settings.cli.views.common import describe_rollout_conflicts, notes_table
 from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.credentials import load_operator_config
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.push.result import PushResult, WorkerKey
-from tars_settings.fleet.snapshot.notes import Note, override_note
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.text import plural
 
@@ -110,25 +107,13 @@ def report_push(fleet: Fleet, changes: Changes, result: PushResult, objections: 
             if changes.values
             else f"The previous values return in {time}. To remove them permanently, omit --for."
         )
-    snapshot = fleet.snapshot()
-    answers = [*result.notes, *_shadowing_notes(snapshot, result, changes)]
-    yield report(result, *notes, answers=[format_note(snapshot, note) for note in answers])
+    yield report(result, *notes)
     if (result.refused or result.left) and not result.is_final and confirm(f"Roll back revision {result.epoch}?"):
         yield report(fleet.roll_back(scope, result.epoch))
 
 
-def _shadowing_notes(snapshot: FleetSnapshot, result: PushResult, changes: Changes) -> Iterator[Note]:
-    """Yield a note for each group or worker value that shadows the push, unless the result already reports it."""
-    pushed, names = KeySet(changes.keys), {answer.worker for answer in result.stronger}
-    shown = {scope for worker in snapshot.workers(result.scope) if worker.name in names for scope in worker.scopes}
-    for value in snapshot.overrides(result.scope):
-        is_same = value.key in changes.values and changes.values[value.key] == value.value
-        if pushed.overlaps(value.key) and not is_same and value.scope not in shown:
-            yield override_note(value)
-
-
-def report(result: PushResult, *notes: str, answers: Iterable[Note] | None = None) -> Result:
-    """Report which workers applied a push, and why the rest did not. *answers* replaces the result's notes."""
+def report(result: PushResult, *notes: str) -> Result:
+    """Report which workers applied a push, and why the rest did not."""
     advice = list(result.warnings)
     if not (result.online or result.replaced):
         advice.append("If workers are running, run `tars-settings doctor` to find out why they are not reporting.")
@@ -143,6 +128,6 @@ def report(result: PushResult, *notes: str, answers: Iterable[Note] | None = Non
     )
     text: list[Line | Table] = [
         Line(start, Span(result.summary, style), "."),
-        notes_table("NOTE", result.notes if answers is None else answers),
+        notes_table("NOTE", result.notes),
     ]
     return Result(result.to_dict(), text, list(dict.fromkeys((*notes, *advice))), exit_code=0 if result.is_ok else 1)

@@ -12,8 +12,8 @@ from tars_settings.errors import ObjectionError
 from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.notes import Note, describe_problems
-from tars_settings.fleet.snapshot.settings import USAGE_FIELDS, Setting
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.settings import USAGE_FIELDS, Outliers, Setting
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, classes_of
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.merge import Assignment, look_up
 from tars_settings.protocol.names import service_of
@@ -73,6 +73,8 @@ class SettingAnswer(Struct, frozen=True):
     """The number of online workers that reject the latest change to the setting."""
     unreported: int = 0
     """The number of online workers that do not report their local settings, such as those before version 0.5.0."""
+    outliers: tuple[Outliers, ...] = ()
+    """The workers that do not hold the fleet's value, or may not. Each is counted for one reason."""
 
 
 class SettingsAnswer(Struct, frozen=True):
@@ -183,7 +185,7 @@ def group_notes(notes: Iterable[Note]) -> list[NoteGroup]:
 
 def list_settings(snapshot: FleetSnapshot, scope: str, in_use: Mapping[str, InUse]) -> list[SettingAnswer]:
     """Return all settings of a scope. *in_use* is the result of `ask_worker`."""
-    schema, parent_values = snapshot.schema(service_of(scope)), snapshot.inherited(scope)
+    schema, parent_values = classes_of(snapshot, scope).masked_schema, snapshot.inherited(scope)
     settings = masked_settings(snapshot, scope, in_use=in_use)
     values = {s.info.key: value for s in settings if (value := look_up(parent_values, s.info.key)) is not UNSET}
     inherited = {s.info.key: s.info.default for s in settings} | snapshot.mask(scope, values)

@@ -7,15 +7,13 @@ from typing import Any, Literal, get_args
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
+from tars_settings.fleet.display.values import format_line, mask_secrets
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.queries import MAX_ASKED
 from tars_settings.fleet.snapshot.notes import Note
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.usage import find_local_workers
-from tars_settings.mask import mask_value
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, list_overrides, scope_usage, select_settings
 from tars_settings.protocol.merge import Assignment, look_up
 from tars_settings.protocol.names import keys_above, overlap, service_of
-from tars_settings.schema.parsing import write_text
 from tars_settings.ui.answers import MAX_NAMES, SettingAnswer
 
 MAX_SCOPES = 50
@@ -23,7 +21,7 @@ MAX_SCOPES = 50
 MAX_TEXT_LENGTH = 80
 
 Noun = Literal["worker", "group", "service", "scope"]
-Kind = Literal["rejected", "problem", "kept", "local", "restart", "override"]
+Kind = Literal["rejected", "problem", "kept", "local", "restart", "override", "default", "undefined"]
 """The kinds of chip, in display order."""
 
 
@@ -56,15 +54,15 @@ def list_chips(
     scope: str,
     settings: Sequence[SettingAnswer],
     notes: Iterable[Note],
-    overrides: Iterable[Assignment],
 ) -> list[Chip]:
-    """Return the chips of a scope's settings, problems first, given its workers' notes and its overrides.
+    """Return the chips of a scope's settings, problems first, given its workers' notes.
 
     Blocks while it queries a few workers for the values that only they know.
     """
     keys = [setting.info.key for setting in settings]
     reported = _reported_facts(notes, keys) | _local_facts(snapshot, scope, settings)
-    facts = _with_worker_values(fleet, snapshot, reported) | _override_facts(snapshot, scope, overrides, keys)
+    facts = _with_worker_values(fleet, snapshot, reported) | _override_facts(snapshot, scope, keys)
+    facts |= _class_facts(snapshot, scope, settings)
     chips = []
     for chip, names in facts.items():
         limit = MAX_SCOPES if chip.kind == "override" else MAX_NAMES
@@ -91,11 +89,34 @@ def _reported_facts(notes: Iterable[Note], keys: Sequence[str]) -> dict[Chip, se
 
 def _local_facts(snapshot: FleetSnapshot, scope: str, settings: Sequence[SettingAnswer]) -> dict[Chip, set[str]]:
     """Return the workers that set a value themselves. On a worker's own page, the field already shows that value."""
-    keys = {setting.info.key for setting in settings if setting.set_locally and not setting.source}
-    if not keys:
-        return {}
-    found = find_local_workers(snapshot.settings(scope), snapshot.workers(scope), snapshot.report(service_of(scope)))
-    return {Chip("local", key, source or "local"): names for (key, source), names in found.items() if key in keys}
+    usage, facts = scope_usage(snapshot, scope), defaultdict[Chip, set[str]](set)
+    for key in (setting.info.key for setting in settings if setting.set_locally and not setting.source):
+        for share in usage.find_shares(key):
+            if (source := share.holding.local_source) is not None:
+                facts[Chip("local", key, source or "local")].update(it.name for it in usage.workers_of(share))
+    return facts
+
+
+def _class_facts(snapshot: FleetSnapshot, scope: str, settings: Sequence[SettingAnswer]) -> dict[Chip, set[str]]:
+    """Return the workers whose version of the class has another default for a setting, or lacks the setting."""
+    keys = [it.info.key for it in settings if any(other.reason in ("default", "undefined") for other in it.outliers)]
+    usage, facts = scope_usage(snapshot, scope), defaultdict[Chip, set[str]](set)
+    for shown in select_settings(snapshot, scope, keys) if keys else ():
+        key = shown.info.key
+        for share in usage.find_shares(key):
+            holding, view = share.holding, share.holding.view
+            cause = usage.compare(holding, shown)
+            if cause is None or cause.reason not in ("default", "undefined"):
+                continue
+            if cause.reason == "undefined":
+                chip = Chip("undefined", key, ", ".join(cause.sources))
+            elif view.application.classes.omits_default(key):
+                chip = Chip("default", key)
+            else:
+                masked = mask_secrets(snapshot, view.service, key, holding.setting.value)
+                chip = Chip("default", key, has_value=True, text=_format_text(snapshot, view.service, key, masked))
+            facts[chip].update(worker.name for worker in usage.workers_of(share))
+    return facts
 
 
 def _with_worker_values(fleet: Fleet, snapshot: FleetSnapshot, facts: _Facts) -> dict[Chip, set[str]]:
@@ -116,7 +137,7 @@ def _with_worker_values(fleet: Fleet, snapshot: FleetSnapshot, facts: _Facts) ->
     result = defaultdict[Chip, set[str]](set, {chip: set(names) for chip, names in facts.items()})
     for chip in wanted:
         for name in (name for name in facts[chip] if (name, chip.key) in values):
-            text = _write_line(snapshot, name, chip.key, values[name, chip.key])
+            text = _format_text(snapshot, name, chip.key, values[name, chip.key])
             if chip.kind == "local":
                 result[chip].remove(name)
             known = chip if chip.kind == "local" else Chip("kept", chip.key)
@@ -124,12 +145,10 @@ def _with_worker_values(fleet: Fleet, snapshot: FleetSnapshot, facts: _Facts) ->
     return {chip: names for chip, names in result.items() if names}
 
 
-def _override_facts(
-    snapshot: FleetSnapshot, scope: str, overrides: Iterable[Assignment], keys: Sequence[str]
-) -> dict[Chip, set[str]]:
-    """Return the values that were pushed to scopes with higher precedence."""
+def _override_facts(snapshot: FleetSnapshot, scope: str, keys: Sequence[str]) -> dict[Chip, set[str]]:
+    """Return the values that the scope's workers get from other scopes."""
     values = {}  # By scope and key, because a later assignment can replace one field of a nested model.
-    for assignment in overrides:
+    for assignment in (it.assignment for it in list_overrides(snapshot, scope) if not it.is_rejected):
         for setting, key, value in _split_by_setting(assignment, keys):
             values[assignment.scope, key] = assignment, setting, value
     workers = snapshot.workers(scope) if values else []
@@ -137,14 +156,14 @@ def _override_facts(
     nouns.update((group, "group") for worker in workers for group in worker.group_scopes)
     facts = defaultdict[Chip, set[str]](set)
     for (name, key), (assignment, setting, value) in values.items():
-        masked = mask_value(snapshot.mask(service_of(name), {key: value})[key], assignment.is_secret)
+        masked = mask_secrets(snapshot, service_of(name), key, value, is_secret=assignment.is_secret)
         chip = Chip(
             "override",
             setting,
             detail="temporary" if assignment.for_s else "",
             entry=key[len(setting) + 1 :],
             has_value=True,
-            text=_write_line(snapshot, name, key, masked),
+            text=_format_text(snapshot, name, key, masked),
             noun=nouns.get(name, "scope" if "@" in name else "service"),
         )
         facts[chip].add(name)
@@ -164,11 +183,10 @@ def _split_by_setting(assignment: Assignment, keys: Sequence[str]) -> Iterator[t
                 yield key, key, value
 
 
-def _write_line(snapshot: FleetSnapshot, scope: str, key: str, value: Any) -> str | None:
-    """Format a masked value as it would be typed, on one line of limited length."""
-    text = write_text(snapshot.schema(service_of(scope)), key, value)
-    if text is None:
+def _format_text(snapshot: FleetSnapshot, scope: str, key: str, value: Any) -> str | None:
+    """Return `Chip.text` for a masked value. The page has its own labels for null and for an empty string."""
+    if value is None:
         return None
-    is_item_per_line = isinstance(value, list) and not text.startswith("[")
-    line = (", " if is_item_per_line else " ").join(map(str.strip, text.split("\n"))) if "\n" in text else text
-    return line if len(line) <= MAX_TEXT_LENGTH else f"{line[: MAX_TEXT_LENGTH - 1]}…"
+    if value == "":
+        return ""
+    return format_line(snapshot, scope, key, value, max_length=MAX_TEXT_LENGTH)

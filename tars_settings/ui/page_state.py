@@ -9,12 +9,13 @@ from msgspec.structs import replace
 from tars_settings.errors import ConfigurationError, ObjectionError, PushError
 from tars_settings.fleet.credentials import without_credentials
 from tars_settings.fleet.display.timeline import Timeline
+from tars_settings.fleet.display.values import mask_secrets
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.history.rollouts import ACTIVE_STATES
 from tars_settings.fleet.push.edits import parse_edits
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.mask import MASK, mask_value
+from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.status import is_frozen
@@ -143,7 +144,7 @@ def describe_page(
     rollouts = list_rollouts(snapshot, timelines[service_of(scope)])
     overrides = snapshot.overrides(scope)
     resets = [value for value in snapshot.assignments(scope) if value.is_unset]
-    chips = list_chips(fleet, snapshot, scope, settings, own_notes, overrides)
+    chips = list_chips(fleet, snapshot, scope, settings, own_notes)
     return PageState(
         by=by,
         can_reveal=can_reveal,
@@ -237,7 +238,7 @@ def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str
 
 def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment, rollouts: Iterable[HistoryEntry]) -> Temporary:
     scope, key = assignment.scope, assignment.key
-    shown = mask_value(snapshot.mask(scope, {key: assignment.value})[key], assignment.is_secret)
+    shown = mask_secrets(snapshot, scope, key, assignment.value, is_secret=assignment.is_secret)
     text = write_text(snapshot.schema(service_of(scope)), key, shown)
     origin = assignment.epoch, assignment.writer, assignment.by, assignment.at
     active = (it.rollout for it in rollouts if it.rollout and it.rollout.state in ACTIVE_STATES)

@@ -13,7 +13,7 @@ from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.display.values import format_value
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.preview.caveats import describe_caveats, summarize_impact
-from tars_settings.fleet.preview.impact import KEEPING_KINDS
+from tars_settings.fleet.preview.prediction import KEEPING_KINDS
 from tars_settings.fleet.preview.preview import preview_push
 from tars_settings.fleet.push.edits import parse_edits
 from tars_settings.fleet.rollout.exemptions import Exemptions

@@ -1,7 +1,7 @@
 """`list`, `get` and `explain`: the commands that read settings."""
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -27,6 +27,7 @@ from tars_settings.cli.views.common import (
 )
 from tars_settings.cli.views.settings import (
     MAX_NAMES,
+    class_warnings,
     default_warnings,
     disconnected_warnings,
     format_overrides,
@@ -34,21 +35,30 @@ from tars_settings.cli.views.settings import (
     format_setting,
     override_warnings,
     rejection_warnings,
+    restart_warnings,
     style_setting,
     unreported_warnings,
     value_warnings,
 )
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.display.values import format_value
+from tars_settings.fleet.display.values import format_value, mask_secrets
 from tars_settings.fleet.fleet import ask_worker, focused, require_snapshot
 from tars_settings.fleet.queries import format_source
 from tars_settings.fleet.snapshot.masking import masked_settings
-from tars_settings.fleet.snapshot.notes import local_notes
+from tars_settings.fleet.snapshot.notes import Note, local_notes
+from tars_settings.fleet.snapshot.outliers import Override
 from tars_settings.fleet.snapshot.settings import USAGE_FIELDS, Setting
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.snapshot import (
+    FleetSnapshot,
+    application_of,
+    classes_of,
+    list_overrides,
+    worker_views,
+)
 from tars_settings.mask import MASK
-from tars_settings.protocol.merge import Assignment, look_up
-from tars_settings.protocol.names import ALL, is_at_or_above, overlap, quote_name, service_of
+from tars_settings.protocol.merge import Assignment, effective, look_up, without_removed
+from tars_settings.protocol.names import ALL, is_at_or_above, overlap, quote_name
+from tars_settings.protocol.query import InUse
 from tars_settings.protocol.reasons import format_reason
 from tars_settings.schema.lookup import suggest
 from tars_settings.text import author, list_names, plural, to_text
@@ -121,9 +131,9 @@ def _settings_table(
 ) -> Table:
     """Return the table of `list`. A terminal shows types and descriptions if they fit, or for search results."""
     is_compact = is_terminal()
-    overrides = defaultdict[str, list[Assignment]](list)
-    for push in snapshot.overrides(scope):
-        overrides[push.key.partition(".")[0]].append(push)
+    overrides = defaultdict[str, list[Override]](list)
+    for override in list_overrides(snapshot, scope):
+        overrides[override.assignment.key.partition(".")[0]].append(override)
     details: Overflow = "wrap" if is_search else "drop"
     kind, set_by, description = Column("TYPE", details), Column("SET BY"), Column("DESCRIPTION", details)
     services = Column("SERVICES")
@@ -194,7 +204,7 @@ def get(service: str, key: str, reveal: bool) -> Result:
     with focused(tars_settings.Fleet(), service, discovers_scopes=False) as fleet:
         (key,) = fleet.find_keys(service, [key]).values()
         snapshot = require_snapshot(fleet, service, key)
-        keys = [other for other in snapshot.report(service_of(service)).settings if overlap(other, key)]
+        keys = [other for other in classes_of(snapshot, service).settings if overlap(other, key)]
         in_use = ask_worker(fleet, service, keys or [key])
         settings = masked_settings(snapshot, service, key, in_use=in_use, reveal=reveal)
     # A worker's response settles what it holds, except for a secret, which it never reveals.
@@ -202,6 +212,7 @@ def get(service: str, key: str, reveal: bool) -> Result:
     notes = [*value_warnings(snapshot, service, unconfirmed), *override_warnings(snapshot, service, unconfirmed)]
     notes += default_warnings(unconfirmed)
     notes += rejection_warnings(service, [s for s in settings if s not in unconfirmed])
+    notes += restart_warnings(settings)
     notes += disconnected_warnings(snapshot, service, settings)
     for setting in settings:
         if is_at_or_above(setting.info.key, key):
@@ -244,47 +255,23 @@ def explain(service: str, key: str, reveal: bool) -> Result:
             if not fleet.config.writer_key:
                 raise UsageError("missing KEY: querying a worker requires a writer key")
             raise UsageError(f"missing KEY: {service} is not an online worker that responds to queries")
-        settings = []
-        if not in_use or (key and reveal):  # A worker never reveals its secrets.
-            settings, in_use = masked_settings(snapshot, service, *keys, in_use=in_use, reveal=reveal), {}
-        pushes = [
-            assignment
-            for scope in reversed(snapshot.scopes(service))  # Highest precedence first.
-            for assignment in reversed(snapshot.assignments(scope))
-            if key and overlap(assignment.key, keys[0]) and not assignment.is_unset
-        ]
-        if not reveal:
-            pushes = [replace(push, value=snapshot.mask(service, {push.key: push.value})[push.key]) for push in pushes]
-        notes = [
-            note
-            for worker in (snapshot.workers(service) if key else ())
-            for note in (*snapshot.notes(worker), *local_notes(worker, keys[0]))
-            if overlap(note.key, keys[0])
-        ]
-    values = {s.info.key: s.value for s in settings} or {s.key: s.value for s in in_use.values()}
+    settings = masked_settings(snapshot, service, *keys, in_use=in_use, reveal=reveal)
+    if key and reveal:  # A worker never reveals its secrets.
+        in_use = {}
+    pushes = _list_layers(snapshot, service, keys[0], reveal=reveal) if key else []
+    notes = _find_notes(snapshot, service, keys[0] if key else "")
     data = {
-        "values": values,
+        "values": {s.key: s.value for s in in_use.values()} or {s.info.key: s.value for s in settings},
         "set_by": [{"key": push.key, "value": push.value, **describe_push(push)} for push in pushes],
         "workers": [{"worker": note.worker, "note": str(note)} for note in notes],
         "in_use": list(in_use.values()),
+        "outliers": {setting.info.key: setting.outliers for setting in settings},
     }
-    text = partial(format_value, snapshot, service)
     if in_use:
-        used = Table(
-            (KEY_COLUMN, "VALUE" if key else VALUE_COLUMN, "FROM"),
-            [(s.key, text(s.key, s.value), Span(format_source(s.source), "dim")) for s in in_use.values()],
-        )
-        return Result(
-            data,
-            [
-                used,
-                *(
-                    styled(f"{s.key} overrides {_format_overridden(snapshot, service, s.key, other)}", "warning")
-                    for s in in_use.values()
-                    for other in s.hides
-                ),
-            ],
-        )
+        # The table has the worker's own values, so only what it cannot show needs a note.
+        remarks = notes_table("NOTE", (note for note in notes if note.kind not in ("hidden", "local")))
+        lines = [*_describe_in_use(snapshot, service, in_use.values(), is_whole=not key), remarks]
+        return Result(data, lines, list(disconnected_warnings(snapshot, service, settings)))
     return Result(
         data,
         [
@@ -293,11 +280,56 @@ def explain(service: str, key: str, reveal: bool) -> Result:
             notes_table("NOTE", notes),
         ],
         [
+            *class_warnings(settings),
             *rejection_warnings(service, settings),
             *unreported_warnings(settings),
             *disconnected_warnings(snapshot, service, settings),
         ],
     )
+
+
+def _list_layers(snapshot: FleetSnapshot, scope: str, key: str, *, reveal: bool) -> list[Assignment]:
+    """Return the pushed values at a key in all scopes of a scope's workers, highest precedence first."""
+    application, layers = application_of(snapshot, scope), []
+    for other in snapshot.scopes(scope):
+        for push in without_removed(effective(application.rename(snapshot.pushes.assignments([other])))):
+            if overlap(push.key, key):
+                masked = mask_secrets(snapshot, scope, push.key, push.value, is_secret=push.is_secret)
+                layers.append(push if reveal else replace(push, value=masked))
+    return layers[::-1]
+
+
+def _find_notes(snapshot: FleetSnapshot, scope: str, key: str) -> list[Note]:
+    """Return the notes of a scope's workers that concern a key, or any key if it is empty."""
+    notes = []
+    for worker in snapshot.workers(scope):
+        view = worker_views(snapshot).of(worker)
+        if not key:
+            notes += [note for note in snapshot.notes(worker) if note.key or note.kind == "refused"]
+            continue
+        name = view.own_name(key)
+        # A rejection of a whole push names no key.
+        rejected = {(change.scope, change.epoch) for change in view.rejected_at(name)}
+        for note in snapshot.notes(worker):
+            if overlap(note.key, name) or (not note.key and (note.scope, note.epoch) in rejected):
+                notes.append(note)
+        notes += local_notes(worker, view, key)
+    return notes
+
+
+def _describe_in_use(
+    snapshot: FleetSnapshot, scope: str, in_use: Collection[InUse], *, is_whole: bool
+) -> list[Table | Line]:
+    """Return a worker's response as a table, followed by the values that its sources override."""
+    rows, overridden = [], []
+    for used in in_use:
+        text = format_value(snapshot, scope, used.key, used.value)
+        rows.append((used.key, text, Span(format_source(used.source), "dim")))
+        for other in used.hides:
+            overridden.append(
+                styled(f"{used.key} overrides {_format_overridden(snapshot, scope, used.key, other)}", "warning")
+            )
+    return [Table((KEY_COLUMN, VALUE_COLUMN if is_whole else "VALUE", "FROM"), rows), *overridden]
 
 
 def _layers_table(

@@ -83,7 +83,7 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
         [
             *removal.lines,
             _summarise(workers) if workers else no_workers,
-            *([_worker_table(shown)] if is_listed else _problem_tables(shown)),
+            *([_worker_table(shown)] if is_listed else [*_problem_tables(shown), *_list_restarts(snapshot, service)]),
             *_list_advice([it for it in advice if is_listed or it.note.is_problem]),
             *format_temporary_values(snapshot, without_stages(temporary, rollouts)),
             *format_rollouts(snapshot, rollouts),
@@ -179,6 +179,20 @@ def _problem_tables(workers: Sequence[Mapping[str, Any]]) -> list[Table]:
             (Column("GROUP", "keep"), "WORKERS", "WITH PROBLEMS"),
             [(name, numbers[name], Span(str(affected[name]), "bad")) for name in sorted(affected)],
         ),
+    ]
+
+
+def _list_restarts(snapshot: FleetSnapshot, service: str) -> list[Line]:
+    """Return a line for each set of keys that workers use only after a restart."""
+    names = defaultdict[str, list[str]](list)
+    for worker in snapshot.workers(service):
+        if worker.is_online and worker.status.restart:
+            names[list_names(worker.status.restart, MAX_NAMES)].append(worker.name)
+    return [
+        styled(
+            f"Restart pending for {keys} on {plural(len(some), 'worker')}: {list_names(some, MAX_NAMES)}.", "warning"
+        )
+        for keys, some in names.items()
     ]
 
 

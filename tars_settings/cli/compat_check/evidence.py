@@ -9,14 +9,13 @@ from msgspec import UNSET
 from tars_settings.cli.compat_check.dry_run import UNKNOWN_SOURCE
 from tars_settings.fleet.fleet import Fleet, ask_for_release, require_snapshot
 from tars_settings.fleet.queries import Source, parse_source
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, worker_views
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.mask import MASK
-from tars_settings.protocol.merge import Assignment, effective
+from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.query import Answer, LocalInput
 from tars_settings.protocol.status import Refusal, Status, is_frozen
 from tars_settings.schema.model import Schema
-from tars_settings.settings.provenance import ASSIGNMENT
 
 
 class Evidence(NamedTuple):
@@ -58,26 +57,20 @@ def _evidence(
     answer: Answer | None,
     has_key: bool,
 ) -> Evidence:
-    status = worker.status
+    status, view = worker.status, worker_views(snapshot).of(worker)
     # An offline status has no schemas, so the worker is assumed to run the same classes as the rest of its service.
-    schemas = snapshot.reports.schemas_of(worker.service, status.schemas) or snapshot.report(worker.service).schemas
+    schemas = view.application.classes.schemas
     pushed = [assignment for scope in worker.scopes for assignment in assignments[scope]]
     if answer and answer.local is not None:
         return Evidence(schemas, pushed, status.refused, answer.local, True, frozenset(), "")
-    values = {a.key: a.value for a in effective(pushed) if not a.is_unset}
-    keys = set(status.hidden) - set(status.assigned) if status.local is None else set()
-    for group in status.local or ():
-        if group.source != ASSIGNMENT:  # Assignments happen after startup.
-            keys |= {key for key in group.keys if not (group.overridable and key in values)}
-    inputs = {key: LocalInput(UNKNOWN_SOURCE, key) for key in sorted(keys)}
+    inputs = {key: LocalInput(UNKNOWN_SOURCE, key) for key in sorted(view.find_startup_keys())}
     inputs |= {it.key: it for it in _from_effective_values(answer, schemas)} if answer else {}
     described = {setting.key.partition(".")[0] for setting in answer.settings} if answer else set()
     is_described = bool(described) and all(described >= schema.properties.keys() for schema in schemas)
-    has_all_keys = status.local is not None or is_described
-    whole = {key for key, value in values.items() if not isinstance(value, dict)}
+    has_all_keys = view.local is not None or is_described
     # An offline status lists no overrides. Until a fleet is upgraded, keep trusting its pushes, as older versions did.
     knows_overrides = worker.is_online or all(schema.code is None for schema in schemas)
-    from_fleet = frozenset(whole - set(status.hidden) if knows_overrides else ())
+    from_fleet = frozenset(view.find_pushed_keys() if knows_overrides else ())
     obstacle = _find_obstacle(worker, answer, has_key)
     local = list(inputs.values())
     return Evidence(schemas, pushed, status.refused, local, has_all_keys, from_fleet, obstacle, is_frozen(status))

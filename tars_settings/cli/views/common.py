@@ -5,8 +5,6 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from msgspec.structs import replace
-
 from tars_settings.cli.terminal.output import Table, format_duration, format_time
 from tars_settings.cli.terminal.style import Span, Style
 from tars_settings.cli.terminal.table import Column
@@ -15,7 +13,7 @@ from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.display.values import format_value
 from tars_settings.fleet.history.log import PastPush, for_all_at
 from tars_settings.fleet.history.unfinished import find_open
-from tars_settings.fleet.snapshot.notes import Note, with_source
+from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment
@@ -60,17 +58,6 @@ def group_notes(notes: Iterable[tuple[str, *tuple[Span, ...]]]) -> list[tuple[st
 def describe_push(push: Assignment | PastPush) -> dict[str, Any]:
     """Return a push's metadata for `--json`."""
     return {name: getattr(push, name) for name in ("scope", "epoch", "writer", "by", "at", "reason", "for_s")}
-
-
-def format_note(snapshot: FleetSnapshot, note: Note) -> Note:
-    """Return a note with its overriding value, if it has one, formatted by `format_value`, and its source."""
-    if note.kind not in ("hidden", "stronger"):
-        return note
-    if note.kind == "hidden":
-        workers = (worker for worker in snapshot.workers(note.worker.partition("~")[0]) if worker.name == note.worker)
-        note = next((with_source(note, worker, snapshot.report(worker.service)) for worker in workers), note)
-    value, comma, rest = note.message.partition(",")
-    return replace(note, message=format_value(snapshot, note.worker, note.key, value) + comma + rest)
 
 
 def format_origin(push: Assignment | None) -> str:

@@ -6,19 +6,28 @@ from collections.abc import Iterator, Sequence
 from tars_settings.cli.terminal.output import format_duration
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.views.common import format_origin
-from tars_settings.fleet.display.values import format_value
+from tars_settings.fleet.display.values import format_value, mask_secrets
 from tars_settings.fleet.queries import format_source
-from tars_settings.fleet.snapshot.settings import Setting
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.outliers import Override
+from tars_settings.fleet.snapshot.settings import OutlierReason, Outliers, Setting
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, classes_of, list_overrides, workers_by_view
+from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, KeySet, overlap, service_of
-from tars_settings.protocol.status import is_frozen
 from tars_settings.text import author, list_names, plural
 
 MAX_NAMES = 5
 MAX_OVERRIDES, MAX_OVERRIDE_LENGTH = 2, 12
 """More or longer overrides of a setting are listed by scope, without their values."""
+
+_SUMMARIES: dict[OutlierReason, str] = {
+    "restart": "restart pending",
+    "default": "another default",
+    "undefined": "not defined",
+    "old version": "other entries",
+}
+"""What a table says about the outliers for which it has neither a count nor a value."""
 
 
 def format_setting(snapshot: FleetSnapshot, scope: str, setting: Setting) -> str:
@@ -61,8 +70,17 @@ def format_set_by(scope: str, setting: Setting, overrides: Sequence[Span] = (), 
     if not push and _is_local_everywhere(setting):
         origin, local = "", ", ".join(setting.local_sources) or "local configuration"
     rejected = f"rejected by {_share(setting.refused, setting)}" if setting.refused else ""
-    spans = [s for s in (Span(origin, "dim"), Span(local, "warning"), *overrides, Span(rejected, "bad")) if s.text]
+    others = [Span(_summarize(it), "warning") for it in setting.outliers if it.reason in _SUMMARIES]
+    spans = [Span(origin, "dim"), Span(local, "warning"), *overrides, *others, Span(rejected, "bad")]
+    spans = [span for span in spans if span.text]
     return Line(*(Line(Span("; " if index else "", "dim"), span) for index, span in enumerate(spans)))
+
+
+def _summarize(outliers: Outliers) -> str:
+    who = outliers.workers[0] if outliers.count == 1 else plural(outliers.count, "worker")
+    if outliers.reason == "undefined" and outliers.sources:
+        return f"named {', '.join(outliers.sources)} on {who}"
+    return f"{_SUMMARIES[outliers.reason]} on {who}"
 
 
 def _format_recent_origin(scope: str, push: Assignment) -> str:
@@ -74,20 +92,19 @@ def _format_recent_origin(scope: str, push: Assignment) -> str:
 
 
 def format_overrides(
-    snapshot: FleetSnapshot, scope: str, setting: Setting, overrides: Sequence[Assignment], *, reveal: bool
+    snapshot: FleetSnapshot, scope: str, setting: Setting, overrides: Sequence[Override], *, reveal: bool
 ) -> list[Span]:
-    """Format the values that groups and workers have for a setting. *overrides* are from `snapshot.overrides`."""
+    """Format the values that groups and workers have for a setting. *overrides* are from `list_overrides`."""
     key = setting.info.key
-    # A temporary value follows the permanent one that it replaces.
-    pushes = list({(push.scope, push.key): push for push in overrides if overlap(push.key, key)}.values())
-    names = {push.scope: push.scope.removeprefix(f"{service_of(scope)}@") for push in pushes}
+    # A later value of a scope replaces an earlier one, unless its workers reject it.
+    latest = {(it.assignment.scope, it.assignment.key, it.is_rejected): it for it in overrides}
+    pushes = [it for it in latest.values() if overlap(it.assignment.key, key)]
+    names = {push.scope: push.scope.removeprefix(f"{service_of(scope)}@") for push, _ in pushes}
     spans = []
-    for push in pushes[:MAX_OVERRIDES]:
-        value = push.value if reveal else snapshot.mask(push.scope, {push.key: push.value})[push.key]
+    for push, is_rejected in pushes[:MAX_OVERRIDES]:
+        value = push.value if reveal else mask_secrets(snapshot, push.scope, key, push.value, is_secret=push.is_secret)
         text = MASK if setting.info.secret and not reveal else format_value(snapshot, push.scope, key, value)
         if push.key == key and 0 < len(text) <= MAX_OVERRIDE_LENGTH:
-            refusals = (refusal for worker in snapshot.workers(push.scope) for refusal in worker.status.refused)
-            is_rejected = any(refusal.covers(push.scope, push.epoch, key) for refusal in refusals)
             text = f"{names[push.scope]}: {text}"
             spans.append(Span(f"{text} (rejected)", "bad") if is_rejected else Span(text, "warning"))
     if len(spans) < len(pushes):
@@ -98,57 +115,100 @@ def format_overrides(
 def rejection_warnings(scope: str, settings: Sequence[Setting]) -> Iterator[str]:
     """Yield a warning for each setting whose latest change is rejected by workers."""
     for setting in settings:
-        if setting.refused:
-            key = setting.info.key
+        rejecting = _find_outliers(setting, "rejected")
+        if count := max(setting.refused, rejecting.count if rejecting else 0):
+            names = f" ({_list_workers(rejecting)})" if rejecting and rejecting.count == count else ""
             yield (
-                f"The latest change to {key} is rejected by {_share(setting.refused, setting)}. "
+                f"The latest change to {setting.info.key} is rejected by {_share(count, setting)}{names}. "
                 f"For the reason, run: tars-settings status{'' if scope == ALL else f' {scope}'}"
             )
 
 
+def restart_warnings(settings: Sequence[Setting]) -> Iterator[str]:
+    """Yield a warning for each setting that workers have yet to read again."""
+    for setting in settings:
+        if waiting := _find_outliers(setting, "restart"):
+            yield f"The new value of {setting.info.key} takes effect after a restart of {_list_workers(waiting)}."
+
+
 def unreported_warnings(settings: Sequence[Setting]) -> Iterator[str]:
-    """Yield a warning if a default is shown although some workers do not report whether they use it."""
-    if count := max((s.unreported for s in settings if not (s.assignment or s.source)), default=0):
-        yield f"Local values are unknown for {plural(count, 'worker')} (an older version, or too many to report)."
+    """Yield a warning if some workers do not report whether they use the values that are shown."""
+    found = [it for setting in settings if not setting.source and (it := _find_outliers(setting, "unreported"))]
+    if largest := max(found, key=lambda it: it.count, default=None):
+        count = plural(largest.count, "worker")
+        yield f"Local values are unknown for {count} (an older version, or too many to report)."
 
 
 def disconnected_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:
-    """Yield a warning if frozen workers, or the worker that *scope* names, may not hold the printed values."""
-    workers = snapshot.workers(scope)
-    if frozen := [worker.name for worker in workers if is_frozen(worker.status)]:
-        yield f"Frozen by TARS_SETTINGS_FOLLOW, and may hold other values: {list_names(frozen, MAX_NAMES)}."
-    elif any(s.assignment for s in settings) and _is_worker(snapshot, scope) and not any(w.is_online for w in workers):
+    """Yield warnings that name the workers whose status confirms none of the printed values."""
+    frozen, lost, pending = list[Worker](), list[Worker](), list[Worker]()
+    views = workers_by_view(snapshot, scope)
+    for view, workers in views.items():
+        if view.is_frozen:
+            frozen += workers
+        elif view.is_online and not view.is_synced:
+            pending += workers
+        elif view.may_be_running and not view.is_online:
+            lost += workers
+    if frozen:
+        yield f"Frozen by TARS_SETTINGS_FOLLOW, and may hold other values: {_list_names(frozen)}."
+    if lost:
+        yield f"{_list_names(lost)} {'is' if len(lost) == 1 else 'are'} offline, and may hold other values."
+    if pending:
+        verb = "has" if len(pending) == 1 else "have"
+        yield f"{_list_names(pending)} {verb} not acknowledged the latest push, and may hold other values."
+    has_stopped = _is_worker(snapshot, scope) and not any(view.may_be_running for view in views)
+    if has_stopped and any(setting.assignment for setting in settings):
         yield f"{scope} is offline, and may hold other values than those pushed to it."
-    elif any(w.name == scope and w.is_online and not snapshot.is_up_to_date(w) for w in workers):
-        yield f"{scope} has not acknowledged the latest push, and may hold other values."
 
 
 def value_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:
-    """Yield the reasons why workers may not hold the values that are printed for these settings."""
+    """Yield the reasons why online workers may not hold the values that are printed for these settings."""
     for setting in (setting for setting in settings if not setting.source):
         key = setting.info.key
         if setting.set_locally:
-            sources = f" ({', '.join(setting.local_sources)})" if setting.local_sources else ""
-            shown = "the pushed value" if setting.assignment else "no value" if setting.required else "the default"
-            yield (
-                f"{key} is set locally on {_share(setting.set_locally, setting)}{sources}, and the fleet has {shown}."
-                + ("" if _is_worker(snapshot, scope) else f" To query a worker, use {service_of(scope)}@WORKER.")
-            )
+            yield _describe_local(snapshot, scope, setting)
         elif not setting.assignment and setting.required:
             yield f"{key} is required, and no value is pushed to {scope}."
         elif not setting.assignment and _is_default_unknown(snapshot, scope, setting):
             reason = "it is secret" if setting.info.secret else "each worker computes it"
             yield f"The default of {key} is not published, because {reason}."
+    yield from class_warnings(settings)
     yield from rejection_warnings(scope, settings)
 
 
+def _describe_local(snapshot: FleetSnapshot, scope: str, setting: Setting) -> str:
+    sources = f" ({', '.join(setting.local_sources)})" if setting.local_sources else ""
+    shown = "the pushed value" if setting.assignment else "no value" if setting.required else "the default"
+    text = f"{setting.info.key} is set locally on {_share(setting.set_locally, setting)}{sources}"
+    text += f", and the fleet has {shown}."
+    if (local := _find_outliers(setting, "local")) and not _is_worker(snapshot, scope):
+        text += f" For their values, query {_list_workers(local)}."
+    return text
+
+
+def class_warnings(settings: Sequence[Setting]) -> Iterator[str]:
+    """Yield the warnings that come from workers that run different versions."""
+    for setting in settings:
+        key = setting.info.key
+        if other := _find_outliers(setting, "default"):
+            yield f"{key} has another default on {_list_workers(other)}."
+        if other := _find_outliers(setting, "undefined"):
+            state = f"is named {', '.join(other.sources)}" if other.sources else "is not defined"
+            yield f"{key} {state} on {_list_workers(other)}."
+        if other := _find_outliers(setting, "old version"):
+            yield f"An older version of tars-settings computes other entries of {key} on {_list_workers(other)}."
+
+
 def override_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:
-    """Yield warnings that name the groups and workers whose own pushed values override these settings."""
-    overrides = snapshot.overrides(scope)
+    """Yield warnings that name the groups and workers whose own pushed values apply instead of these settings."""
+    printed = [setting for setting in settings if not setting.source]
+    overrides = list_overrides(snapshot, scope, [setting.info.key for setting in printed]) if printed else []
     for subject, is_pushed in (("default", False), ("pushed value", True)):
-        keys = KeySet(s.info.key for s in settings if not s.source and bool(s.assignment) is is_pushed)
-        if scopes := list(dict.fromkeys(value.scope for value in overrides if keys.overlaps(value.key))):
-            yield f"The {subject} is overridden for {list_names(scopes, MAX_NAMES)}."
+        keys = KeySet(setting.info.key for setting in printed if bool(setting.assignment) is is_pushed)
+        scopes = dict.fromkeys(it.scope for it, is_rejected in overrides if keys.overlaps(it.key) and not is_rejected)
+        if scopes:
+            yield f"The {subject} is overridden for {list_names(list(scopes), MAX_NAMES)}."
 
 
 def default_warnings(settings: Sequence[Setting]) -> Iterator[str]:
@@ -158,6 +218,20 @@ def default_warnings(settings: Sequence[Setting]) -> Iterator[str]:
     yield from unreported_warnings(settings)
 
 
+def _find_outliers(setting: Setting, reason: OutlierReason) -> Outliers | None:
+    return next((it for it in setting.outliers if it.reason == reason), None)
+
+
+def _list_names(workers: Sequence[Worker]) -> str:
+    return list_names(sorted(worker.name for worker in workers), MAX_NAMES)
+
+
+def _list_workers(outliers: Outliers) -> str:
+    names = outliers.workers[:MAX_NAMES]
+    more = f" and {outliers.count - len(names):,} more" if outliers.count > len(names) else ""
+    return ", ".join(names) + more
+
+
 def _is_local_everywhere(setting: Setting) -> bool:
     return setting.set_locally >= max(setting.workers, 1)
 
@@ -165,7 +239,7 @@ def _is_local_everywhere(setting: Setting) -> bool:
 def _is_default_unknown(snapshot: FleetSnapshot, scope: str, setting: Setting) -> bool:
     if setting.info.secret and setting.info.nullable:
         return False  # Workers omit every secret default, and this one is nearly always None.
-    return snapshot.report(service_of(scope)).omits_default(setting.info.key)
+    return classes_of(snapshot, scope).omits_default(setting.info.key)
 
 
 def _is_worker(snapshot: FleetSnapshot, scope: str) -> bool:

@@ -14,7 +14,9 @@ from tars_settings.fleet.history.lost_entries import find_lost_entries
 from tars_settings.fleet.history.roster import Removal, Roster
 from tars_settings.protocol.journal import Journal
 from tars_settings.protocol.merge import Assignment, Period
+from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.store import JournalStore
+from tars_settings.protocol.temporary import ends_at
 from tars_settings.protocol.writing.revisions import current_revision
 from tars_settings.storage.replica import Replica
 
@@ -41,6 +43,8 @@ class Journals:
         self._followed = local.log.followed or store
         self._histories: dict[object, list[PastPush]] = {}
         self._assignments: dict[str, list[Assignment]] = {}
+        self._planned: list[Assignment] = []
+        self._expiries: dict[str, set[int]] = {}
         self._revisions: dict[str, int] = {}
         self._revoked: dict[str, list[Assignment]] = {}
 
@@ -53,10 +57,30 @@ class Journals:
             self._assignments[scope] = self.store.assignments([scope], self.ended)
         return self._assignments[scope]
 
+    @cached_property
+    def scopes_with_pushes(self) -> frozenset[str]:
+        """The scopes that have published or planned pushes."""
+        return frozenset(filter(self.store.journals, self.store.scopes))
+
+    def expiries(self, scope: str) -> set[int]:
+        """Return the Unix times at which the unexpired temporary values of a scope end."""
+        if scope not in self._expiries:
+            is_temporary = any(delta.for_s for journal in self.store.journals(scope) for delta in journal.deltas)
+            assignments = self._assignments_of(scope) if is_temporary else ()
+            self._expiries[scope] = {ends_at(it) for it in assignments if it.for_s and not it.is_ended}
+        return self._expiries[scope]
+
+    def secret_keys(self, service: str) -> set[str]:
+        """Return the keys that a published or planned push has marked as secret for a service."""
+        planned = (it for it in self._planned if service == ALL or service_of(it.scope) in (service, ALL))
+        return self.store.secret_keys(service) | {it.key for it in planned if it.is_secret}
+
     def with_planned(self, planned: Iterable[Assignment]) -> "Journals":
         """Return a view whose `assignments` end with those of unpublished pushes. Its history is unchanged."""
         view = copy(self)
-        view._assignments = self._assignments.copy()
+        planned = list(planned)
+        view._assignments, view._planned, view._expiries = self._assignments.copy(), [*self._planned, *planned], {}
+        view.scopes_with_pushes = self.scopes_with_pushes | {assignment.scope for assignment in planned}
         for scope, added in groupby(planned, key=attrgetter("scope")):
             view._assignments[scope] = [*view._assignments_of(scope), *added]
         return view

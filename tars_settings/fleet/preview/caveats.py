@@ -8,7 +8,8 @@ from msgspec import UNSET
 
 from tars_settings.fleet.display.differences import DEFAULT
 from tars_settings.fleet.display.lines import Formatter, value_text
-from tars_settings.fleet.preview.impact import Caveat, Impact, Kind
+from tars_settings.fleet.preview.impact import Caveat, Impact
+from tars_settings.fleet.preview.prediction import Kind
 from tars_settings.text import plural
 
 MAX_VALUE_LENGTH = 40
@@ -58,7 +59,7 @@ def describe_caveats(impact: Impact, formatter: Formatter) -> Iterator[CaveatTex
     for first, *rest in groups.values():
         keys = ", ".join(_key_and_value(caveat, formatter) for caveat in (first, *rest))
         if first.kind in ("other_new", "other_old"):
-            source = {"": "other scopes", DEFAULT: "the default"}.get(first.source, first.source)
+            source = {"": "other scopes", DEFAULT: "its own default"}.get(first.source, first.source)
         elif first.kind in ("stronger", "retried"):
             is_own = all(name.partition("~")[0] == first.source for name in first.workers)
             source = "a worker override" if is_own else first.source or "group or worker overrides"

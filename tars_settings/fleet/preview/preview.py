@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.display.differences import DEFAULT, Difference, find_differences, key_of_part
 from tars_settings.fleet.preview.impact import Impact, find_impact
-from tars_settings.fleet.preview.values import Outcome, ScopeValues
+from tars_settings.fleet.preview.values import Outcome
 from tars_settings.fleet.push.prepare import prepare_delta
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, application_of
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, KeySet, keys_above, service_of
 from tars_settings.protocol.temporary import CANCEL_TTL_S
@@ -38,8 +38,7 @@ def preview_push(
     related = {other for other in pushes if ALL in (scope, other) or service_of(other) == service_of(scope)}
     planned = [it for other in related for it in _plan(snapshot, other, pushes[other])]
     after = FleetSnapshot(snapshot.pushes.with_planned(planned), snapshot.reports)
-    names = snapshot.current_names(scope, changes.keys)
-    keys = dict.fromkeys(names.get(key, key) for key in changes.keys)
+    keys = dict.fromkeys(map(application_of(snapshot, scope).own_name, changes.keys))
     roots = [key for key in keys if keys.keys().isdisjoint(keys_above(key)[1:])]
     outcome = Outcome(snapshot, after, scope, roots)
     differences = {key: [*found, *_pinned_defaults(outcome, key)] for key, found in outcome.differences.items()}
@@ -56,11 +55,11 @@ def _pinned_defaults(outcome: Outcome, key: str) -> Iterator[Difference]:
     before, scope, found = outcome.before, outcome.scope, outcome.differences[key]
     if not any(difference.path for difference in found):
         return
-    old, new = ScopeValues(before, scope), ScopeValues(outcome.after, scope)
+    old, new = outcome.old, outcome.new
     if not isinstance(value := new.get(key), dict):
         return
     changed, schemas = KeySet(map(key_of_part, found)), before.report(service_of(scope)).find(key)
-    for entry in find_differences(key, {}, value, lambda it: before.mask(scope, {key: it})[key], schemas):
+    for entry in find_differences(key, {}, value, lambda it: outcome.mask(key, it), schemas):
         part = key_of_part(entry)
         if not changed.overlaps(part) and old.source(part) == DEFAULT != (source := new.source(part)):
             yield Difference(

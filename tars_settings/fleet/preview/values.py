@@ -1,55 +1,61 @@
 """The effective values of a scope or of one kind of worker, and the differences between two such views."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 from msgspec import UNSET
 from msgspec.structs import replace
 
 from tars_settings.fleet.display.differences import DEFAULT, TEMPORARY, Difference, find_differences, key_of_part
-from tars_settings.fleet.push.shadowing import accepted
+from tars_settings.fleet.display.values import mask_secrets
+from tars_settings.fleet.snapshot.application import Application
 from tars_settings.fleet.snapshot.diff import is_same
+from tars_settings.fleet.snapshot.holdings import WorkerView
 from tars_settings.fleet.snapshot.settings import build_settings
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, application_of
 from tars_settings.protocol.merge import Assignment, build_origins, effective, look_up, merge, origins_at, overlay, put
-from tars_settings.protocol.names import KeySet, keys_above, quote_name, service_of
-from tars_settings.protocol.status import Refusal
+from tars_settings.protocol.names import ALL, KeySet, keys_above, overlap, quote_name, service_of
+from tars_settings.schema.model import SettingInfo
 
 
 class ScopeValues:
-    """The effective values of a scope, including defaults, and where each comes from.
+    """The values that some pushes give to one application, including its defaults, and where each comes from.
 
-    *pushed* replaces the assignments of the scope and of those that it inherits from, to get a worker's view.
+    It covers the fields of *keys*. A key may have any name that the application reads.
     """
 
-    def __init__(self, snapshot: FleetSnapshot, scope: str, pushed: Sequence[Assignment] | None = None) -> None:
-        self._scope, service = scope, service_of(scope)
-        report = snapshot.report(service)
-        if pushed is None:
-            pushed = snapshot.pushes.assignments(snapshot.scopes_above(scope))
-        current = effective(snapshot.with_current_names(pushed, scope))
-        settings = build_settings(service, report.settings, current, {service: report.schemas})
+    def __init__(self, scope: str, application: Application, pushed: Iterable[Assignment], keys: Iterable[str]) -> None:
+        self._scope, self._own_name = scope, application.own_name
+        service, classes = service_of(scope), application.classes
+        infos: dict[str, SettingInfo] = {}
+        for key in keys:
+            infos.update(application.settings_in(application.field_of(application.own_name(key))))
+        current = effective(pushed)
+        settings = build_settings(service, infos, current, {service: classes.schemas})
         self._settings = {setting.info.key: setting for setting in settings}
         self._keys = KeySet(self._settings)
         self._origins = build_origins(current)
-        self._unpublished = {key for key, it in self._settings.items() if it.info.differs or report.omits_default(key)}
+        self._unpublished = {key for key, it in self._settings.items() if it.info.differs or classes.omits_default(key)}
         known: dict[str, Any] = {}
         for key, setting in sorted(self._settings.items()):
-            if setting.assignment or not (report.is_required(key) or key in self._unpublished):
+            if setting.assignment or not (classes.is_required(key) or key in self._unpublished):
                 put(known, key, setting.value)
         # Pushed values that fit no setting, such as null in place of a nested model, are changes too.
         self._values = overlay(known, merge(current))
 
     def get(self, key: str) -> Any:
         """Return the value at a key, or UNSET if there is none or the workers do not publish it."""
-        return look_up(self._values, key)
+        return look_up(self._values, self._own_name(key))
 
     def is_nested_model(self, key: str) -> bool:
         """Return whether a key stands for several settings."""
+        key = self._own_name(key)
         return key not in self._settings and self._keys.has_below(key)
 
     def source(self, key: str) -> str:
         """Return the source of the value at a key, as in `Difference.old_source`."""
+        key = self._own_name(key)
         if self.get(key) is UNSET:
             return DEFAULT if self._unpublished.intersection(keys_above(key)) else ""
         setting = self._settings.get(key)
@@ -58,31 +64,6 @@ class ScopeValues:
         if origin is None:
             return DEFAULT
         return origin.scope if origin.scope != self._scope else TEMPORARY if origin.for_s else ""
-
-
-def compare(snapshot: FleetSnapshot, scope: str, key: str, old: ScopeValues, new: ScopeValues) -> Iterator[Difference]:
-    """Yield the differences at a key, including a value that changes only its source."""
-    before, after = old.get(key), new.get(key)
-    fields: list[Any] = [{} if value is UNSET else value for value in (before, after)]
-    if old.is_nested_model(key) and all(isinstance(it, dict) for it in fields) and any(fields):
-        for name in fields[0] | fields[1]:  # One secret field would otherwise mask the whole model.
-            yield from compare(snapshot, scope, f"{key}.{quote_name(name)}", old, new)
-        return
-
-    def mask(value: Any) -> Any:
-        return snapshot.mask(scope, {key: value})[key]
-
-    found = find_differences(key, before, after, mask, snapshot.report(service_of(scope)).find(key))
-    if not found and old.source(key) != new.source(key) and before is not UNSET:
-        found = [Difference(key, key, "changed", old=mask(before), new=mask(after))]
-    for difference in found:
-        part = key_of_part(difference)
-        is_in_list = any(isinstance(step, int) for step in difference.path)
-        yield replace(
-            difference,
-            old_source="" if is_in_list and difference.old is UNSET else old.source(part),
-            new_source="" if is_in_list and difference.new is UNSET else new.source(part),
-        )
 
 
 class Deviation(NamedTuple):
@@ -101,34 +82,82 @@ class Outcome:
 
     def __init__(self, before: FleetSnapshot, after: FleetSnapshot, scope: str, keys: Sequence[str]) -> None:
         self.before, self.after, self.scope = before, after, scope
-        self._above = before.scopes_above(scope)
-        self._old, self._new = ScopeValues(before, scope), ScopeValues(after, scope)
-        self.differences = {key: list(compare(before, scope, key, self._old, self._new)) for key in keys}
+        self._inherited = before.scopes_above(scope)
+        self._application = application_of(before, scope)
+        self.old, self.new = self._scope_values(before, keys), self._scope_values(after, keys)
+        self.differences = {key: list(self._compare(key, self.old, self.new)) for key in keys}
 
-    def deviations(self, scopes: Sequence[str], refused: Sequence[Refusal], explained: KeySet) -> Iterator[Deviation]:
-        """Yield where a worker's other *scopes* make it deviate from `differences`, except at the *explained* keys."""
-        others = [scope for scope in scopes if scope not in self._above]
-        touched = KeySet(a.key for it in (self.before, self.after) for scope in others for a in it.assignments(scope))
-        keys = [key for key in self.differences if touched.overlaps(key)]
-        if not (keys := [key for key in keys if explained.has_below(key) or not explained.overlaps(key)]):
-            return
-        old, new = (
-            ScopeValues(it, self.scope, accepted(it.pushes.assignments(scopes), refused))
-            for it in (self.before, self.after)
+    def _scope_values(self, snapshot: FleetSnapshot, keys: Sequence[str]) -> ScopeValues:
+        application = self._application
+        fields = set(map(application.field_of, keys))
+        pushed = application.rename(snapshot.pushes.assignments(self._inherited))
+        return ScopeValues(
+            self.scope, application, (it for it in pushed if application.field_of(it.key) in fields), keys
         )
-        for key in keys:
+
+    def mask(self, key: str, value: Any, scope: str = "") -> Any:
+        """Return a value with everything masked that is secret before or after the push."""
+        for snapshot in (self.before, self.after):
+            value = mask_secrets(snapshot, scope or self.scope, key, value)
+        return value
+
+    def _compare(self, key: str, old: ScopeValues, new: ScopeValues) -> Iterator[Difference]:
+        """Yield the differences at a key, including a value that changes only its source."""
+        before, after = old.get(key), new.get(key)
+        fields: list[Any] = [{} if value is UNSET else value for value in (before, after)]
+        if old.is_nested_model(key) and all(isinstance(it, dict) for it in fields) and any(fields):
+            for name in fields[0] | fields[1]:  # One secret field would otherwise mask the whole model.
+                yield from self._compare(f"{key}.{quote_name(name)}", old, new)
+            return
+        mask = partial(self.mask, key)
+        found = find_differences(key, before, after, mask, self._application.classes.find(key))
+        if not found and old.source(key) != new.source(key) and before is not UNSET:
+            found = [Difference(key, key, "changed", old=mask(before), new=mask(after))]
+        for difference in found:
+            part = key_of_part(difference)
+            is_in_list = any(isinstance(step, int) for step in difference.path)
+            yield replace(
+                difference,
+                old_source="" if is_in_list and difference.old is UNSET else old.source(part),
+                new_source="" if is_in_list and difference.new is UNSET else new.source(part),
+            )
+
+    def deviations(self, before: WorkerView, after: WorkerView, explained: KeySet) -> Iterator[Deviation]:
+        """Yield where a worker's other scopes or own classes make it deviate from `differences`.
+
+        *explained* are the keys to skip, under the worker's own names.
+        """
+        for key in self.differences:
+            name = before.own_name(key)
+            is_explained = explained.overlaps(name) and not explained.has_below(name)
+            if is_explained or not (self._can_deviate(before, name) or self._can_deviate(after, name)):
+                continue
+            old, new = self._worker_values(before, name), self._worker_values(after, name)
             changed = KeySet([*map(key_of_part, self.differences[key]), *self._differing(key, old, new)])
-            in_new = self._differing(key, self._new, new)
-            for part in dict.fromkeys([*in_new, *self._differing(key, self._old, old)]):
-                if changed.overlaps(part) and not explained.overlaps(part):
-                    own = new if part in in_new else old
-                    value = own.get(part)
-                    masked = value if value is UNSET else self.before.mask(self.scope, {part: value})[part]
-                    source = own.source(part)
-                    is_own = value is not UNSET and source in ("", TEMPORARY)
-                    yield Deviation(part, part in in_new, masked, self.scope if is_own else source)
+            in_new = self._differing(key, self.new, new)
+            for part in dict.fromkeys([*in_new, *self._differing(key, self.old, old)]):
+                if changed.overlaps(part) and not explained.overlaps(before.own_name(part)):
+                    yield self._describe(part, new if part in in_new else old, is_new=part in in_new)
+
+    def _can_deviate(self, view: WorkerView, key: str) -> bool:
+        """Return whether a worker has other classes than the diff assumes, or a value from a further scope."""
+        application = view.application
+        has_other_classes = application.is_known and not application.classes.has_same_classes(self._application.classes)
+        if has_other_classes and self.scope != ALL:
+            return view.defines(key)
+        return any(it.scope not in self._inherited and overlap(it.key, key) for it in view.assignments(key))
+
+    def _worker_values(self, view: WorkerView, key: str) -> ScopeValues:
+        is_own = view.application.is_known and self.scope != ALL
+        return ScopeValues(self.scope, view.application if is_own else self._application, view.accepted(key), [key])
+
+    def _describe(self, key: str, values: ScopeValues, *, is_new: bool) -> Deviation:
+        value, source = values.get(key), values.source(key)
+        if value is UNSET:
+            return Deviation(key, is_new, UNSET, source)
+        return Deviation(key, is_new, self.mask(key, value), self.scope if source in ("", TEMPORARY) else source)
 
     def _differing(self, key: str, one: ScopeValues, other: ScopeValues) -> list[str]:
         """Return the keys of the parts whose values differ. They come from the diff, so they contain no secret."""
-        parts = dict.fromkeys(map(key_of_part, compare(self.before, self.scope, key, one, other)))
+        parts = dict.fromkeys(map(key_of_part, self._compare(key, one, other)))
         return [part for part in parts if other.get(part) is UNSET or not is_same(one.get(part), other.get(part))]

@@ -10,19 +10,15 @@ from msgspec.structs import replace
 from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.history.rollback import changes_to_restore
 from tars_settings.fleet.observer import Observer, Recording
+from tars_settings.fleet.push.acknowledgements import SentPush, add_acknowledgements
 from tars_settings.fleet.push.conflicts import Rivals, find_rivals
-from tars_settings.fleet.push.result import PushResult, WorkerKey, classify_acks
+from tars_settings.fleet.push.result import PushResult, WorkerKey
 from tars_settings.fleet.push.signing import write_journal
-from tars_settings.fleet.snapshot.notes import Note
-from tars_settings.fleet.snapshot.old_versions import OldVersions, may_differ
-from tars_settings.fleet.snapshot.workers import has_received
 from tars_settings.limits import MAX_JOURNAL_BYTES
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.journal import Delta, Journal
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import Rollback, encode_field, parse_rollout, undo_marker
-from tars_settings.protocol.status import is_frozen
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.protocol.writing.epochs import next_epoch
@@ -253,55 +249,25 @@ class PendingPush:
         """Return the current result, without waiting for the network."""
         with self._client.signal.lock:
             (is_stored, journals, rivals), snapshot = self._delivery(), self._observer.snapshot()
-        store, workers = snapshot.pushes.store, snapshot.workers(self._scope)
-        is_early = time.monotonic() < self._start_s + REPUBLISH_AFTER_S
-        offline = {worker.name for worker in workers if not (worker.is_online or (is_early and worker.is_silent))}
-        online = [worker for worker in workers if worker.name not in offline]
-        online_names = {worker.name for worker in online}
-        departures = [
-            departure
-            for departure in self._observer.departures(self._start_s)
-            if departure.worker.belongs_to(self._scope) and departure.worker.name not in online_names
-        ]
-        left = {departure.worker.name for departure in departures if not has_received(departure.worker, journals)}
-        latest = {departure.worker.name: departure for departure in departures}
-        exited = [departure.worker for name, departure in latest.items() if departure.is_clean and name not in left]
-        scopes = {scope for worker in (*online, *exited) for scope in worker.scopes}
-        known = {journal.id for scope in scopes for journal in store.journals(scope)}
-        # A worker may hold journals that the broker lost and that supersede the push, so wait for the repair.
-        kinds = {worker.status.journals: worker for worker in (*online, *exited) if journals}
-        current = {ids for ids, worker in kinds.items() if has_received(worker, journals) and known.issuperset(ids)}
-        answered = sorted(worker for worker in (*online, *exited) if worker.status.journals in current)
-        names = {worker.name for worker in answered}
-        late = [
-            Note(worker.name, "refused", message="the values have already expired according to its clock")
-            for worker in answered
-            if self._expired_early(worker.status.at)
-        ]
-        old = OldVersions(store, snapshot.pushes.ended)
-        pushed = KeySet(self.keys)
-        outdated = filter(may_differ, answered)
-        late += [note for it in outdated for note in old.rejections(it, snapshot.report(it.service), pushed)]
-        absent = offline - left - names
-        acks = classify_acks(answered, self._scope, self._delta, late)
-        if rivals.replaced:  # An acknowledgement proves only that the worker holds the journal.
-            acks["applied"] = ()
-        return PushResult(
+        result = PushResult(
             self._scope,
             self._delta.epoch,
             is_stored=is_stored,
-            # A push that is in no journal was superseded entirely, so no worker will acknowledge it.
-            waiting=tuple(worker.name for worker in online if journals and worker.name not in names),
-            offline=tuple(sorted(absent)),
-            frozen=tuple(sorted(w.name for w in workers if w.name in absent and is_frozen(w.status))),
-            left=tuple(sorted(left)),
             replaced=rivals.replaced,
             overwritten=rivals.overwritten,
             conflicts=rivals.conflicts,
             is_final=any(journal.complete_since >= self._delta.epoch for journal in journals),
             unvalidated=self.unvalidated,
-            **acks,
         )
+        push = SentPush(
+            self._scope,
+            self._delta,
+            journals,
+            departures=self._observer.departures(self._start_s),
+            awaits_silent=time.monotonic() < self._start_s + REPUBLISH_AFTER_S,
+            has_expired_early=self._expired_early,
+        )
+        return add_acknowledgements(result, snapshot, push)
 
     def _find_rivals(self, store: JournalStore) -> Rivals:
         """Return the pushes that compete with this one. The caller holds the client's lock."""

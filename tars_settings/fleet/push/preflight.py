@@ -10,11 +10,9 @@ from typing import Any
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.observer import Observer
 from tars_settings.fleet.push.result import WorkerKey
-from tars_settings.fleet.push.shadowing import predict_shadowed
 from tars_settings.fleet.queries import MAX_ASKED, can_receive_responses, exchange, select_workers
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.usage import overriding_source
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, worker_views
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.mask import MASK
 from tars_settings.protocol.crypto import Signer
@@ -138,7 +136,8 @@ class _Preflight:
         return {key for key in self._values if not hidden.overlaps(key)}
 
     def _shadowed(self, worker: Worker) -> set[str]:
-        return predict_shadowed(self._snapshot, worker, self._scope, self._values)
+        view = worker_views(self._snapshot).of(worker)
+        return {key for key, value in self._values.items() if view.would_override(self._scope, key, value)}
 
     def _missing(self, worker: Worker) -> set[str]:
         """Return the pushed keys that a worker's classes define and that no worker with those classes has validated."""
@@ -179,7 +178,9 @@ class _Preflight:
 
     def _set_locally(self, worker: Worker) -> set[str]:
         """Return the pushed keys that a worker probably overrides. A status omits dict entries, unlike a response."""
-        return {key for key in self._values if overriding_source(worker.status, key)} if worker.status.local else set()
+        if not worker.status.local:
+            return set()
+        return set(filter(worker_views(self._snapshot).of(worker).overriding_source, self._values))
 
 
 def _is_overdue(snapshot: FleetSnapshot, worker: Worker) -> bool:

@@ -1,17 +1,14 @@
 """The outcome of a push, built from the workers' acknowledgements."""
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from typing import Any
 
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from tars_settings.fleet.snapshot.notes import Note, status_notes
-from tars_settings.fleet.snapshot.workers import Worker
-from tars_settings.protocol.journal import Delta
+from tars_settings.fleet.snapshot.notes import Note, describe_source
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.names import ALL, KeySet, overlap
 from tars_settings.text import author, list_names, plural
 
 MAX_NAMES = 3
@@ -57,7 +54,7 @@ class PushResult(Struct, frozen=True):
     unknown: tuple[WorkerKey, ...] = ()
     """Workers whose settings classes do not define a key.
 
-    For a push to `_all`, this is empty unless every worker that has acknowledged lacks one of the keys.
+    A push to `_all` is meant for the workers that define its keys, so this lists only keys that none of them defines.
     """
     is_unchanged: bool = False
     """Whether the push repeated the latest one. If so, nothing was published, and this is that push's result."""
@@ -85,6 +82,13 @@ class PushResult(Struct, frozen=True):
     is set, the worker overrides that key, and no worker with the same settings classes validated the new value. A
     worker is also listed if it would reject a value once its group or worker override is removed.
     """
+    overrides: tuple[WorkerKey, ...] = ()
+    """Groups and workers whose own value stays in effect, although no worker in `stronger` shows it.
+
+    Their workers are offline, or have never joined. Each `worker` is the overriding scope.
+    """
+    local_sources: tuple[WorkerKey, ...] = ()
+    """For the items of `hidden`, the kind of source that the worker reports, such as `environment`, as `message`."""
 
     @property
     def is_complete(self) -> bool:
@@ -99,15 +103,23 @@ class PushResult(Struct, frozen=True):
     @property
     def notes(self) -> list[Note]:
         """One note for each reason why a worker does not use a value yet."""
-        answers = [Note(a.worker, kind, a.key, a.message) for kind in NOTE_KINDS for a in getattr(self, kind)]
-        answers += [Note(name, kind) for kind in ("left", "waiting") for name in getattr(self, kind)]
+        sources = {(it.worker, it.key): it.message for it in self.local_sources}
+        notes = []
+        for kind in NOTE_KINDS:
+            for it in getattr(self, kind):
+                source = sources.get((it.worker, it.key), "") if kind == "hidden" else ""
+                notes.append(Note(it.worker, kind, it.key, it.message, variable=describe_source(source)))
+        notes += [Note(name, "left") for name in self.left]
+        notes += [Note(name, "waiting") for name in self.waiting]
         frozen = set(self.frozen)
-        return answers + [Note(name, "frozen" if name in frozen else "offline") for name in self.offline]
+        notes += [Note(name, "frozen" if name in frozen else "offline") for name in self.offline]
+        return notes + [Note(it.worker, "own value", it.key) for it in self.overrides]
 
     @property
     def online(self) -> set[str]:
         """The online workers, plus those in `left`."""
-        return {*self.applied, *(note.worker for note in self.notes)} - {*self.offline}
+        not_applied = (it.worker for kind in NOTE_KINDS for it in getattr(self, kind))
+        return {*self.applied, *not_applied, *self.left, *self.waiting}
 
     @property
     def summary(self) -> str:
@@ -156,30 +168,3 @@ def describe_unvalidated(unvalidated: Iterable[WorkerKey]) -> list[str]:
         f"Pre-flight validation was incomplete on {list_names(names, MAX_NAMES)}: {reason}."
         for reason, names in workers.items()
     ]
-
-
-def classify_acks(workers: Collection[Worker], scope: str, push: Delta, others: Iterable[Note]) -> dict[str, Any]:
-    """Group the workers that acknowledged a push by outcome, as keyword arguments for `PushResult`.
-
-    *others* are additional notes that the workers do not report themselves.
-    """
-    keys = KeySet(push.keys)
-    notes = [*others, *(note for worker in workers for note in status_notes(worker))]
-    answers = {
-        kind: tuple(
-            WorkerKey(note.worker, note.key, note.message)
-            for note in notes
-            if note.kind == kind and note.scope in ("", scope) and note.epoch in (0, push.epoch)
-            if not note.key or keys.overlaps(note.key)
-        )
-        for kind in NOTE_KINDS
-    }
-    refused = [(answer.worker, answer.key) for answer in answers["refused"]]
-    # If a worker rejected the key, its pending restart belongs to an earlier push.
-    answers["restart"] = tuple(
-        it for it in answers["restart"] if not any(it.worker == w and (not k or overlap(k, it.key)) for w, k in refused)
-    )
-    not_applied = {answer.worker for kind in ("refused", "hidden", "unknown") for answer in answers[kind]}
-    if scope == ALL and len({answer.worker for answer in answers["unknown"]}) < len(workers):
-        answers["unknown"] = ()  # The push is meant for the services that define its keys.
-    return answers | {"applied": tuple(worker.name for worker in workers if worker.name not in not_applied)}

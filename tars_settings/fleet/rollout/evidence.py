@@ -12,9 +12,8 @@ from msgspec.structs import replace
 from tars_settings.errors import PushError
 from tars_settings.fleet.observer import Observer
 from tars_settings.fleet.queries import MAX_ASKED, can_receive_responses
-from tars_settings.fleet.snapshot.adoption import find_adopters
 from tars_settings.fleet.snapshot.notes import Note
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, find_users
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.reasons import is_canary
 
@@ -26,12 +25,9 @@ def find_holders(snapshot: FleetSnapshot, scope: str, epoch: int) -> Holders:
     """Return the workers that use each value of a stage."""
     concurrent = [push for push in snapshot.history(scope) if push.epoch == epoch]
     push = max(concurrent, key=is_canary)
-    online = [worker for worker in snapshot.workers(scope) if worker.is_online]
     holders = {}
     for key, value in push.values.items():
-        part = replace(push, values={key: value})
-        adopters = find_adopters(part, online, snapshot.pushes.store, snapshot.assignments, snapshot.notes)
-        holders[key] = adopters or []
+        holders[key] = find_users(snapshot, replace(push, values={key: value})) or []
     return holders
 
 

@@ -7,7 +7,6 @@ from itertools import accumulate
 
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.names import ALL, Topics, service_of
-from tars_settings.schema.model import Schema, parse_schema
 
 MAX_SCHEMAS_BYTES = 1_000_000
 """The total size of the schemas read for one scope. A malicious schema can take seconds to process."""
@@ -53,11 +52,6 @@ class WorkerIndex:
         sizes = accumulate(map(len, schemas))
         return [schema for schema, size in zip(schemas, sizes, strict=True) if size <= MAX_SCHEMAS_BYTES]
 
-    def schemas_of(self, service: str, hashes: Iterable[str]) -> list[Schema]:
-        """Return the schemas with these hashes. Empty if the broker lacks any of them."""
-        topics = [self._topics.schema(service, hash_) for hash_ in hashes]
-        return [parse_schema(self._schemas[t]) for t in topics] if self._schemas.keys() >= set(topics) else []
-
     def schemas_used_by(self, worker: Worker) -> list[bytes]:
         """Return the schemas of a worker's own classes, as far as the broker has them."""
         topics = (self._topics.schema(worker.service, hash_) for hash_ in worker.status.schemas)
@@ -71,5 +65,5 @@ class WorkerIndex:
         return [topic for topic in self._schemas if topic not in used and self._topics.service(topic) in services]
 
     def _used_schemas(self, workers: Iterable[Worker]) -> set[str]:
-        online = [worker for worker in workers if worker.is_online]
-        return {self._topics.schema(worker.service, hash_) for worker in online for hash_ in worker.status.schemas}
+        applications = {(worker.service, worker.status.schemas) for worker in workers if worker.is_online}
+        return {self._topics.schema(service, hash_) for service, hashes in applications for hash_ in hashes}

@@ -8,9 +8,8 @@ from msgspec.structs import replace
 from tars_settings.fleet.history.log import PastPush
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.snapshot.settings import Setting
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, select_settings
 from tars_settings.mask import MASK, mask_value
-from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.query import InUse
 from tars_settings.schema.model import holds_strings
 
@@ -28,8 +27,7 @@ def masked_settings(
 
     *in_use* is the result of `ask_worker`: a worker's effective values, including those from its own environment.
     """
-    wanted = KeySet(keys)
-    settings = [setting for setting in snapshot.settings(scope) if not keys or wanted.overlaps(setting.info.key)]
+    settings = select_settings(snapshot, scope, keys)
     values = {setting.info.key: setting.value for setting in settings}
     defaults = {setting.info.key: setting.info.default for setting in settings}
     # A setting counts as secret even without a value, so that the web UI hides the input.

@@ -10,10 +10,8 @@ from collections.abc import Iterable, Iterator
 from msgspec import Struct
 from msgspec.structs import replace
 
-from tars_settings.fleet.snapshot.schemas import ScopeSchema
-from tars_settings.fleet.snapshot.usage import ASSIGNMENT, overriding_source
+from tars_settings.fleet.snapshot.holdings import ASSIGNMENT, WorkerView
 from tars_settings.fleet.snapshot.workers import Worker, has_received
-from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import KeySet, overlap
 from tars_settings.protocol.status import FROZEN_MESSAGE, Status
 from tars_settings.protocol.store import JournalStore
@@ -42,14 +40,13 @@ REMARKS = {
     "local": "has a local value for {key}: {variable} sets it",
     "stronger": "keeps {key} = {message}",
     "own value": "has an override for {key}, which stays in effect",
-    "own entries": "has its own entries in {key}, which override entries with the same name",
     "still refused": "already rejects {key}: {message}",
     "forged": "has received {message} or more forged or corrupt messages: find out who can write to the broker",
     "unknown": "has no setting {key}",
     "restart": "needs a restart to apply {key}",
     "waiting": "has not acknowledged yet",
     "frozen": "is frozen by TARS_SETTINGS_FOLLOW, and receives no live updates",
-    "offline": "is offline, and will apply it when it reconnects",
+    "offline": "is offline, and will receive it when it reconnects",
 }
 """Message templates, by kind, for informational notes, such as why a healthy worker does not apply a value."""
 _SOURCES = {"": "its local configuration", "argument": "an argument", ASSIGNMENT: "the application"}
@@ -83,31 +80,20 @@ class Note(Struct, frozen=True):
         return sentence.format(key=self.key or "the whole push", message=message, variable=self.variable)
 
 
-def with_source(note: Note, worker: Worker, report: ScopeSchema) -> Note:
-    """Return a note on an overridden value with the source that the worker has reported for it, if any."""
-    key = report.current_names([note.key]).get(note.key, note.key)
-    source = overriding_source(worker.status, note.key) or overriding_source(worker.status, key)
-    return replace(note, variable=_describe_source(source))
-
-
-def local_notes(worker: Worker, key: str) -> list[Note]:
-    """Return a note for each setting that overlaps *key* and that a worker sets itself without overriding a push."""
-    hidden = KeySet(worker.status.hidden)
-    return [
-        Note(worker.name, "local", other, variable=_describe_source(group.source))
-        for group in worker.status.local or ()
-        for other in group.keys
-        if worker.is_online and overlap(other, key) and not hidden.overlaps(other)
-    ]
-
-
-def _describe_source(source: str) -> str:
+def describe_source(source: str) -> str:
+    """Return a kind of local source as the subject of a note."""
     return _SOURCES.get(source, f"its {source}")
 
 
-def override_note(value: Assignment) -> Note:
-    """Return a note that an assignment to a group or worker overrides the service's value."""
-    return Note(value.scope, "own entries" if isinstance(value.value, dict) else "own value", value.key)
+def local_notes(worker: Worker, view: WorkerView, key: str) -> list[Note]:
+    """Return a note for each setting that overlaps *key* and that a worker sets itself without overriding a push."""
+    hidden, name = KeySet(view.hidden_keys), view.own_name(key)
+    notes = []
+    for group in (view.local or ()) if view.is_online else ():
+        for other in group.keys:
+            if overlap(other, name) and not hidden.overlaps(other):
+                notes.append(Note(worker.name, "local", other, variable=describe_source(group.source)))
+    return notes
 
 
 def status_notes(worker: Worker) -> Iterator[Note]:
@@ -122,6 +108,16 @@ def status_notes(worker: Worker) -> Iterator[Note]:
         yield from (Note(name, kind, key) for key in getattr(status, kind))
     if status.forged:
         yield Note(name, "forged", message=str(status.forged))
+
+
+def in_own_terms(notes: Iterable[Note], worker: Worker, view: WorkerView) -> list[Note]:
+    """Return a worker's notes under the names that its classes use, with what its view adds to them."""
+    result = [Note(worker.name, "old version", field, worker.status.release) for field in view.outdated_fields]
+    for note in notes:
+        key = note.key and view.own_name(note.key)
+        source = view.overriding_source(key) if note.kind == "hidden" else ""
+        result.append(replace(note, key=key, variable=describe_source(source)))
+    return list(dict.fromkeys(result))
 
 
 def find_notes(worker: Worker, store: JournalStore, now_unix_s: float) -> Iterator[Note]:

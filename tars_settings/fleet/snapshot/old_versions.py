@@ -6,11 +6,9 @@ from typing import Any
 
 from msgspec import UNSET
 
-from tars_settings.fleet.snapshot.notes import Note
-from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.merge import Period, merge, overlay
-from tars_settings.protocol.names import KeySet, quote_name
+from tars_settings.protocol.names import quote_name
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.writing.entries import values_of_old_worker
 
@@ -33,22 +31,8 @@ class OldVersions:
         self._ended = ended
         self._keys: dict[object, list[str]] = {}
 
-    def notes(self, worker: Worker, report: ScopeSchema) -> list[Note]:
-        """Return a problem for each setting of an online worker that differs. It names no entries."""
-        fields = dict.fromkeys(key.partition(".")[0] for key in self._differing_keys(worker) if worker.is_online)
-        schemas, release = worker.status.schemas, worker.status.release
-        known = [field for field in fields if not (schemas and report.schemas) or report.defines(schemas, field)]
-        return [Note(worker.name, "old version", field, release) for field in known]
-
-    def rejections(self, worker: Worker, report: ScopeSchema, pushed: KeySet) -> list[Note]:
-        """Return the part of `notes` that concerns the keys of a push, as rejections of that push."""
-        if not (keys := self._differing_keys(worker)):
-            return []
-        fields = {key.partition(".")[0] for key in pushed.overlapping(keys)}
-        message = f"version {worker.status.release} computes different dict entries: upgrade the worker"
-        return [Note(worker.name, "refused", n.key, message) for n in self.notes(worker, report) if n.key in fields]
-
-    def _differing_keys(self, worker: Worker) -> list[str]:
+    def differing_keys(self, worker: Worker) -> list[str]:
+        """Return the keys at which a worker computes another value."""
         if not may_differ(worker):
             return []
         scopes = tuple(filter(self._store.journals, worker.scopes))

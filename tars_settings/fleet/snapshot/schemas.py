@@ -1,9 +1,9 @@
 """The combined schema of a scope's workers: which settings exist, which values are valid, and which are secret."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
-from itertools import chain, product
+from itertools import product
 from typing import Any
 
 import msgspec
@@ -58,11 +58,26 @@ class ScopeSchema:
 
     @cached_property
     def settings(self) -> dict[str, SettingInfo]:
-        """The settings by key. In `_all`, each has only the attributes on which the services agree."""
-        infos = defaultdict[str, list[SettingInfo]](list)
-        for info in chain.from_iterable(map(parse_setting_infos, self._messages)):
-            infos[info.key].append(info)
-        return {key: merge_infos(same) if self._service == ALL else same[-1] for key, same in infos.items()}
+        """The settings by key, as most workers define them. In `_all`, each has only the attributes that all share."""
+        versions = defaultdict[str, dict[bytes, SettingInfo]](dict)
+        for message in self._messages:
+            for info in parse_setting_infos(message):
+                versions[info.key][message] = info
+        if self._service == ALL:
+            return {key: merge_infos(list(infos.values())) for key, infos in versions.items()}
+        ranks = self._rank_messages()
+        return {key: infos[max(infos, key=ranks.__getitem__)] for key, infos in versions.items()}
+
+    def _rank_messages(self) -> dict[bytes, int]:
+        """Rank the schemas by their number of online workers. Ties do not depend on the order of arrival."""
+        workers = self.workers if len(self._messages) > 1 else ()
+        counts = Counter(hash_ for worker in workers if worker.is_online for hash_ in worker.status.schemas)
+        ranked = sorted(self._messages, key=lambda message: (counts[hash_schema(message)], len(message), message))
+        return {message: rank for rank, message in enumerate(ranked)}
+
+    def has_same_classes(self, other: "ScopeSchema") -> bool:
+        """Return whether another scope's workers run exactly these classes."""
+        return self._classes.keys() == other._classes.keys()
 
     def secret_keys(self, keys: Iterable[str]) -> set[str]:
         """Return the keys to mask, of those given: they are secret, contain a secret, or are unknown."""

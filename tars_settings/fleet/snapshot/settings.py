@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from operator import attrgetter
-from typing import Any
+from typing import Any, Literal
 
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
@@ -22,8 +22,45 @@ from tars_settings.protocol.merge import (
 from tars_settings.protocol.names import KeySet, overlap, service_of
 from tars_settings.schema.model import Schema, SettingInfo
 
-USAGE_FIELDS = ("required", "workers", "set_locally", "local_sources", "refused", "unreported")
+USAGE_FIELDS = ("required", "workers", "set_locally", "local_sources", "refused", "unreported", "outliers")
 """The fields of `Setting` that tell whether workers hold its value. `--json` and the HTTP API copy them."""
+MAX_OUTLIER_NAMES = 10
+
+OutlierReason = Literal[
+    "local",
+    "rejected",
+    "restart",
+    "override",
+    "default",
+    "undefined",
+    "old version",
+    "unreported",
+    "pending",
+    "offline",
+]
+
+
+class Outliers(Struct, frozen=True):
+    """Workers that do not hold the fleet's value of a setting, or may not, for the same reason."""
+
+    reason: OutlierReason
+    """
+    - `local`: they take the value, or entries of it, from a source of their own.
+    - `rejected`: they reject the latest change.
+    - `restart`: they use the value only after a restart.
+    - `override`: they get the value, or entries of it, from another scope, such as one of their groups.
+    - `default`: their version of the class has another default.
+    - `undefined`: their version of the class has no setting of this name.
+    - `old version`: their version of tars-settings computes other dict entries.
+    - `unreported`: they do not report whether they set the value themselves.
+    - `pending`: they have not received every push.
+    - `offline`: they are frozen or have lost their connection. A worker that has exited holds no values.
+    """
+    count: int
+    workers: tuple[str, ...]
+    """The first ten names."""
+    sources: tuple[str, ...]
+    """The first ten overriding scopes, kinds of local source, or names that their classes have for the setting."""
 
 
 class Setting(Struct, frozen=True):
@@ -50,6 +87,8 @@ class Setting(Struct, frozen=True):
     """The number of online workers that reject the latest change to the setting."""
     unreported: int = 0
     """The number of online workers that do not report their local settings, such as those before version 0.5.0."""
+    outliers: tuple[Outliers, ...] = ()
+    """The workers that do not hold the fleet's value, or may not. Each is counted for one reason."""
 
 
 def build_settings(
@@ -68,7 +107,7 @@ def build_settings(
     # A name that several classes of an application share is listed only if it has a value.
     without_value = {key for key in common.values() if not any(overlap(a.key, key) for a in current if not a.is_unset)}
     known = {key: info for key, info in infos.items() if key.partition(".")[0] not in without_value}
-    current = _expand_shared_names(current, {key: name for key, name in common.items() if key != name})
+    current = expand_shared_names(current, {key: name for key, name in common.items() if key != name})
     values, origins = merge(current), build_origins(current)
     known_keys = KeySet(known)
     for assignment in current:  # A value in `_all` applies only to services that define the setting.
@@ -94,7 +133,7 @@ def build_settings(
     ]
 
 
-def _expand_shared_names(current: Sequence[Assignment], common: Mapping[str, str]) -> Sequence[Assignment]:
+def expand_shared_names(current: Sequence[Assignment], common: Mapping[str, str]) -> Sequence[Assignment]:
     """Expand each assignment to a shared name into an additional assignment to each class's own setting.
 
     *common* maps the key of each class's setting to the shared name.

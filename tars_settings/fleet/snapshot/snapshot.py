@@ -18,16 +18,17 @@ from tars_settings.fleet.history.log import PastPush, is_complete_at, list_assig
 from tars_settings.fleet.history.rollback import RollbackPlanner
 from tars_settings.fleet.history.rollouts import Rollout, RolloutReader
 from tars_settings.fleet.history.unfinished import require_no_rollout_to_undo
-from tars_settings.fleet.snapshot.adoption import find_adopters
+from tars_settings.fleet.snapshot.application import Application
 from tars_settings.fleet.snapshot.index import WorkerIndex
-from tars_settings.fleet.snapshot.notes import Note, describe_problems, find_notes, with_source
-from tars_settings.fleet.snapshot.old_versions import OldVersions
+from tars_settings.fleet.snapshot.notes import Note, describe_problems, find_notes, in_own_terms
+from tars_settings.fleet.snapshot.old_versions import may_differ
+from tars_settings.fleet.snapshot.outliers import Override, ScopeUsage, find_overrides
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.settings import Setting, build_settings
-from tars_settings.fleet.snapshot.usage import add_usage
+from tars_settings.fleet.snapshot.views import WorkersByView, WorkerViews
 from tars_settings.fleet.snapshot.workers import Worker, has_received
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.merge import Assignment, effective, merge
+from tars_settings.protocol.merge import Assignment, effective, merge, without_removed
 from tars_settings.protocol.names import ALL, KeySet, scopes_above, service_of
 from tars_settings.protocol.writing.revisions import epoch_of
 from tars_settings.schema.encoding import encode_value
@@ -49,7 +50,9 @@ class FleetSnapshot:
         self.reports = reports
         self._scope_schemas: dict[str, ScopeSchema] = {}
         self._secrets: dict[str, set[str]] = {}
-        self._old_versions = OldVersions(pushes.store, pushes.ended)
+        self._views = WorkerViews(pushes, self._find_own_classes, self.report)
+        self._workers_by_view: dict[str, WorkersByView] = {}
+        self._usage: dict[str, ScopeUsage] = {}
 
     # Scopes
 
@@ -120,15 +123,25 @@ class FleetSnapshot:
         return deepcopy(merge(self._assignments(self.scopes_above(scope)[:-1])))
 
     def settings(self, scope: str) -> list[Setting]:
-        """Return the settings that the scope's classes define, plus any unknown keys that have a value."""
-        service = service_of(scope)
-        schemas = {name: self.report(name).schemas for name in (self.services() if service == ALL else [service])}
-        assignments = self._under_both_names(self._assignments(self.scopes_above(scope)), service)
-        current = effective(assignments)
-        settings = build_settings(service, self.report(service).settings, current, schemas)
-        # A worker can also reject an expiry or a cancellation, and then keeps the temporary value.
-        relevant = [*current, *(assignment for assignment in assignments if assignment.is_ended)]
-        return add_usage(settings, relevant, self.workers(scope), self.report(service))
+        """Return the settings that the classes of a scope's workers define, plus any unknown keys that have a value.
+
+        Where their defaults differ, that of most workers is given. `Setting.outliers` has the exceptions.
+        """
+        return self._settings(scope)
+
+    def _settings(self, scope: str, keys: Collection[str] = ()) -> list[Setting]:
+        """Return all settings of a scope, or those that overlap *keys*."""
+        service, classes, inherited = service_of(scope), classes_of(self, scope), self.scopes_above(scope)
+        names = self.services() if service == ALL else [service]
+        schemas = {name: (self.report(name) if service == ALL else classes).schemas for name in names}
+        pushed = self.pushes.assignments(inherited)
+        if classes is not self.report(service):  # Omit what is pushed to other scopes for the classes of other workers.
+            own, others = (Application(it, self.pushes) for it in (classes, self.report(service)))
+            pushed = [it for it in pushed if it.scope == scope or own.own_names(it.key) or not others.own_names(it.key)]
+        current = effective(Application(classes, self.pushes).rename(pushed))
+        settings, wanted = build_settings(service, classes.settings, current, schemas), KeySet(keys)
+        usage = scope_usage(self, scope)
+        return [usage.add_to(setting) for setting in settings if not keys or wanted.overlaps(setting.info.key)]
 
     def assignments(self, scope: str, *, with_replaced: bool = False) -> list[Assignment]:
         """Return the effective assignments made in the scope itself, in ascending precedence.
@@ -141,11 +154,6 @@ class FleetSnapshot:
     def _assignments(self, scopes: Collection[str]) -> list[Assignment]:
         """Return the unexpired assignments of the scopes, with renamed settings under their current names."""
         return self.with_current_names(self.pushes.assignments(scopes), [ALL, *scopes][-1])
-
-    def _under_both_names(self, assignments: Sequence[Assignment], service: str) -> list[Assignment]:
-        """Repeat each assignment under the new name of its setting, if only some workers have renamed it so far."""
-        names = {} if service == ALL else self.report(service).find_aliases({a.key for a in assignments})
-        return [it for a in assignments for it in ([a, *rename([a], names)] if a.key in names else [a])]
 
     def current_names(self, scope: str, keys: Iterable[str]) -> dict[str, str]:
         """Return the current name of each of *keys* that the service's workers have renamed."""
@@ -162,7 +170,7 @@ class FleetSnapshot:
     def overrides(self, scope: str) -> list[Assignment]:
         """Return the assignments of the scopes that take precedence over *scope*, in ascending precedence."""
         stronger = self.sort_scopes(self.scopes_over(scope), scope)
-        return [a for other in stronger for a in self.assignments(other) if not a.is_unset]
+        return [assignment for other in stronger for assignment in without_removed(self.assignments(other))]
 
     # History
 
@@ -216,9 +224,9 @@ class FleetSnapshot:
 
     def _count_workers(self, scope: str, push: PastPush | None) -> tuple[int | None, int]:
         """Return how many online workers of a scope use the values of a push, and how many are online."""
-        online = [worker for worker in self.workers(scope) if worker.is_online]
-        adopters = find_adopters(push, online, self.pushes.store, self.assignments, self.notes) if push else None
-        return None if adopters is None else len(adopters), len(online)
+        online = sum(len(workers) for view, workers in workers_by_view(self, scope).items() if view.is_online)
+        users = find_users(self, push) if push else None
+        return None if users is None else len(users), online
 
     # Workers
 
@@ -241,9 +249,10 @@ class FleetSnapshot:
         A worker without problems is healthy: it has the latest values, rejects none of them and reports no problem
         itself. A graceful shutdown is not a problem. A push has a grace period of ten seconds to reach each worker.
         """
-        report, notes = self.report(worker.service), find_notes(worker, self.pushes.store, self.pushes.now())
-        old = self._old_versions.notes(worker, report)
-        return [*old, *(with_source(note, worker, report) if note.kind == "hidden" else note for note in notes)]
+        notes = list(find_notes(worker, self.pushes.store, self.pushes.now()))
+        if may_differ(worker) or any(note.key for note in notes):
+            return in_own_terms(notes, worker, self._views.of(worker))
+        return notes
 
     def find_problems(self, worker: Worker) -> list[str]:
         """Return one message for each distinct problem in `notes`. Empty if the worker is healthy."""
@@ -277,6 +286,13 @@ class FleetSnapshot:
             self._scope_schemas[scope] = ScopeSchema(scope, workers, schemas, self._get_secret_keys)
         return self._scope_schemas[scope]
 
+    def _find_own_classes(self, worker: Worker) -> ScopeSchema | None:
+        """Return the classes of one worker, or None unless it has named them and the broker has them all."""
+        messages = self.reports.schemas_used_by(worker)
+        if not messages or len(messages) < len(worker.status.schemas):
+            return None
+        return ScopeSchema(worker.service, [worker], messages, self._get_secret_keys)
+
     def _get_secret_keys(self, service: str) -> set[str]:
         """Return the keys of a service that have a secret type or that a push has signed as secret.
 
@@ -286,7 +302,7 @@ class FleetSnapshot:
         if service not in self._secrets:
             schemas = self.reports.schemas(service)
             described = {info.key for schema in schemas for info in parse_setting_infos(schema) if info.secret}
-            secret = described | self.pushes.store.secret_keys(service)
+            secret = described | self.pushes.secret_keys(service)
             shared = [a.key for a in effective(self.pushes.assignments([ALL])) if not a.is_unset]
             if shared and service != ALL:
                 secret.update(KeySet(shared).overlapping(self._get_secret_keys(ALL)))
@@ -325,3 +341,73 @@ class FleetSnapshot:
         A string is interpreted as it would be in a worker's environment. Other values are returned unchanged.
         """
         return parse_texts(self.report(scope).schemas, texts)
+
+
+# These helpers serve the rest of the package. They are functions so that they do not become public methods.
+
+
+def worker_views(snapshot: FleetSnapshot) -> WorkerViews:
+    """Return the views that tell what each worker holds."""
+    return snapshot._views
+
+
+def workers_by_view(snapshot: FleetSnapshot, scope: str) -> WorkersByView:
+    """Return the workers of a scope, grouped by what they hold."""
+    if scope not in snapshot._workers_by_view:
+        snapshot._workers_by_view[scope] = snapshot._views.group(snapshot.reports.workers(scope))
+    return snapshot._workers_by_view[scope]
+
+
+def scope_usage(snapshot: FleetSnapshot, scope: str) -> ScopeUsage:
+    """Return the comparison of a scope's settings with what its workers hold."""
+    if scope not in snapshot._usage:
+        views, inherited = workers_by_view(snapshot, scope), snapshot.scopes_above(scope)
+        snapshot._usage[scope] = ScopeUsage(views, inherited, classes_of(snapshot, scope))
+    return snapshot._usage[scope]
+
+
+def classes_of(snapshot: FleetSnapshot, scope: str) -> ScopeSchema:
+    """Return the classes that describe a scope's settings: those of its online workers, or else of its service."""
+    is_described = "@" in scope and any(it.is_online and it.status.schemas for it in snapshot.reports.workers(scope))
+    return snapshot.report(scope if is_described else service_of(scope))
+
+
+def application_of(snapshot: FleetSnapshot, scope: str) -> Application:
+    """Return the names under which `classes_of` a scope read the pushes."""
+    return Application(classes_of(snapshot, scope), snapshot.pushes)
+
+
+def select_settings(snapshot: FleetSnapshot, scope: str, keys: Collection[str]) -> list[Setting]:
+    """Return the settings of a scope that overlap *keys*, or all of them if there are no keys."""
+    return snapshot._settings(scope, keys)
+
+
+def list_overrides(snapshot: FleetSnapshot, scope: str, keys: Collection[str] = ()) -> list[Override]:
+    """Return the values that a scope's workers get from scopes that it does not inherit from, lowest precedence first.
+
+    A group or worker scope without known workers counts too, because its workers may be about to start. With *keys*,
+    values of other fields may be omitted.
+    """
+    views, inherited = workers_by_view(snapshot, scope), snapshot.scopes_above(scope)
+    found = find_overrides(views, inherited, keys)
+    for other in snapshot.scopes_over(scope).difference(*(view.scopes for view in views)):
+        found += [Override(it, is_rejected=False) for it in without_removed(snapshot.assignments(other))]
+    scopes = snapshot.sort_scopes({override.assignment.scope for override in found}, scope)
+    ranks = {other: rank for rank, other in enumerate(scopes)}
+    return sorted(found, key=lambda override: (ranks[override.assignment.scope], override.assignment.epoch))
+
+
+def find_users(snapshot: FleetSnapshot, push: PastPush) -> list[Worker] | None:
+    """Return the online workers that use all values of a past push, or None unless those are all in effect."""
+    keys = KeySet(push.values)
+    in_effect = [it for it in snapshot.assignments(push.scope) if keys.overlaps(it.key)]
+    if any(it.epoch > push.epoch for it in in_effect):
+        return None
+    if not {it.key for it in in_effect if it.epoch == push.epoch}.issuperset(push.values):
+        return None
+    # Workers report on the keys as they were pushed, and the history has their current names.
+    pushed = [it for it in snapshot.pushes.assignments([push.scope]) if it.epoch == push.epoch]
+    named = snapshot.with_current_names(pushed, push.scope)
+    values = [it for it, renamed in zip(pushed, named, strict=True) if renamed.key in push.values]
+    views = workers_by_view(snapshot, push.scope) if values else {}
+    return sorted(worker for view, workers in views.items() if view.uses(values) for worker in workers)

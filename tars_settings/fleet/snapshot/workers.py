@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from tars_settings.protocol.journal import Journal
 from tars_settings.protocol.names import is_name, scopes_above
-from tars_settings.protocol.status import Status
+from tars_settings.protocol.status import Status, is_frozen
 
 
 class Worker(Struct, frozen=True, order=True, dict=True):
@@ -58,6 +58,11 @@ def has_reported_exit(worker: Worker) -> bool:
     """Return whether a worker published its offline status itself, so that any problem in it says why it left."""
     is_last_will = not worker.status.at
     return not (worker.is_online or worker.is_silent or is_last_will)
+
+
+def may_be_running(worker: Worker) -> bool:
+    """Return whether a worker may hold values: it is online, is frozen, or has gone without reporting its exit."""
+    return is_frozen(worker.status) or not has_reported_exit(worker)
 
 
 def has_received(worker: Worker, journals: Iterable[Journal]) -> bool:

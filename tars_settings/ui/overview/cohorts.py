@@ -3,17 +3,15 @@
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass
-from functools import cache, cached_property
+from functools import cached_property
 from typing import Literal
 
-from msgspec.structs import replace
-
 from tars_settings.fleet.snapshot.advice import Advice, advise
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.holdings import WorkerView
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, workers_by_view
 from tars_settings.fleet.snapshot.workers import Worker, has_reported_exit
-from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.names import ALL
 from tars_settings.protocol.status import is_frozen
-from tars_settings.protocol.temporary import ends_at
 from tars_settings.ui.answers import ServiceAnswer
 
 Health = Literal["problem", "lost", "stopped", "healthy"]
@@ -27,12 +25,10 @@ class Cohort:
     """Workers of one service that differ only in their names."""
 
     workers: list[Worker]
-    assignments: list[Assignment]
-    """The assignments of the workers' scopes in ascending precedence, including superseded ones."""
+    view: WorkerView
+    """Shared by cohorts that differ only in the problems that they report, and so hold the same values."""
     advice: list[Advice]
     """The notes on the first worker, with their remedies."""
-    configuration: int
-    """Equal for cohorts that differ only in the problems that they report, and so hold the same values."""
 
     @property
     def first(self) -> Worker:
@@ -57,39 +53,21 @@ class Cohort:
 
 def find_cohorts(snapshot: FleetSnapshot) -> list[Cohort]:
     """Partition all workers of the fleet into cohorts."""
-    store = snapshot.pushes.store
-    with_pushes = set(filter(store.journals, store.scopes))
-
-    @cache
-    def assignments(service: str, scopes: tuple[str, ...]) -> list[Assignment]:
-        return snapshot.with_current_names(snapshot.pushes.assignments(scopes), service)
-
-    @cache
-    def expiries(service: str, scopes: tuple[str, ...]) -> set[int]:
-        return {ends_at(value) for value in assignments(service, scopes) if value.for_s}
-
-    alike = defaultdict[tuple[tuple[str, tuple[str, ...]], int, object], list[Worker]](list)
-    configurations: dict[object, int] = {}
-    for worker in snapshot.workers():
-        place = worker.service, tuple(filter(with_pushes.__contains__, worker.scopes))
-        # A worker's clock matters only where it has already expired a temporary value.
-        at = max((end for end in expiries(*place) if end <= worker.status.at), default=0)
-        status = replace(worker.status, at=at, run="", final=None, problems=())
-        configuration = configurations.setdefault((place, status, worker.group_scopes), len(configurations))
-        alike[place, configuration, (worker.status.problems, worker.is_silent)].append(worker)
+    alike = defaultdict[tuple[WorkerView, object], list[Worker]](list)
+    for view, workers in workers_by_view(snapshot, ALL).items():
+        for worker in workers:
+            alike[view, (worker.status.problems, worker.status.forged, worker.is_silent)].append(worker)
     by_worker = defaultdict[str, list[Advice]](list)
     for advice in advise(snapshot, (workers[0] for workers in alike.values())):
         by_worker[advice.note.worker].append(advice)
-    return [
-        Cohort(workers, assignments(*place), by_worker[workers[0].name], configuration)
-        for (place, configuration, _), workers in alike.items()
-    ]
+    cohorts = [Cohort(workers, view, by_worker[workers[0].name]) for (view, _), workers in alike.items()]
+    return sorted(cohorts, key=lambda cohort: cohort.first)
 
 
 def select(cohorts: Iterable[Cohort], scope: str) -> list[Cohort]:
     """Return the cohorts reduced to the workers of a scope."""
     parts = ((cohort, [worker for worker in cohort.workers if worker.belongs_to(scope)]) for cohort in cohorts)
-    return [Cohort(workers, it.assignments, it.advice, it.configuration) for it, workers in parts if workers]
+    return [Cohort(workers, it.view, it.advice) for it, workers in parts if workers]
 
 
 def count_workers(cohorts: Iterable[Cohort]) -> int:

@@ -6,10 +6,9 @@ from functools import cache
 
 from msgspec import Struct
 
+from tars_settings.fleet.snapshot.holdings import WorkerView
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.protocol.merge import Assignment, effective
-from tars_settings.protocol.names import ALL
-from tars_settings.protocol.shadowing import shadowed_values
+from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.status import is_frozen
 from tars_settings.ui.answers import MAX_NAMES
 from tars_settings.ui.overview.cohorts import Cohort, count_workers
@@ -135,7 +134,7 @@ class _RecentChanges:
     def __init__(self, snapshot: FleetSnapshot, everyone: Sequence[Cohort]) -> None:
         self._snapshot = snapshot
         self._values = defaultdict[tuple[str, _Push], dict[str, Assignment]](dict)
-        self._pushes: dict[int, set[_Push]] = {}
+        self._pushes: dict[WorkerView, set[_Push]] = {}
         self._reach = cache(lambda service: self._count(it for it in everyone if it.first.service == service))
 
     def find(self, service: str, affected: Sequence[Cohort]) -> RelatedChange | None:
@@ -155,21 +154,17 @@ class _RecentChanges:
     def _count(self, cohorts: Iterable[Cohort]) -> Counter[_Push]:
         counts = Counter[_Push]()
         for cohort in cohorts:
-            if cohort.configuration not in self._pushes:
-                self._pushes[cohort.configuration] = self._find_pushes(cohort)
-            for push in self._pushes[cohort.configuration]:
+            if cohort.view not in self._pushes:
+                self._pushes[cohort.view] = self._find_pushes(cohort.view)
+            for push in self._pushes[cohort.view]:
                 counts[push] += len(cohort.workers)
         return counts
 
-    def _find_pushes(self, cohort: Cohort) -> set[_Push]:
-        service, status, pushes = cohort.first.service, cohort.first.status, set()
-        since, report = self._snapshot.pushes.now() - RECENT_S, self._snapshot.report(service)
-        current = effective(cohort.assignments)
-        shadowed = [value for value, _ in shadowed_values(current)]
-        for value in current:
-            is_defined = value.scope != ALL or report.defines(status.schemas, value.key)
-            if value.at >= since and is_defined and value not in shadowed:
+    def _find_pushes(self, view: WorkerView) -> set[_Push]:
+        since, pushes = self._snapshot.pushes.now() - RECENT_S, set()
+        for value in view.find_changes_in_effect():
+            if value.at >= since:
                 push = value.scope, value.epoch, value.writer
-                self._values[service, push][value.key] = value
+                self._values[view.service, push][value.key] = value
                 pushes.add(push)
         return pushes

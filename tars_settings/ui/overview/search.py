@@ -9,7 +9,7 @@ from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.text import has_words
 from tars_settings.ui.overview.cohorts import Cohort
-from tars_settings.ui.overview.values import format_value
+from tars_settings.ui.overview.values import format_masked
 
 MAX_MATCHES = 30
 
@@ -61,14 +61,14 @@ def _list_settings(snapshot: FleetSnapshot) -> Iterator[Match]:
             key, pushed = setting.info.key, setting.assignment
             has_value = pushed or not (setting.required or report.omits_default(key))
             is_secret = bool(pushed and pushed.is_secret)
-            text = format_value(snapshot, service, key, setting.value, is_secret) if has_value else ""
+            text = format_masked(snapshot, service, key, setting.value, is_secret=is_secret) if has_value else ""
             yield Match(service, key, key, text, setting.info.description)
 
 
 def _list_overrides(snapshot: FleetSnapshot) -> Iterator[Match]:
     for value in snapshot.overrides(ALL):
         if "@" in value.scope:
-            text = format_value(snapshot, service_of(value.scope), value.key, value.value, value.is_secret)
+            text = format_masked(snapshot, service_of(value.scope), value.key, value.value, is_secret=value.is_secret)
             yield Match(value.scope, value.key, value.key, text, "")
 
 

@@ -8,11 +8,12 @@ from typing import Literal, get_args
 
 from msgspec import Struct
 
+from tars_settings.fleet.snapshot.holdings import Obstacle, WorkerView
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.names import is_name
 from tars_settings.ui.overview.cohorts import Cohort, Health, count_workers
-from tars_settings.ui.overview.values import Held, Obstacle, Source, find_differing
+from tars_settings.ui.overview.values import Held, Source, find_differing
 
 MAX_WORKER_ROWS = 8
 """A service with more workers gets a row per group."""
@@ -115,15 +116,15 @@ def build_table(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]
     )
 
 
-def _find_prefix(column: Mapping[int, Held]) -> str:
+def _find_prefix(column: Mapping[WorkerView, Held]) -> str:
     texts = {held.text for held in column.values() if held.text}
     shared = takewhile(lambda chars: len(set(chars)) == 1, zip(*texts, strict=False))
     prefix = "".join(chars[0] for chars in shared)[:-CONTEXT_LENGTH]
     return prefix if len(texts) > 1 and len(prefix) > 1 else ""
 
 
-def _count_special(cohorts: Iterable[Cohort], column: Mapping[int, Held]) -> int:
-    return count_workers(cohort for cohort in cohorts if column[cohort.configuration].kind != "shared")
+def _count_special(cohorts: Iterable[Cohort], column: Mapping[WorkerView, Held]) -> int:
+    return count_workers(cohort for cohort in cohorts if column[cohort.view].kind != "shared")
 
 
 def _count_unhealthy(row: TableRow) -> int:
@@ -148,7 +149,9 @@ def _by_group(service: str, cohorts: Iterable[Cohort]) -> dict[_Label, _Members]
     return rows
 
 
-def _build_row(label: _Label, members: _Members, columns: Sequence[Mapping[int, Held]], per_mark: int) -> TableRow:
+def _build_row(
+    label: _Label, members: _Members, columns: Sequence[Mapping[WorkerView, Held]], per_mark: int
+) -> TableRow:
     by_health, problems = defaultdict[Health, list[Worker]](list), Counter[str]()
     for cohort, workers in members:
         by_health[cohort.health] += workers
@@ -165,9 +168,9 @@ def _build_marks(health: Health, workers: Sequence[Worker], per_mark: int) -> Ma
     return Marks(health, len(workers), names)
 
 
-def _build_cell(members: _Members, column: Mapping[int, Held]) -> Cell:
+def _build_cell(members: _Members, column: Mapping[WorkerView, Held]) -> Cell:
     counts = Counter[Held]()
     for cohort, workers in members:
-        counts[column[cohort.configuration]] += len(workers)
+        counts[column[cohort.view]] += len(workers)
     shares = [Share(held.kind, held.text, workers) for held, workers in counts.most_common(MAX_VARIANTS)]
     return Cell(shares, counts.total() - sum(share.workers for share in shares))

@@ -67,6 +67,8 @@ function workerChip(info, fact, scope, isOpen, open) {
     problem: [": ", quote(detail)],
     kept: [` keep${ending}`, value],
     restart: " · restart pending",
+    default: [value, fact.has_value ? " · default" : " · another default"],
+    undefined: detail ? [" · named ", quote(detail)] : " · not defined",
   }[kind] ?? [value, detail && [" · ", quote(detail)]];
   return chip(TONES[kind] ?? "", who, what);
 }

@@ -90,7 +90,7 @@ def test_a_worker_that_goes_offline_before_its_answer_is_named(ann: Person, join
     assert process.returncode == 1
     assert "1 of 2 workers applied it" in output
     assert "stt-worker@hall   went offline before acknowledging the push" in output
-    assert "stt-worker@attic  is offline, and will apply it when it reconnects" in output
+    assert "stt-worker@attic  is offline, and will receive it when it reconnects" in output
     assert "tars-settings rollback stt-worker 1" in output
     assert "went offline before" not in ann.type("push", "stt-worker", "vad_threshold=0.7")
 

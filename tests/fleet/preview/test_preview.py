@@ -14,7 +14,7 @@ from pydantic import BaseModel, Field, SecretStr
 
 from tars_settings import Settings
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.preview.impact import KEEPING_KINDS
+from tars_settings.fleet.preview.prediction import KEEPING_KINDS
 from tars_settings.fleet.preview.preview import preview_push
 from tars_settings.protocol.crypto import Cipher, FleetKey
 from tars_settings.protocol.merge import look_up

@@ -5,8 +5,6 @@ from typing import Any
 from pydantic import BaseModel, Field
 
 from tars_settings import Fleet, LocalKeys, Refusal, Setting, Settings
-from tars_settings.fleet.snapshot.notes import local_notes
-from tars_settings.fleet.snapshot.usage import find_local_workers
 from tars_settings.testing import InMemoryFleet
 from tests.fleet.members import ApiSettings, get_worker, report
 
@@ -92,9 +90,6 @@ def test_only_online_workers_are_named_for_their_local_values(tars_fleet: InMemo
     tars_fleet.join(ApiSettings, instance="kitchen")
     status, local = get_worker(tars_fleet, "kitchen").status, (LocalKeys("environment", ("rate", "burst")),)
     hall = report(tars_fleet, "hall", status, local=local, hidden=("rate",))
-    cellar = report(tars_fleet, "cellar", hall.status, state="offline")
-    snapshot = tars_fleet.snapshot()
-    found = find_local_workers(snapshot.settings("api"), snapshot.workers(), snapshot.report("api"))
-    assert found == {(key, "environment"): {"api@hall"} for key in ("rate", "burst")}
-    notes = [str(note) for worker in (hall, cellar) for key in ("rate", "burst") for note in local_notes(worker, key)]
-    assert notes == ["has a local value for burst: its environment sets it"]
+    report(tars_fleet, "cellar", hall.status, state="offline")
+    found = {key: [(it.reason, it.workers) for it in its] for key, its in count(tars_fleet, "outliers").items()}
+    assert found == {key: [("local", ("api@hall",))] for key in ("rate", "burst")}

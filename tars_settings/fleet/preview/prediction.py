@@ -1,0 +1,215 @@
+"""Predicts what a push would do to one kind of worker, by comparing its views before and after the push.
+
+Only a worker can run its validators, so a rejection is not predicted.
+"""
+
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, Literal, NamedTuple, get_args
+
+from msgspec import UNSET
+
+from tars_settings.fleet.preview.values import Outcome
+from tars_settings.fleet.snapshot.diff import is_same
+from tars_settings.fleet.snapshot.holdings import ASSIGNMENT, WorkerView
+from tars_settings.protocol.merge import Assignment, look_up, merge
+from tars_settings.protocol.names import KeySet, is_at_or_above, keys_above, overlap, quote_name
+from tars_settings.schema.model import Schema
+
+MODEL_DEFAULT = "nested model's own default"
+"""The `Caveat.source` of a value that a local source causes only indirectly, as for `model_default`."""
+
+_KeepingKind = Literal[
+    "frozen", "unknown", "stronger", "other_new", "hidden", "local", "model_default", "merged", "retried"
+]
+Kind = Literal[_KeepingKind, "other_old", "local_old", "offline", "unreported", "restart"]
+KEEPING_KINDS: tuple[Kind, ...] = get_args(_KeepingKind)
+"""The kinds of caveat whose workers do not count as getting the change."""
+
+
+class Cause(NamedTuple):
+    """One reason why a worker would not change as the diff shows. The fields are those of `Caveat`."""
+
+    kind: Kind
+    key: str = ""
+    source: str = ""
+    value: str = ""
+    """The masked value as JSON, so that it is hashable. Empty if the worker is not known to hold one such value."""
+
+
+class Views(NamedTuple):
+    """The views of one worker around a planned push."""
+
+    before: WorkerView
+    after: WorkerView
+    contested: WorkerView
+    """Like `after`, with a cancellation treated as an unset. It has no effect wherever an unset would have none."""
+
+
+class Prediction:
+    """What the assignments of a *push* would do to the workers that have these *views*."""
+
+    def __init__(self, outcome: Outcome, push: Sequence[Assignment], views: Views) -> None:
+        self._outcome, self._scope = outcome, outcome.scope
+        self._before, self._after, self._contested = views
+        self._keys = sorted({it.key for it in push})
+        self._values = {it.key: it.value for it in push if not (it.is_unset or it.is_ended)}
+        application = views.before.application
+        self._schemas = application.classes.schemas if application.is_known else []
+
+    def find_causes(self) -> list[Cause]:
+        """Return every reason why the workers would not change as the diff shows, or might not."""
+        view = self._before
+        if view.is_frozen:
+            return [Cause("frozen")]
+        causes = []
+        if view.local is None:
+            causes.append(Cause("unreported" if view.is_online else "offline"))
+        known = [key for key in self._keys if not self._schemas or view.application.own_names(key)]
+        causes += [Cause("unknown", key) for key in self._values if key not in known]
+        for key in known:
+            causes += self._find_override(key)
+        for key in known:
+            causes += self._find_local_causes(key)
+        explained = [key for key in self._keys if key not in known]
+        explained += [cause.key for cause in causes if cause.kind in KEEPING_KINDS]
+        replaced = KeySet(cause.key for cause in causes if cause.kind == "local_old")
+        causes += self._find_deviations(KeySet(map(view.own_name, explained)), replaced)
+        return list(dict.fromkeys(causes))
+
+    def _find_override(self, key: str) -> Iterator[Cause]:
+        """Yield the scope that overrides a pushed key, if any does."""
+        view, name = self._contested, self._contested.own_name(key)
+        accepted = view.infer_shadows(self._scope, key, view.accepted(name))
+        # A worker validates its rejected changes again with each push. They can add an override or remove one.
+        has_rejections = len(view.accepted(name)) < len(view.assignments(name))
+        retried = view.infer_shadows(self._scope, key, view.assignments(name)) if has_rejections else accepted
+        if accepted and retried:
+            yield Cause("stronger", key, accepted[-1].by, self._kept_value(name, accepted[-1].by))
+        elif accepted or retried:
+            yield Cause("retried", key, (accepted or retried)[-1].by)
+
+    def _kept_value(self, key: str, source: str) -> str:
+        """Return the value of an overriding scope, if the workers hold it both before and after the push.
+
+        The same operation can change that scope too, and a dict is only a part of what workers merge.
+        """
+        old = look_up(merge(it for it in self._before.accepted(key) if it.scope == source), key)
+        new = look_up(merge(it for it in self._after.accepted(key) if it.scope == source), key)
+        if new is UNSET or isinstance(new, dict) or not is_same(old, new) or not self._is_held(key):
+            return ""
+        return json.dumps(self._outcome.mask(key, new, scope=source))
+
+    def _is_held(self, key: str) -> bool:
+        """Return whether the workers' status shows that nothing keeps them from using the fleet's value of a key."""
+        view, name = self._before, self._before.own_name(key)
+        if view.local is None or any(overlap(it.key, name) and view.find_refusal(it) for it in view.assignments(name)):
+            return False
+        holdings = view.holdings(name)
+        return bool(holdings) and not any(it.obstacle or it.setting.info.local for it in holdings)
+
+    def _find_deviations(self, explained: KeySet, replaced: KeySet) -> Iterator[Cause]:
+        """Yield the values that the workers' other scopes or own defaults give them, except at *explained* keys."""
+        for it in self._outcome.deviations(self._before, self._after, explained):
+            if it.is_new or not replaced.overlaps(self._before.own_name(it.key)):
+                value = json.dumps(it.value) if it.value is not UNSET and self._is_held(it.key) else ""
+                yield Cause("other_new" if it.is_new else "other_old", it.key, it.source, value)
+
+    # Local sources and restarts
+
+    def _find_local_causes(self, key: str) -> list[Cause]:
+        name = self._before.own_name(key)
+        leaves = dict(_leaves(name, self._values[key])) if key in self._values else {}
+        causes: list[Cause] = []
+        for leaf, value in leaves.items():
+            causes += self._find_hiding(self._before.own_name(leaf), value)
+        causes += self._find_uncovered(name, KeySet(leaves))
+        causes += self._find_replaced(leaves)
+        hidden = KeySet(cause.key for cause in causes if cause.kind == "hidden")
+        for setting in _restart_only(self._schemas, name):
+            if not hidden.overlaps(setting) and self._needs_restart(setting):
+                causes.append(Cause("restart", setting))
+        return causes
+
+    def _pushed_at(self, key: str) -> tuple[Any, Any]:
+        """Return the workers' old and new pushed value at a key."""
+        return look_up(merge(self._before.assignments(key)), key), look_up(merge(self._after.assignments(key)), key)
+
+    def _find_hiding(self, key: str, value: Any) -> Iterator[Cause]:
+        """Yield the reason, apart from other pushes, why the workers would not use one pushed leaf value."""
+        view, parts = self._before, _find(self._schemas, key)
+        if not parts and any(part.has_fields for part in _find(self._schemas, key.rpartition(".")[0])):
+            yield Cause("unknown", key)
+            return
+        local_key, source = "", ""
+        for group in view.local or ():
+            overlapping = [other for other in group.keys if overlap(other, key)]
+            if overlapping and not group.overridable and group.source != ASSIGNMENT:
+                local_key, source = overlapping[0], group.source
+                break
+        is_hidden_now = key in view.hidden_keys and view.overriding_source(key) != ASSIGNMENT
+        is_set_locally = local_key and is_at_or_above(key, local_key) and value != {}
+        if is_hidden_now or is_set_locally or any(part.local for part in parts):
+            yield Cause("hidden", key, source)
+        elif local_key:
+            yield Cause("merged", local_key, source)
+
+    def _find_uncovered(self, key: str, leaves: KeySet) -> Iterator[Cause]:
+        """Yield the local values that apply for an unset key, or for the fields that a pushed object omits.
+
+        *leaves* are the keys that the push sets.
+        """
+        for group in self._before.local or ():
+            for other in group.keys if group.source != ASSIGNMENT else ():
+                if not overlap(other, key) or leaves.overlaps(other):
+                    continue
+                old, new = self._pushed_at(max(key, other, key=len))
+                if (old is UNSET and new is UNSET) or (new is not UNSET and group.overridable):
+                    continue
+                if not is_at_or_above(key, other) or isinstance(new, dict):
+                    yield Cause("merged", other, group.source)
+                elif new is not UNSET:
+                    yield Cause("hidden", other, group.source)
+                else:
+                    yield Cause("model_default" if group.indirect else "local", other, group.source)
+
+    def _find_replaced(self, leaves: Mapping[str, Any]) -> Iterator[Cause]:
+        """Yield the local values that the workers use until the pushed *leaves* take precedence over them."""
+        for group in self._before.local or ():
+            for key in filter(set(group.keys).__contains__, leaves) if group.overridable else ():
+                old, _ = self._pushed_at(key)
+                if group.source == ASSIGNMENT or old is UNSET:
+                    yield Cause("local_old", key, MODEL_DEFAULT if group.indirect else group.source)
+
+    def _needs_restart(self, key: str) -> bool:
+        """Return whether the push changes a restart-only setting, or leaves it with a pending restart."""
+        default = next((part.default for part in _find(self._schemas, key)), UNSET)
+        old, new = (default if value is UNSET else value for value in self._pushed_at(key))
+        is_changed = old is not new and (new is UNSET or not is_same(old, new))
+        return is_changed or any(overlap(key, other) for other in self._before.restart_keys)
+
+
+def _find(schemas: Iterable[Schema], key: str) -> list[Schema]:
+    return [part for schema in schemas for part in schema.find(key)]
+
+
+def _leaves(key: str, value: Any) -> Iterator[tuple[str, Any]]:
+    if isinstance(value, dict) and value:
+        for name, inner in value.items():
+            yield from _leaves(f"{key}.{quote_name(name)}", inner)
+    else:
+        yield key, value
+
+
+def _restart_only(schemas: Sequence[Schema], key: str) -> Iterator[str]:
+    """Yield the key, or the fields below it, that an application reads only at startup."""
+    parts = _find(schemas, key)
+    if fields := {name: part for parent in parts for name, part in parent.settings(f"{key}.")}:
+        yield from (name for name, part in fields.items() if part.restart and not part.has_fields)
+        return
+    for upper in keys_above(key):  # A dict entry has the flag of the field that contains it.
+        parent, _, name = upper.rpartition(".")
+        owners = _find(schemas, parent) if parent else schemas
+        if any(name in option.properties for owner in owners for option in owner.options):
+            yield from [key] if any(part.restart for part in _find(schemas, upper)) else ()
+            return

@@ -1,0 +1,177 @@
+"""How far a push has got on each worker of its scope, and what the workers that have acknowledged it make of it."""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from enum import Enum, auto
+from typing import NamedTuple
+
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from tars_settings.fleet.display.values import format_value, mask_secrets
+from tars_settings.fleet.observer import Departure
+from tars_settings.fleet.push.result import PushResult, WorkerKey
+from tars_settings.fleet.snapshot.holdings import PushObstacle, WorkerView
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, worker_views
+from tars_settings.fleet.snapshot.workers import Worker, has_received
+from tars_settings.protocol.journal import Delta, Journal
+from tars_settings.protocol.names import ALL
+from tars_settings.protocol.status import is_frozen
+from tars_settings.protocol.temporary import CANCEL_TTL_S
+
+EXPIRED_EARLY = PushObstacle("rejected", "", "the values have already expired according to its clock")
+
+
+class Delivery(Enum):
+    """How far a push has got on one worker."""
+
+    ACKNOWLEDGED = auto()
+    WAITING = auto()
+    LEFT = auto()
+    """The worker was online, and disconnected without acknowledging."""
+    OFFLINE = auto()
+
+
+class SentPush(NamedTuple):
+    """A published push, and what has happened since."""
+
+    scope: str
+    delta: Delta
+    journals: Sequence[Journal]
+    """The journals that contain the push. Empty if it was superseded entirely, so that no worker acknowledges it."""
+    departures: Sequence[Departure]
+    """The workers that have gone offline or restarted since, oldest first."""
+    awaits_silent: bool
+    """Whether workers with a stale status still get time to respond."""
+    has_expired_early: Callable[[int], bool]
+    """Returns whether the values have expired at a Unix time on a worker's clock, although they have not here."""
+
+
+def add_acknowledgements(result: PushResult, snapshot: FleetSnapshot, push: SentPush) -> PushResult:
+    """Return *result* with every worker of the scope listed by its outcome."""
+    workers = _group_by_delivery(snapshot, push)
+    obstacles = _find_obstacles(snapshot, push, workers[Delivery.ACKNOWLEDGED])
+    applied, local_sources = [], []
+    found = defaultdict[str, list[WorkerKey]](list)
+    for name, own in obstacles.items():
+        if not own or all(obstacle.kind == "restart" for obstacle in own):
+            applied.append(name)
+        for obstacle in own:
+            kind = "rejected" if obstacle.kind == "old version" else obstacle.kind
+            found[kind].append(WorkerKey(name, obstacle.key, obstacle.message))
+            if kind == "local" and obstacle.source:
+                local_sources.append(WorkerKey(name, obstacle.key, obstacle.source))
+    is_in_effect = not result.replaced  # Otherwise an acknowledgement proves only that the worker holds the journal.
+    return replace(
+        result,
+        applied=tuple(applied) if is_in_effect else (),
+        stronger=tuple(found["override"]) if is_in_effect else (),
+        refused=tuple(found["rejected"]),
+        hidden=tuple(found["local"]),
+        local_sources=tuple(local_sources),
+        unknown=tuple(found["undefined"]),
+        restart=tuple(found["restart"]),
+        waiting=tuple(worker.name for worker in workers[Delivery.WAITING]) if push.journals else (),
+        left=_sorted_names(workers[Delivery.LEFT]),
+        offline=_sorted_names(workers[Delivery.OFFLINE]),
+        frozen=_sorted_names(worker for worker in workers[Delivery.OFFLINE] if is_frozen(worker.status)),
+    )
+
+
+def _sorted_names(workers: Iterable[Worker]) -> tuple[str, ...]:
+    return tuple(sorted(worker.name for worker in workers))
+
+
+def _group_by_delivery(snapshot: FleetSnapshot, push: SentPush) -> Mapping[Delivery, list[Worker]]:
+    """Return each worker once. That includes a process which has exited since, and has deleted its status."""
+    departures = defaultdict[str, list[Departure]](list)
+    for departure in push.departures:
+        if departure.worker.belongs_to(push.scope):
+            departures[departure.worker.name].append(departure)
+    has_acknowledged = _Receipts(snapshot, push.journals).has_acknowledged
+    groups = defaultdict[Delivery, list[Worker]](list)
+    offline = {}
+    for worker in snapshot.workers(push.scope):
+        if worker.is_online or (worker.is_silent and push.awaits_silent):
+            groups[Delivery.ACKNOWLEDGED if has_acknowledged(worker) else Delivery.WAITING].append(worker)
+            if departures:
+                departures.pop(worker.name, None)
+        else:
+            offline[worker.name] = worker
+    for name, own in departures.items():
+        latest = own[-1]
+        if not all(has_received(departure.worker, push.journals) for departure in own):
+            groups[Delivery.LEFT].append(latest.worker)
+            offline.pop(name, None)
+        elif latest.is_clean and has_acknowledged(latest.worker):
+            groups[Delivery.ACKNOWLEDGED].append(latest.worker)
+            offline.pop(name, None)
+    groups[Delivery.OFFLINE] = list(offline.values())
+    return groups
+
+
+class _Receipts:
+    """Decides whether workers have acknowledged a push. Most of them report the same journals."""
+
+    def __init__(self, snapshot: FleetSnapshot, journals: Sequence[Journal]) -> None:
+        self._store, self._journals = snapshot.pushes.store, journals
+        self._verdicts: dict[tuple[str, ...], bool] = {}
+
+    def has_acknowledged(self, worker: Worker) -> bool:
+        ids = worker.status.journals
+        if ids not in self._verdicts:
+            # A worker may hold journals that the broker lost and that supersede the push, so wait for the repair.
+            known = {journal.id for scope in worker.scopes for journal in self._store.journals(scope)}
+            has_push = bool(self._journals) and has_received(worker, self._journals)
+            self._verdicts[ids] = has_push and known.issuperset(ids)
+        return self._verdicts[ids]
+
+
+def _find_obstacles(
+    snapshot: FleetSnapshot, push: SentPush, workers: Iterable[Worker]
+) -> dict[str, Sequence[PushObstacle]]:
+    """Return why each worker that the push concerns does not use it, by name and in order."""
+    delta, views = push.delta, worker_views(snapshot)
+    uncovering = delta.keys if delta.for_s == CANCEL_TTL_S else delta.removed
+    members = [(worker, views.of(worker)) for worker in sorted(workers)]
+    by_view = {}
+    for view in dict.fromkeys(view for _, view in members):
+        obstacles = view.explain_push(push.scope, delta.epoch, delta.keys, uncovering)
+        by_view[view] = [_with_message(snapshot, view, obstacle) for obstacle in obstacles]
+    if push.scope == ALL:
+        by_view = _without_foreign_keys(by_view, set(delta.keys))
+    found: dict[str, Sequence[PushObstacle]] = {}
+    for worker, view in members:
+        if view in by_view:
+            is_early = delta.for_s and push.has_expired_early(worker.status.at)
+            found[worker.name] = [EXPIRED_EARLY, *by_view[view]] if is_early else by_view[view]
+    return found
+
+
+def _without_foreign_keys(
+    by_view: Mapping[WorkerView, list[PushObstacle]], keys: set[str]
+) -> dict[WorkerView, list[PushObstacle]]:
+    """Judge each worker only by the keys that it defines, because a push to `_all` is meant for such workers.
+
+    A key that no worker defines is still reported, and a worker that defines none of the keys is omitted.
+    """
+    undefined = {view: {it.key for it in own if it.kind == "undefined"} for view, own in by_view.items()}
+    defined_nowhere = keys.intersection(*undefined.values())
+    result = {}
+    for view, own in by_view.items():
+        relevant = [it for it in own if it.kind != "undefined" or it.key in defined_nowhere]
+        if relevant or not undefined[view] >= keys:
+            result[view] = relevant
+    return result
+
+
+def _with_message(snapshot: FleetSnapshot, view: WorkerView, obstacle: PushObstacle) -> PushObstacle:
+    """Return an override with its masked value as the message. Other obstacles are returned as they are."""
+    if obstacle.kind != "override":
+        return obstacle
+    if obstacle.value is UNSET:
+        return obstacle._replace(message=f"no value, because {obstacle.source} overrides it")
+    key = view.own_name(obstacle.key)
+    text = format_value(snapshot, view.service, key, mask_secrets(snapshot, obstacle.source, key, obstacle.value))
+    noun = "entries" if isinstance(obstacle.value, dict) else "value"
+    return obstacle._replace(message=f"{text}, the {noun} of {obstacle.source}")

@@ -1,0 +1,145 @@
+"""The pushes as a set of settings classes reads them: under the names of those classes, and grouped by field."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
+from typing import Any
+
+from msgspec.structs import replace
+
+from tars_settings.fleet.history.journals import Journals
+from tars_settings.fleet.snapshot.schemas import ScopeSchema
+from tars_settings.limits import MAX_OPTIONS
+from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.names import join_names, names_in, overlap
+from tars_settings.schema.model import Schema, SettingInfo
+
+
+class Application:
+    """The classes that some workers run. A class that has renamed a field still reads pushes to the old name."""
+
+    def __init__(self, classes: ScopeSchema, pushes: Journals, *, is_known: bool = True) -> None:
+        self.classes = classes
+        self.is_known = is_known
+        """False if the workers have not reported their classes. Those of their service then stand in."""
+        self._pushes = pushes
+        self._names: dict[str, tuple[str, ...]] = {}
+        self._by_field: dict[str, dict[str, list[Assignment]]] = {}
+
+    def defines(self, key: str) -> bool:
+        """Return whether the workers are known to have a setting with exactly this name."""
+        return self.is_known and bool(self.classes.find(key))
+
+    def own_names(self, key: str) -> tuple[str, ...]:
+        """Return the keys of the settings that a push of *key* reaches. Empty if no class reads it."""
+        if key not in self._names:
+            names = (_resolve(schema, key) for schema in self.classes.schemas)
+            self._names[key] = tuple(dict.fromkeys(filter(None, names)))
+        return self._names[key]
+
+    def own_name(self, key: str) -> str:
+        """Return what the classes call a pushed key. An unknown key stays as it is."""
+        names = self.own_names(key)
+        return key if key in names or not names else names[0]
+
+    def rename(self, assignments: Iterable[Assignment]) -> list[Assignment]:
+        """Return the assignments under the names of the classes, repeated if classes disagree on a name."""
+        renamed = []
+        for assignment in assignments:
+            for key in self.own_names(assignment.key) or (assignment.key,):
+                value = assignment.value
+                if isinstance(value, dict):
+                    value = _rename_fields(self.classes.find(key), value)
+                is_unchanged = key == assignment.key and value == assignment.value
+                renamed.append(assignment if is_unchanged else replace(assignment, key=key, value=value))
+        return renamed
+
+    def field_of(self, key: str) -> str:
+        """Return the top-level field of a key. Settings that share a name across classes have one field."""
+        name = key.partition(".")[0]
+        return self._shared_names.get(name, name)
+
+    def assignments_by_field(self, scope: str) -> Mapping[str, Sequence[Assignment]]:
+        """Return the renamed assignments of a scope, oldest first, including superseded and expired ones."""
+        if scope not in self._by_field:
+            fields = self._by_field[scope] = {}
+            for assignment in self.rename(self._pushes.assignments([scope])):
+                fields.setdefault(self.field_of(assignment.key), []).append(assignment)
+        return self._by_field[scope]
+
+    def settings_in(self, field: str) -> Mapping[str, SettingInfo]:
+        """Return the settings that belong to a field, by key."""
+        return self._settings_by_field.get(field, {})
+
+    def find_settings(self, key: str) -> list[str]:
+        """Return the keys of the settings that a value at *key* can change."""
+        name, dot, rest = key.partition(".")
+        found = []
+        for other in self.settings_in(self.field_of(key)):
+            other_name = other.partition(".")[0]
+            is_reached = name in (other_name, self._shared_names.get(other_name))
+            if is_reached and overlap(other, other_name + dot + rest):
+                found.append(other)
+        return found
+
+    @cached_property
+    def _settings_by_field(self) -> Mapping[str, Mapping[str, SettingInfo]]:
+        fields = defaultdict[str, dict[str, SettingInfo]](dict)
+        for key, info in self.classes.settings.items():
+            fields[self.field_of(key)][key] = info
+        return fields
+
+    @cached_property
+    def _shared_names(self) -> Mapping[str, str]:
+        """The name that a setting shares with those of other classes, by its own name. See `Schema.common`."""
+        shared = {}
+        for schema in self.classes.schemas:
+            shared.update({name: part.common for name, part in schema.properties.items() if part.common})
+        return shared
+
+
+def _resolve(schema: Schema, key: str) -> str:
+    """Return a key with aliases and a variable name replaced by field names, or "" if the class has no such key."""
+    if schema.find(key):
+        return key
+    names, parts = names_in(key), [schema]
+    resolved = []
+    for name in (_field_of_variable(schema, names[0]), *names[1:]):
+        options = [option for part in parts for option in part.options]
+        resolved.append(_field_of_alias(options, name))
+        parts = _parts_below(options, resolved[-1])
+    return join_names(resolved) if parts else ""
+
+
+def _field_of_variable(schema: Schema, variable: str) -> str:
+    if variable not in schema.properties:
+        for name, part in schema.properties.items():
+            if variable in (part.variable, *part.variables):
+                return name
+    return variable
+
+
+def _field_of_alias(options: Sequence[Schema], alias: str) -> str:
+    if not any(alias in option.properties for option in options):
+        for option in options:
+            for name, part in option.properties.items():
+                if alias in part.names:
+                    return name
+    return alias
+
+
+def _parts_below(options: Iterable[Schema], name: str) -> list[Schema]:
+    parts = (option.below(name) for option in options)
+    return [part for part in parts if part is not None][:MAX_OPTIONS]
+
+
+def _rename_fields(parts: Sequence[Schema], value: Any) -> Any:
+    """Return a pushed object with the aliases of nested models replaced by field names."""
+    if not (parts and isinstance(value, dict)):
+        return value
+    options = [option for part in parts for option in part.options]
+    renamed = {}
+    for alias, inner in value.items():
+        name = _field_of_alias(options, alias)
+        renamed[name] = _rename_fields(_parts_below(options, name), inner) if isinstance(inner, dict) else inner
+    return renamed

@@ -1,0 +1,455 @@
+"""What a worker holds for a setting, or why that is not the pushed value or is unknown.
+
+This is the only module that combines a worker's status with the pushed values. Reads, push results, rollouts, previews
+and the web UI count or word its answers. Names and defaults are those of the worker's own classes.
+"""
+
+from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
+from functools import cached_property
+from itertools import chain
+from typing import Any, Literal, NamedTuple
+
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from tars_settings.fleet.history.journals import Journals
+from tars_settings.fleet.snapshot.application import Application
+from tars_settings.fleet.snapshot.old_versions import OldVersions
+from tars_settings.fleet.snapshot.settings import Setting, build_settings, expand_shared_names
+from tars_settings.fleet.snapshot.workers import Worker, has_received, may_be_running
+from tars_settings.protocol.merge import (
+    Assignment,
+    build_origins,
+    effective,
+    look_up,
+    merge,
+    origins_at,
+    without_removed,
+)
+from tars_settings.protocol.names import ALL, KeySet, overlap
+from tars_settings.protocol.shadowing import shadowed_values
+from tars_settings.protocol.status import LocalKeys, Refusal, Shadow, is_frozen
+from tars_settings.protocol.temporary import ends_at
+from tars_settings.schema.model import SettingInfo
+
+ASSIGNMENT = "assignment"
+"""The `LocalKeys.source` of a value that the application has assigned."""
+
+Obstacle = Literal["offline", "pending", "undefined", "local", "rejected", "restart", "old version", "unreported"]
+"""Why a worker is not known to hold the value that the pushes and its defaults give it. The first that applies counts.
+
+- `offline`: it is not connected, so its last status may be out of date.
+- `pending`: it has not received every push, or its clock has already expired a temporary value.
+- `undefined`: its classes have no such setting.
+- `local`: it takes the value, or entries of it, from a source of its own.
+- `rejected`: it rejects the latest change.
+- `restart`: it reads the setting only at startup, and the value has changed since.
+- `old version`: its version of tars-settings computes other dict entries.
+- `unreported`: it has not reported its classes, or whether it sets the value itself.
+"""
+
+
+class PushObstacle(NamedTuple):
+    """One reason why a worker that has received a push does not use one of its values."""
+
+    kind: Obstacle | Literal["override"]
+    key: str
+    """Empty if the worker rejects the whole push."""
+    message: str = ""
+    """The reason for a rejection."""
+    source: str = ""
+    """The overriding scope, or the kind of local source."""
+    value: Any = UNSET
+    """The unmasked value of the overriding scope. UNSET if that scope leaves none at this key."""
+
+
+class Holding:
+    """What one worker holds for one setting. The parts are computed on first use."""
+
+    def __init__(self, view: "WorkerView", key: str) -> None:
+        self.view = view
+        self.key = key
+
+    @cached_property
+    def setting(self) -> Setting:
+        """The value from the pushes that the worker accepts, or else its own default."""
+        unknown = Setting(SettingInfo(self.key, "unknown"), None)
+        return self.view.settings_in_field(self.key).get(self.key, unknown)
+
+    @cached_property
+    def origins(self) -> Sequence[Assignment]:
+        """The accepted assignments that supply the value. A dict can have several, and a default has none."""
+        return self.view.origins(self.key)
+
+    @cached_property
+    def rejected(self) -> Sequence[Assignment]:
+        """The changes that would apply if the worker did not reject them."""
+        return self.view.rejected_at(self.key)
+
+    @cached_property
+    def local_source(self) -> str | None:
+        """The kind of source if the worker sets the value itself, and otherwise None. Empty if it has not said."""
+        view = self.view
+        for group in view.local or ():
+            if any(overlap(self.key, key) for key in group.keys):
+                is_replaced = group.overridable and self.origins and not isinstance(self.setting.value, dict)
+                if not is_replaced:
+                    return group.source
+        if self.origins or view.local is None:
+            for key in view.hidden_keys:
+                if overlap(self.key, key):
+                    return view.overriding_source(key)
+        return None
+
+    @property
+    def obstacle(self) -> Obstacle | None:
+        """The reason why the worker is not known to hold `setting.value`, or None if its status confirms the value."""
+        return next(self.obstacles(), None)
+
+    def obstacles(self) -> Iterator[Obstacle]:
+        """Yield every reason that applies, in the order of `Obstacle`."""
+        view = self.view
+        if not view.is_online:
+            yield "offline"
+            return
+        if not view.is_synced or any(map(view.has_expired, self.origins)):
+            yield "pending"
+        if view.application.is_known and not view.defines(self.key):
+            yield "undefined"
+            return
+        if self.local_source is not None:
+            yield "local"
+        if self.rejected:
+            yield "rejected"
+        if any(overlap(self.key, key) for key in view.restart_keys):
+            yield "restart"
+        if any(overlap(self.key, field) for field in view.outdated_fields):
+            yield "old version"
+        if not view.application.is_known or (view.local is None and not self.origins):
+            yield "unreported"
+
+
+class WorkerView:
+    """The fleet as one worker sees it. Workers that hold the same values share a view: see `WorkerViews`."""
+
+    def __init__(
+        self, worker: Worker, scopes: tuple[str, ...], application: Application, pushes: Journals, old: OldVersions
+    ) -> None:
+        self.application = application
+        self.service = worker.service
+        self.scopes = scopes
+        """The worker's scopes that have pushes, in ascending precedence."""
+        self.is_online = worker.is_online
+        self._worker, self._status = worker, worker.status
+        self._pushes, self._old = pushes, old
+        self._accepted: dict[str, list[Assignment]] = {}
+        self._settings: dict[str, dict[str, Setting]] = {}
+
+    # What the worker holds
+
+    def holding(self, key: str) -> Holding:
+        """Return what the worker holds for a setting. *key* is spelled as in its classes: see `own_name`."""
+        return Holding(self, key)
+
+    def holdings(self, key: str) -> list[Holding]:
+        """Return what the worker holds for each of its settings that a push of *key* reaches."""
+        names = self.application.own_names(key)
+        return [self.holding(setting) for name in names for setting in self.application.find_settings(name)]
+
+    def own_name(self, key: str) -> str:
+        """Return what the worker's classes call a pushed key."""
+        return self.application.own_name(key)
+
+    def defines(self, key: str) -> bool:
+        """Return whether the worker is known to have a setting with exactly this name."""
+        return self.application.defines(key)
+
+    def find_overridden_settings(self, shared_scopes: Collection[str]) -> set[str]:
+        """Return the settings that the worker's other scopes have pushes for."""
+        keys = set[str]()
+        for scope in self.scopes:
+            if scope not in shared_scopes:
+                for assignments in self.application.assignments_by_field(scope).values():
+                    keys.update(it.key for it in assignments)
+        return {setting for key in keys for setting in self.application.find_settings(key)}
+
+    def find_reported_settings(self) -> set[str]:
+        """Return the settings for which the worker's status can show an obstacle that others do not have."""
+        keys = {*self.hidden_keys, *self.restart_keys, *self.outdated_fields}
+        for group in self.local or ():
+            keys.update(group.keys)
+        if self._refusals or self._has_expired_early:
+            pushed = self.application.rename(self._pushes.assignments(self.scopes))
+            keys.update(it.key for it in pushed if self.has_expired(it) or self._is_covered(it))
+        return {setting for key in keys for setting in self.application.find_settings(key)}
+
+    @property
+    def report_id(self) -> Hashable:
+        """Equal for views that hold the same for every setting that their scopes give the same pushes."""
+        status = self._status
+        reported = status.local, status.hidden, status.assigned, status.restart, status.refused
+        clock = status.at if self._has_expired_early else 0
+        return self.application, self.is_online, self.is_synced, reported, tuple(self.outdated_fields), clock
+
+    def find_startup_keys(self) -> set[str]:
+        """Return the keys that the worker is known to take from a local source when it starts."""
+        if self.local is None:
+            return {key for key in self._status.hidden if self.overriding_source(key) != ASSIGNMENT}
+        keys = set[str]()
+        for group in self.local:
+            if group.source != ASSIGNMENT:  # Assignments happen after startup.
+                keys.update(key for key in group.keys if not (group.overridable and key in self._pushed_values))
+        return keys
+
+    def find_pushed_keys(self) -> set[str]:
+        """Return the keys that get their whole value from a push, as far as the worker has reported."""
+        whole = {key for key, value in self._pushed_values.items() if not isinstance(value, dict)}
+        return whole.difference(self.hidden_keys)
+
+    @cached_property
+    def _pushed_values(self) -> dict[str, Any]:
+        current = effective(self.application.rename(self._pushes.assignments(self.scopes)))
+        return {assignment.key: assignment.value for assignment in without_removed(current)}
+
+    # The pushes that it accepts and rejects
+
+    def assignments(self, key: str) -> list[Assignment]:
+        """Return the assignments to the field of a key, in ascending precedence, including superseded ones."""
+        field = self.application.field_of(key)
+        found: list[Assignment] = []
+        for scope in self.scopes:
+            found += self.application.assignments_by_field(scope).get(field, ())
+        return found
+
+    def accepted(self, key: str) -> list[Assignment]:
+        """Return the part of `assignments` that the worker does not reject."""
+        field = self.application.field_of(key)
+        if field not in self._accepted:
+            self._accepted[field] = [it for it in self.assignments(key) if not self.find_refusal(it)]
+        return self._accepted[field]
+
+    def find_changes_in_effect(self) -> list[Assignment]:
+        """Return the latest changes that reach the worker: those that no other scope overrides, rejected or not."""
+        current = effective(self.application.rename(self._pushes.assignments(self.scopes)))
+        shadowed = {id(assignment) for assignment, _ in shadowed_values(current)}
+        return [it for it in current if id(it) not in shadowed and (it.scope != ALL or self.defines(it.key))]
+
+    def settings_in_field(self, key: str) -> dict[str, Setting]:
+        """Return the settings in the field of a key, with the accepted values or else the worker's own defaults."""
+        application, field = self.application, self.application.field_of(key)
+        if field not in self._settings:
+            schemas = {self.service: application.classes.schemas}
+            built = build_settings(self.service, application.settings_in(field), effective(self.accepted(key)), schemas)
+            self._settings[field] = {setting.info.key: setting for setting in built}
+        return self._settings[field]
+
+    def origins(self, key: str) -> list[Assignment]:
+        """Return the accepted assignments that supply the value at a key."""
+        accepted = self._under_name_of(key, self.accepted(key))
+        by_leaf = origins_at(build_origins(accepted), key) if accepted else {}
+        return list({id(origin): origin for origin in by_leaf.values()}.values())
+
+    def find_refusal(self, assignment: Assignment) -> Refusal | None:
+        """Return the worker's rejection of an assignment, if it has one."""
+        key = self.own_name(assignment.key)
+        for refusal in self._refusals:
+            if not refusal.covers(assignment.scope, assignment.epoch, key):
+                continue
+            # A push can set both an object and a key inside it. The worker names the one that it rejects.
+            if refusal.key in ("", key) or not self._is_own_key(refusal):
+                return refusal
+        return None
+
+    def rejected_at(self, key: str) -> list[Assignment]:
+        """Return the changes to the value at a key that would apply if the worker did not reject them."""
+        if not self._refusals:
+            return []
+        assignments = self.assignments(key)
+        # A worker can also reject an expiry or a cancellation, and then keeps the temporary value.
+        latest = [*effective(assignments), *(it for it in assignments if it.is_ended)]
+        rejected = []
+        for change in filter(self.find_refusal, latest):
+            for named in self._under_name_of(key, [change], only_effective=False):
+                if overlap(named.key, key) and not self._is_outranked(change, max(named.key, key, key=len)):
+                    rejected.append(change)
+                    break
+        return rejected
+
+    def _is_outranked(self, change: Assignment, key: str) -> bool:
+        """Return whether an accepted value with higher precedence hides a change. Dicts are merged, and hide none."""
+        if isinstance(look_up(merge(self._under_name_of(key, self.accepted(key))), key), dict):
+            return False
+        return any(self._rank(origin) > self._rank(change) for origin in self.origins(key))
+
+    def _rank(self, assignment: Assignment) -> tuple[int, int]:
+        return self.scopes.index(assignment.scope), assignment.epoch
+
+    def _under_name_of(
+        self, key: str, assignments: Sequence[Assignment], *, only_effective: bool = True
+    ) -> Sequence[Assignment]:
+        """Return the assignments, with those to a name that classes share repeated under the own name of *key*."""
+        name, field = key.partition(".")[0], self.application.field_of(key)
+        if name == field:
+            return assignments
+        if only_effective:
+            return expand_shared_names(assignments, {name: field})
+        shared = (it for it in assignments if it.key.partition(".")[0] == field)
+        return [*assignments, *(replace(it, key=name + it.key.removeprefix(field)) for it in shared)]
+
+    @cached_property
+    def _refusals(self) -> list[Refusal]:
+        return [replace(it, key=self.own_name(it.key)) if it.key else it for it in self._status.refused]
+
+    def _is_covered(self, assignment: Assignment) -> bool:
+        return any(it.covers(assignment.scope, assignment.epoch, assignment.key) for it in self._refusals)
+
+    def _is_own_key(self, refusal: Refusal) -> bool:
+        """Return whether the rejected push has an assignment to exactly the key that a rejection names."""
+        wanted = refusal.scope, refusal.epoch, refusal.key
+        return any((it.scope, it.epoch, it.key) == wanted for it in self.assignments(refusal.key))
+
+    # What it has reported
+
+    @property
+    def local(self) -> Sequence[LocalKeys] | None:
+        """The settings that the worker sets itself, by source. None if it has not reported them."""
+        return self._status.local
+
+    @cached_property
+    def hidden_keys(self) -> Sequence[str]:
+        """The pushed keys that a local source or an assignment in the application overrides."""
+        return list(dict.fromkeys(map(self.own_name, self._status.hidden)))
+
+    @property
+    def restart_keys(self) -> Sequence[str]:
+        """The keys whose new value takes effect only after a restart."""
+        return self._status.restart
+
+    @cached_property
+    def outdated_fields(self) -> Sequence[str]:
+        """The fields for which the worker's version of tars-settings computes another value from the same pushes."""
+        fields = dict.fromkeys(self.own_name(key).partition(".")[0] for key in self._outdated_keys)
+        return [field for field in fields if self.defines(field) or not self.application.is_known]
+
+    @cached_property
+    def _outdated_keys(self) -> Sequence[str]:
+        return self._old.differing_keys(self._worker) if self.is_online else ()
+
+    def overriding_source(self, key: str) -> str:
+        """Return the local source that takes precedence over a push of *key*. Empty if the worker has reported none."""
+        name = self.own_name(key)
+        if name in map(self.own_name, self._status.assigned):
+            return ASSIGNMENT
+        for group in self.local or ():
+            if not group.overridable and any(overlap(name, other) for other in group.keys):
+                return group.source
+        return ""
+
+    @cached_property
+    def is_frozen(self) -> bool:
+        """Whether the worker keeps its stored values and follows no pushes."""
+        return is_frozen(self._status)
+
+    @cached_property
+    def may_be_running(self) -> bool:
+        """Whether the worker holds any values. One that has reported its exit does not."""
+        return may_be_running(self._worker)
+
+    @cached_property
+    def is_synced(self) -> bool:
+        """Whether the worker can read the fleet's messages, and has received every push that applies to it."""
+        store = self._pushes.store
+        if self._status.state == "catching up" or store.cipher.read_key_id not in self._status.read_keys:
+            return False
+        return has_received(self._worker, (journal for scope in self.scopes for journal in store.journals(scope)))
+
+    def has_expired(self, assignment: Assignment) -> bool:
+        """Return whether a temporary value is still in effect here, but has expired by the worker's clock."""
+        return bool(assignment.for_s) and not assignment.is_ended and self._status.at >= ends_at(assignment)
+
+    @cached_property
+    def _has_expired_early(self) -> bool:
+        return any(end <= self._status.at for scope in self.scopes for end in self._pushes.expiries(scope))
+
+    # What it makes of one push
+
+    def explain_push(
+        self, scope: str, epoch: int, keys: Collection[str], uncovering: Iterable[str] = ()
+    ) -> list[PushObstacle]:
+        """Return why the worker does not use the values of a push that it has received. Empty if it uses them all.
+
+        *uncovering* are those of *keys* that the push unsets or cancels, so that other pushed values apply again.
+        """
+        status, pushed = self._status, KeySet(keys)
+        own = KeySet([*keys, *(name for key in keys for name in self.application.own_names(key))])
+        rejections = [*self._find_outdated(own), *self._find_rejections(scope, epoch, pushed, uncovering)]
+        obstacles = list(rejections)
+        # A worker lists a renamed key under both names.
+        hidden = {self.own_name(key): key for key in sorted(filter(own.overlaps, status.hidden), key=pushed.overlaps)}
+        obstacles += [PushObstacle("local", key, source=self.overriding_source(key)) for key in hidden.values()]
+        obstacles += [PushObstacle("undefined", key) for key in status.unknown if pushed.overlaps(key)]
+        for key in filter(own.overlaps, status.restart):
+            # If the worker rejects the key, its pending restart belongs to an earlier push.
+            if not any(not it.key or overlap(self.own_name(it.key), key) for it in rejections):
+                obstacles.append(PushObstacle("restart", key))
+        local = KeySet(hidden.values())  # A local source takes precedence over the overriding scope too.
+        return obstacles + [it for it in self.find_overrides(scope, keys) if not local.overlaps(it.key)]
+
+    def _find_outdated(self, pushed: KeySet) -> list[PushObstacle]:
+        fields = {self.own_name(key).partition(".")[0] for key in pushed.overlapping(self._outdated_keys)}
+        message = f"version {self._status.release} computes different dict entries: upgrade the worker"
+        return [PushObstacle("old version", field, message) for field in self.outdated_fields if field in fields]
+
+    def _find_rejections(self, scope: str, epoch: int, pushed: KeySet, uncovering: Iterable[str]) -> list[PushObstacle]:
+        found = []
+        for refusal in self._status.refused:
+            if (refusal.scope, refusal.epoch) == (scope, epoch) and (not refusal.key or pushed.overlaps(refusal.key)):
+                found.append(PushObstacle("rejected", refusal.key, refusal.message))
+        for key in uncovering if self._refusals else ():
+            for change in self.rejected_at(self.own_name(key)):
+                is_this_push = (change.scope, change.epoch) == (scope, epoch)
+                rejection = self.find_refusal(change)
+                if rejection and not is_this_push and change.scope not in self._scopes_over(scope):
+                    found.append(PushObstacle("rejected", key, rejection.message))
+        return list(dict.fromkeys(found))
+
+    def find_overrides(self, scope: str, keys: Collection[str]) -> list[PushObstacle]:
+        """Return those of a scope's *keys* that a scope with higher precedence overrides on this worker."""
+        shadows = self._status.shadowed
+        if shadows is None:  # The worker is offline, or runs a version before 0.5.0.
+            contested = keys if not set(self.scopes).isdisjoint(self._scopes_over(scope)) else ()
+            found = (self.infer_shadows(scope, key, self.accepted(self.own_name(key))) for key in contested)
+            shadows = tuple(chain.from_iterable(found))
+        return [self._describe(it) for it in shadows if it.scope == scope and it.key in keys and it.by in self.scopes]
+
+    def would_override(self, scope: str, key: str, value: Any) -> bool:
+        """Return whether another scope would override a value that has yet to be pushed to *scope*."""
+        stronger = [it for it in self.accepted(self.own_name(key)) if it.scope in self._scopes_over(scope)]
+        planned = Assignment(scope, self.own_name(key), value, epoch=0, writer_id="", writer="", at=0)
+        return bool(stronger and self.infer_shadows(scope, key, [planned, *stronger]))
+
+    def infer_shadows(self, scope: str, key: str, assignments: Iterable[Assignment]) -> list[Shadow]:
+        """Return whether another scope overrides the value that *scope* has at a key, given the *assignments*."""
+        scopes, name = (scope, *self._scopes_over(scope)), self.own_name(key)
+        pairs = shadowed_values(effective(it for it in assignments if it.scope in scopes))
+        return [Shadow(scope, key, by.scope, by.epoch) for it, by in pairs if (it.scope, it.key) == (scope, name)]
+
+    def _describe(self, shadow: Shadow) -> PushObstacle:
+        name = self.own_name(shadow.key)
+        push = [it for it in self.accepted(name) if (it.scope, it.epoch) == (shadow.by, shadow.epoch)]
+        return PushObstacle("override", shadow.key, source=shadow.by, value=look_up(merge(push), name))
+
+    def _scopes_over(self, scope: str) -> tuple[str, ...]:
+        # Any other scope is that of a worker which shares this view, and so has the highest precedence.
+        return self._worker.scopes_over(scope) if self._worker.belongs_to(scope) else ()
+
+    def uses(self, values: Sequence[Assignment]) -> bool:
+        """Return whether the worker uses all these values, which belong to one push that is in effect."""
+        if not (self.is_online and self._has_received_scope(values[0].scope)) or any(map(self.has_expired, values)):
+            return False
+        return not self.explain_push(values[0].scope, values[0].epoch, [value.key for value in values])
+
+    def _has_received_scope(self, scope: str) -> bool:
+        store = self._pushes.store
+        is_reading = self._status.state != "catching up" and store.cipher.read_key_id in self._status.read_keys
+        return is_reading and has_received(self._worker, store.journals(scope))

@@ -1,0 +1,216 @@
+"""Which workers of a scope do not hold the values that are shown for it. Counts the answers of their views."""
+
+from collections import defaultdict
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
+from heapq import nsmallest
+from typing import NamedTuple, get_args
+
+from msgspec.structs import replace
+
+from tars_settings.fleet.snapshot.application import Application
+from tars_settings.fleet.snapshot.diff import is_same
+from tars_settings.fleet.snapshot.holdings import Holding, WorkerView
+from tars_settings.fleet.snapshot.schemas import ScopeSchema
+from tars_settings.fleet.snapshot.settings import MAX_OUTLIER_NAMES, OutlierReason, Outliers, Setting
+from tars_settings.fleet.snapshot.views import WorkersByView
+from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.merge import Assignment, effective, without_removed
+from tars_settings.protocol.names import ALL
+
+
+class OutlierCause(NamedTuple):
+    """Why one worker is among the `Outliers`."""
+
+    reason: OutlierReason
+    sources: tuple[str, ...] = ()
+
+
+class Share(NamedTuple):
+    """Online workers that hold the same for one setting."""
+
+    holding: Holding
+    views: Sequence[WorkerView]
+
+
+class ScopeUsage:
+    """Compares the settings of a scope with what its workers hold.
+
+    *inherited* are the scope and those that it inherits from, and *classes* are those that its settings come from.
+    """
+
+    def __init__(self, views: WorkersByView, inherited: Sequence[str], classes: ScopeSchema) -> None:
+        self._views, self._inherited, self._classes = views, inherited, classes
+        # Each of a thousand workers can have an override of one key. For the other keys, one stands for them all.
+        alike = defaultdict[Hashable, list[WorkerView]](list)
+        self._overridden = defaultdict[str, dict[WorkerView, None]](dict)
+        for view in views:
+            if view.is_online:
+                alike[view.report_id].append(view)
+                for key in view.find_overridden_settings(inherited):
+                    self._overridden[key][view] = None
+        self._reporting = defaultdict[str, list[list[WorkerView]]](list)
+        """By key, the similar views whose status concerns that setting."""
+        self._with_other_classes: list[list[WorkerView]] = []
+        self._by_application = defaultdict[tuple[Application, bool], list[WorkerView]](list)
+        for similar in alike.values():
+            first = similar[0]
+            self._by_application[first.application, first.local is None] += similar
+            if self._has_shown_classes(first):
+                for key in first.find_reported_settings():
+                    self._reporting[key].append(similar)
+            else:
+                self._with_other_classes.append(similar)
+        self._sizes = {kind: self._count(members) for kind, members in self._by_application.items()}
+        self._unconfirmed: dict[tuple[str, ...], list[Outliers]] = {}
+
+    def find_shares(self, key: str) -> list[Share]:
+        """Return what online workers hold for a setting. Omits those that plainly hold the scope's value."""
+        overridden = self._overridden.get(key, {})
+        shares = [Share(view.holding(key), [view]) for view in overridden]
+        for similar in (*self._reporting.get(key, ()), *self._with_other_classes):
+            rest = [view for view in similar if view not in overridden] if overridden else similar
+            if rest:
+                shares.append(Share(rest[0].holding(key), rest))
+        return shares
+
+    def workers_of(self, share: Share) -> Iterator[Worker]:
+        """Yield the workers of a share."""
+        for view in share.views:
+            yield from self._views[view]
+
+    def add_to(self, setting: Setting) -> Setting:
+        """Return a setting with the fields that tell whether workers hold its value."""
+        key = setting.info.key
+        workers = unreported = 0
+        for (application, is_unreported), size in self._sizes.items():
+            if application.defines(key):
+                workers += size
+                unreported += size if is_unreported else 0
+        local, rejecting, sources = list[WorkerView](), list[WorkerView](), set[str]()
+        causes: dict[WorkerView, OutlierCause] = {}
+        for holding, views in self.find_shares(key):
+            if holding.local_source is not None:
+                local += views
+                sources.add(holding.local_source)
+            if self._rejects_shown_value(holding):
+                rejecting += views
+            if views[0].is_synced and (cause := self.compare(holding, setting)):
+                causes.update(dict.fromkeys(views, cause))
+        return replace(
+            setting,
+            required=self._classes.is_required(key),
+            workers=workers,
+            set_locally=self._count(local),
+            local_sources=tuple(sorted(sources - {""})),
+            refused=self._count(rejecting),
+            unreported=unreported,
+            outliers=(*self._summarize(causes), *self._find_unconfirmed(setting.services)),
+        )
+
+    def _rejects_shown_value(self, holding: Holding) -> bool:
+        return any(change.scope in self._inherited for change in holding.rejected)
+
+    def _find_unconfirmed(self, services: tuple[str, ...]) -> list[Outliers]:
+        """Return the workers whose status confirms no value at all."""
+        if services not in self._unconfirmed:
+            causes = {}
+            for view in self._views:
+                if self._inherited[-1] == ALL and view.service not in services:
+                    continue
+                if view.may_be_running and not view.is_online:
+                    causes[view] = OutlierCause("offline")
+                elif view.is_online and not view.is_synced:
+                    causes[view] = OutlierCause("pending")
+            self._unconfirmed[services] = self._summarize(causes)
+        return self._unconfirmed[services]
+
+    def _has_shown_classes(self, view: WorkerView) -> bool:
+        """Return whether a worker has reported everything, and runs the classes that the settings were built from."""
+        application = view.application
+        return view.local is not None and application.is_known and application.classes.has_same_classes(self._classes)
+
+    def compare(self, holding: Holding, shown: Setting) -> OutlierCause | None:
+        """Return why a worker does not hold the shown value, or may not."""
+        key, view = shown.info.key, holding.view
+        if self._inherited[-1] == ALL and view.service not in shown.services:
+            return None  # A value in `_all` is meant for the services that define it.
+        for obstacle in holding.obstacles():
+            if obstacle == "local":
+                return OutlierCause("local", tuple(filter(None, [holding.local_source])))
+            if obstacle == "undefined":
+                return OutlierCause("undefined", view.application.own_names(key)) if shown.services else None
+            if obstacle != "rejected" or self._is_rejection_relevant(holding):
+                return OutlierCause(obstacle)
+        if scopes := sorted({origin.scope for origin in holding.origins if origin.scope not in self._inherited}):
+            return OutlierCause("override", tuple(scopes))
+        if shown.info.differs and not shown.assignment:
+            return None  # No default is shown.
+        is_computed = not holding.origins and view.application.classes.omits_default(key)
+        if is_computed and not self._classes.omits_default(key):
+            return OutlierCause("default")
+        return None if is_same(holding.setting.value, shown.value) else OutlierCause("default")
+
+    def _is_rejection_relevant(self, holding: Holding) -> bool:
+        """Return whether a rejection keeps a worker from the shown value. That of an override usually does not."""
+        return self._rejects_shown_value(holding) or any(change.is_ended for change in holding.rejected)
+
+    def _summarize(self, causes: Mapping[WorkerView, OutlierCause]) -> list[Outliers]:
+        by_reason = defaultdict[OutlierReason, list[WorkerView]](list)
+        for view, cause in causes.items():
+            by_reason[cause.reason].append(view)
+        outliers = []
+        for reason in sorted(by_reason, key=get_args(OutlierReason).index):
+            views = by_reason[reason]
+            names = (worker.name for view in views for worker in self._views[view][:MAX_OUTLIER_NAMES])
+            sources = {source for view in views for source in causes[view].sources}
+            outliers.append(
+                Outliers(
+                    reason,
+                    count=self._count(views),
+                    workers=tuple(nsmallest(MAX_OUTLIER_NAMES, names)),
+                    sources=tuple(nsmallest(MAX_OUTLIER_NAMES, sources)),
+                )
+            )
+        return outliers
+
+    def _count(self, views: Iterable[WorkerView]) -> int:
+        return sum(len(self._views[view]) for view in views)
+
+
+class Override(NamedTuple):
+    """A value that a group or a worker has in place of the one that is shown for a scope."""
+
+    assignment: Assignment
+    """Under the name that the workers' classes use."""
+    is_rejected: bool
+    """Whether every worker that it would apply to rejects it."""
+
+
+def find_overrides(views: WorkersByView, inherited: Collection[str], keys: Collection[str]) -> list[Override]:
+    """Return the values that apply to some of the workers from scopes other than *inherited*.
+
+    This includes a group with lower precedence, wherever the inherited scopes leave its value in effect. With
+    *keys*, only their fields are examined.
+    """
+    found: dict[object, Override] = {}
+    for view in views:
+        for scope in view.scopes:
+            for override in () if scope in inherited else _find_overrides_in(view, scope, keys):
+                assignment = override.assignment
+                place = assignment.push, assignment.key
+                if place not in found or not override.is_rejected:
+                    found[place] = override
+    return list(found.values())
+
+
+def _find_overrides_in(view: WorkerView, scope: str, keys: Collection[str]) -> Iterator[Override]:
+    by_field = view.application.assignments_by_field(scope)
+    for field in by_field.keys() & map(view.application.field_of, keys) if keys else by_field:
+        assignments = by_field[field]
+        accepted = [it for it in view.accepted(field) if it.scope == scope]
+        for assignment in without_removed(effective(accepted)):
+            if any(origin.push == assignment.push for origin in view.origins(assignment.key)):
+                yield Override(assignment, is_rejected=False)
+        for assignment in without_removed(effective(assignments)) if len(accepted) < len(assignments) else ():
+            if any(change.push == assignment.push for change in view.rejected_at(assignment.key)):
+                yield Override(assignment, is_rejected=True)
