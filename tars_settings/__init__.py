@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from tars_settings.fleet.push.result import WorkerKey as WorkerKey
     from tars_settings.fleet.rollout.runner import RolloutResult as RolloutResult
     from tars_settings.fleet.snapshot.notes import Note as Note
+    from tars_settings.fleet.snapshot.settings import Outliers as Outliers
     from tars_settings.fleet.snapshot.settings import Setting as Setting
     from tars_settings.fleet.snapshot.snapshot import FleetSnapshot as FleetSnapshot
     from tars_settings.fleet.snapshot.workers import Worker as Worker
@@ -65,7 +66,7 @@ _NAMES = {
     "fleet.admin.keys": "Keys",
     "fleet.push.result": "PushResult WorkerKey",
     "fleet.rollout.runner": "RolloutResult",
-    "fleet.snapshot.settings": "Setting",
+    "fleet.snapshot.settings": "Outliers Setting",
     "fleet.snapshot.snapshot": "FleetSnapshot",
     "fleet.snapshot.notes": "Note",
     "fleet.snapshot.workers": "Worker",

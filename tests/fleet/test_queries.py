@@ -16,8 +16,8 @@ from pydantic import BaseModel, SecretStr, field_validator
 from tars_settings import Fleet, PushError, Settings
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
-from tars_settings.fleet.push import preflight
 from tars_settings.fleet.queries import mask_answer
+from tars_settings.fleet.snapshot.holdings import WorkerView
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.live import responder as answer
 from tars_settings.mask import MASK
@@ -260,7 +260,7 @@ def test_a_worker_without_a_free_thread_answers_the_next_question(
 def test_one_worker_after_the_other_tries_a_value_until_one_refuses_it(
     ann: Person, join: Join, thief: Thief, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(preflight, "overriding_source", lambda *_: "")  # Older workers do not report local settings.
+    monkeypatch.setattr(WorkerView, "overriding_source", lambda *_: "")  # Older workers do not report local settings.
     join("attic", ModelSettings, STT_MODEL="base")
     join("hall", ModelSettings)
     join("kitchen", ModelSettings)

@@ -182,8 +182,10 @@ class Override(NamedTuple):
 
     assignment: Assignment
     """Under the name that the workers' classes use."""
-    is_rejected: bool
-    """Whether every worker that it would apply to rejects it."""
+    is_accepted: bool = True
+    """Whether any worker that it applies to accepts it, as far as is known."""
+    is_rejected: bool = False
+    """Whether any worker rejects it."""
 
 
 def find_overrides(views: WorkersByView, inherited: Collection[str], keys: Collection[str]) -> list[Override]:
@@ -196,10 +198,13 @@ def find_overrides(views: WorkersByView, inherited: Collection[str], keys: Colle
     for view in views:
         for scope in view.scopes:
             for override in () if scope in inherited else _find_overrides_in(view, scope, keys):
-                assignment = override.assignment
-                place = assignment.push, assignment.key
-                if place not in found or not override.is_rejected:
-                    found[place] = override
+                place = override.assignment.push, override.assignment.key
+                earlier = found.get(place, override)
+                found[place] = Override(
+                    override.assignment,
+                    is_accepted=earlier.is_accepted or override.is_accepted,
+                    is_rejected=earlier.is_rejected or override.is_rejected,
+                )
     return list(found.values())
 
 
@@ -210,7 +215,7 @@ def _find_overrides_in(view: WorkerView, scope: str, keys: Collection[str]) -> I
         accepted = [it for it in view.accepted(field) if it.scope == scope]
         for assignment in without_removed(effective(accepted)):
             if any(origin.push == assignment.push for origin in view.origins(assignment.key)):
-                yield Override(assignment, is_rejected=False)
+                yield Override(assignment)
         for assignment in without_removed(effective(assignments)) if len(accepted) < len(assignments) else ():
             if any(change.push == assignment.push for change in view.rejected_at(assignment.key)):
-                yield Override(assignment, is_rejected=True)
+                yield Override(assignment, is_accepted=False, is_rejected=True)

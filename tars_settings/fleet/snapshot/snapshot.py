@@ -391,7 +391,7 @@ def list_overrides(snapshot: FleetSnapshot, scope: str, keys: Collection[str] = 
     views, inherited = workers_by_view(snapshot, scope), snapshot.scopes_above(scope)
     found = find_overrides(views, inherited, keys)
     for other in snapshot.scopes_over(scope).difference(*(view.scopes for view in views)):
-        found += [Override(it, is_rejected=False) for it in without_removed(snapshot.assignments(other))]
+        found += [Override(it) for it in without_removed(snapshot.assignments(other))]
     scopes = snapshot.sort_scopes({override.assignment.scope for override in found}, scope)
     ranks = {other: rank for rank, other in enumerate(scopes)}
     return sorted(found, key=lambda override: (ranks[override.assignment.scope], override.assignment.epoch))

@@ -54,8 +54,10 @@ def test_a_saved_fleet_is_the_same_after_apply(
     first, second = (tmp_path / f"{name}.{suffix}" for name in ("first", "second"))
     ann.type("list", "--save", first)
     ann.type("unset", "app", "--all"), ann.type("unset", "app@kitchen", "--all")
+    tars_fleet.settle()
     assert tars_fleet.values("app", "kitchen") == {}
     ann.type("apply", first)
+    tars_fleet.settle()
     assert tars_fleet.values("app") == VALUES
     ann.type("list", "--save", second)
     assert first.read_text() == second.read_text()
