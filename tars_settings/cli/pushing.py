@@ -1,10 +1,10 @@
-"""The steps that all writing commands share: pre-flight validation, publishing and reporting."""
+"""The steps that all writing commands share: planning, publishing and reporting."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Any
 
-from msgspec import Struct, structs
+from msgspec import structs
 
 from tars_settings.cli.terminal.output import Result, Table, confirm, format_duration, progress, warn
 from tars_settings.cli.terminal.style import Line, Span, Style
@@ -13,26 +13,11 @@ from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.credentials import load_operator_config
-from tars_settings.fleet.fleet import Fleet
-from tars_settings.fleet.push.result import PushResult, WorkerKey
+from tars_settings.fleet.fleet import Fleet, make_plan, publish_plan, require_snapshot
+from tars_settings.fleet.push.plan import PlannedPush, Validation, with_current_names
+from tars_settings.fleet.push.result import PushResult
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.text import plural
-
-
-class Findings(Struct, frozen=True):
-    """What pre-flight validation found without stopping the push."""
-
-    notes: tuple[str, ...] = ()
-    """The objections that `--force` overrode."""
-    unvalidated: tuple[WorkerKey, ...] = ()
-    """As in `PushResult`."""
-
-    def add_to(self, result: PushResult) -> PushResult:
-        """Return the result of the push that was validated, with the workers that gave no verdict."""
-        return structs.replace(result, unvalidated=self.unvalidated)
-
-
-NO_FINDINGS = Findings()
 
 
 def retrying_fleet(timeout_s: float) -> Fleet:
@@ -41,23 +26,29 @@ def retrying_fleet(timeout_s: float) -> Fleet:
     return Fleet(config, runtime=replace(resolve_runtime(config.broker), retry_s=timeout_s))
 
 
-def preflight(fleet: Fleet, scope: str, changes: Changes, *, force: bool = False, ask: bool = True) -> Findings:
-    """Validate changes, and return the findings to report with the result.
+def plan_changes(fleet: Fleet, scope: str, changes: Changes, *, force: bool = False, ask: bool = True) -> PlannedPush:
+    """Return the plan of a push. Raises PushError for an unknown service or key, or an invalid value.
 
-    Raises PushError for an unknown service or key, an invalid value, or a push that cannot be signed. With *ask*, a
-    sample of live workers also runs its validators. With *force*, objections become warnings, and no worker is
-    queried, because the values are published regardless.
+    With *ask*, a sample of live workers also runs its validators. With *force*, objections become warnings, and no
+    worker is queried, because the values are published regardless.
     """
+    if force:
+        return make_plan(fleet, scope, changes, Validation.WARN)
+    require_scope(fleet, scope)
     try:
-        findings = Findings(unvalidated=fleet.check(scope, changes.values, changes.unset, ask=ask and not force))
+        return make_plan(fleet, scope, changes, Validation.WORKERS if ask else Validation.SCHEMA)
     except ObjectionError as error:
-        if not force:
-            suggest_force(error)
-            raise
-        findings = Findings(notes=(str(error),))
-    if changes.keys and fleet.config.writer_key:  # Users without a writer key can still preview changes.
-        fleet.try_signing(scope, **structs.asdict(changes))
-    return findings
+        suggest_force(error)
+        raise
+
+
+def require_scope(fleet: Fleet, scope: str) -> None:
+    """Raise PushError if a scope is unknown or unreadable."""
+    try:
+        require_snapshot(fleet, scope)
+    except ObjectionError as error:
+        suggest_force(error)
+        raise
 
 
 def suggest_force(error: ObjectionError) -> None:
@@ -66,40 +57,41 @@ def suggest_force(error: ObjectionError) -> None:
         error.add_note("To push it anyway, add --force.")
 
 
-def push_and_wait(
-    fleet: Fleet, scope: str, changes: Changes, findings: Findings = NO_FINDINGS, **options: Any
-) -> Iterator[Result]:
-    """Publish changes, wait for acknowledgements, and yield the result. Offers a rollback if workers reject it.
+def push_and_wait(fleet: Fleet, plan: PlannedPush, **options: Any) -> Iterator[Result]:
+    """Publish a plan, wait for acknowledgements, and yield the result. Offers a rollback if workers reject it.
 
-    *findings* come from `preflight`, and *options* are passed to `Fleet.push`.
+    *options* are passed to `publish_plan`.
     """
+    scope, snapshot = plan.scope, fleet.snapshot(plan.scope)
     latest: PushResult | None = None
 
     def on_progress(result: PushResult) -> None:
         nonlocal latest
-        latest = findings.add_to(result)
+        latest = structs.replace(result, unvalidated=plan.unvalidated)
         show_progress(
             f"Revision {result.epoch}: waiting for {plural(len(result.waiting), 'worker')}. "
             "Press Ctrl-C to stop waiting."
         )
 
-    for conflict in describe_rollout_conflicts(fleet.snapshot(scope), scope, changes):
+    for conflict in describe_rollout_conflicts(snapshot, scope, with_current_names(snapshot, plan)):
         warn(conflict)
     try:
         with progress() as show_progress:
-            result = fleet.push(scope, force=True, on_progress=on_progress, **(structs.asdict(changes) | options))
+            result = publish_plan(fleet, plan, on_progress=on_progress, **options)
     except KeyboardInterrupt:
         if latest is None or fleet.last_epoch(scope) < latest.epoch:
             raise  # Nothing was published yet.
         yield report(latest, f"Stopped waiting. Revision {latest.epoch} of {scope} is published and stays in effect.")
         return
-    yield from report_push(fleet, changes, findings.add_to(result), findings.notes)
+    yield from report_push(fleet, plan, result)
 
 
-def report_push(fleet: Fleet, changes: Changes, result: PushResult, objections: Iterable[str]) -> Iterator[Result]:
+def report_push(fleet: Fleet, plan: PlannedPush, result: PushResult) -> Iterator[Result]:
     """Yield the result of a push with all its warnings. Offers a rollback if workers reject it."""
-    scope = result.scope
-    notes = [*objections, *fleet.find_ambiguous(scope, changes.values), *fleet.problems]
+    scope, changes = result.scope, plan.changes
+    notes = [*plan.objections, *fleet.find_ambiguous(scope, changes.values), *fleet.problems]
+    for key, name in plan.renamed.items():
+        notes.append(f"{key} was pushed as {name}, another name of the same setting, so that workers can read it.")
     if changes.for_s > CANCEL_TTL_S and not result.is_unchanged:
         time = format_duration(changes.for_s)
         notes.append(

@@ -13,7 +13,7 @@ from typing import Any, NoReturn
 from msgspec.structs import replace
 
 from tars_settings.cli.command import emit, is_json
-from tars_settings.cli.pushing import Findings, preflight, report, report_push, suggest_force
+from tars_settings.cli.pushing import plan_changes, report, report_push, suggest_force
 from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, format_duration, is_interactive, warn
 from tars_settings.cli.terminal.style import Line, Span, has_colour
 from tars_settings.cli.views.common import notes_table
@@ -21,8 +21,9 @@ from tars_settings.cli.views.preview import preview
 from tars_settings.cli.views.rollout import describe_rollout, format_stages
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.fleet import Fleet
+from tars_settings.fleet.fleet import Fleet, require_signable
 from tars_settings.fleet.history.rollouts import Rollout
+from tars_settings.fleet.push.plan import PlannedPush
 from tars_settings.fleet.push.result import PushResult, describe_unvalidated
 from tars_settings.fleet.rollout.ending import find_rollout, plan_abort
 from tars_settings.fleet.rollout.runner import RolloutResult
@@ -33,9 +34,14 @@ from tars_settings.text import author
 
 
 def run_rollout(
-    fleet: Fleet, service: str, changes: Changes, findings: Findings, timeout_s: int, **options: Any
+    fleet: Fleet, changes: Changes, promotion: PlannedPush, timeout_s: int, **options: Any
 ) -> Iterator[Result]:
-    """Run a rollout and yield its result. *findings* come from `preflight`. See `Fleet.check_rollout` for *options*."""
+    """Run a rollout and yield its result. See `Fleet.check_rollout` for *options*.
+
+    *promotion* is the plan of the *changes* for the whole service. It only supplies warnings: each stage is planned
+    when it starts.
+    """
+    service = promotion.scope
     display = _Display(fleet)
     display.warn(fleet.check_rollout(service, changes.values, reason=changes.reason, **options))
     try:
@@ -67,7 +73,7 @@ def run_rollout(
         text = _describe_abort(service), notes_table("PROBLEM", result.problems)
         yield _with_rollout(fleet, Result(data, text, exit_code=1), result.rollout)
         return
-    for outcome in report_push(fleet, changes, result.push, findings.notes):
+    for outcome in report_push(fleet, promotion, result.push):
         yield _with_rollout(fleet, outcome, result.rollout)
 
 
@@ -201,10 +207,10 @@ def find_rollout_to_abort(snapshot: FleetSnapshot, scope: str, undo: Changes) ->
 
 def preview_abort(fleet: Fleet, scope: str, rollout: Rollout) -> Result:
     """Return the preview of each rollback that `abort_rollout` would push. Publishes nothing."""
-    undos = plan_abort(fleet, rollout)
-    for other, undo in undos.items():
-        preflight(fleet, other, undo, force=True, ask=False)
-    previews = {other: preview(fleet, other, undo, undos) for other, undo in undos.items()}
+    plans = [plan_changes(fleet, other, undo, force=True) for other, undo in plan_abort(fleet, rollout).items()]
+    for plan in plans:
+        require_signable(fleet, plan)
+    previews = {plan.scope: preview(fleet, plan, plans) for plan in plans}
     summary = f"This would abort the rollout of {', '.join(rollout.values)} by {author(rollout)}. Nothing was pushed."
     text = [*(line for result in previews.values() for line in result.text), "", summary]
     own = previews[scope].data if scope in previews else {}

@@ -17,6 +17,7 @@ from tars_settings.connection.fork import clients, process_lock
 from tars_settings.connection.runtime import Runtime, use_runtime
 from tars_settings.fleet.admin.create import create_keys
 from tars_settings.fleet.fleet import Fleet
+from tars_settings.fleet.push.plan import PlannedPush
 from tars_settings.fleet.push.publisher import TIMEOUT_S
 from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.session import Session
@@ -130,13 +131,19 @@ class InMemoryFleet(Fleet):
 
         The service need not have workers yet. Workers that join later receive the values.
         """
+        self._wait_for_workers()
+        return super().push(scope, values, **{"force": not self.workers(scope), **options})
+
+    def _publish(self, plan: PlannedPush, **options: Any) -> PushResult:
+        self._wait_for_workers()  # The stages of a rollout do not go through `push`.
+        result = super()._publish(plan, **options)
+        self._wait_until_settled()  # A stuck worker is no error here: the result lists it as waiting.
+        return result
+
+    def _wait_for_workers(self) -> None:
         for live in self._own_lives():
             live.wait_until_ready(TIMEOUT_S)
         self._wait_until_settled()
-        options = {"force": not self.workers(scope), **options}
-        result = super().push(scope, values, **options)
-        self._wait_until_settled()  # A stuck worker is no error here: the result lists it as waiting.
-        return result
 
     def advance(self, seconds: float) -> None:
         """Move the fleet's clocks forward, and block until all workers have expired what is due and reported it.

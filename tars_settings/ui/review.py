@@ -14,8 +14,9 @@ from tars_settings.fleet.display.values import format_value
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.preview.caveats import describe_caveats, summarize_impact
 from tars_settings.fleet.preview.prediction import KEEPING_KINDS
-from tars_settings.fleet.preview.preview import preview_push
+from tars_settings.fleet.preview.preview import preview_plan, with_plan
 from tars_settings.fleet.push.edits import parse_edits
+from tars_settings.fleet.push.plan import PlannedPush, draft_push
 from tars_settings.fleet.rollout.exemptions import Exemptions
 from tars_settings.fleet.rollout.plan import parse_groups
 from tars_settings.fleet.snapshot.masking import masked_settings
@@ -93,9 +94,9 @@ def require_no_unset(changes: Changes) -> None:
         raise PushError(f"a rollout cannot remove {', '.join(changes.unset)}", "push that change without a canary")
 
 
-def describe_preview(snapshot: FleetSnapshot, scope: str, changes: Changes) -> PreviewAnswer:
-    """Return the preview of a push, without its command. Raises PushError if the push cannot be encoded."""
-    preview = preview_push(snapshot, scope, changes)
+def describe_preview(snapshot: FleetSnapshot, plan: PlannedPush) -> PreviewAnswer:
+    """Return the preview of a push, without its command."""
+    scope, preview = plan.scope, preview_plan(snapshot, plan)
     impact = preview.impact
     caveats = [
         CaveatAnswer(text, kind in KEEPING_KINDS, len(workers), workers[:MAX_NAMES])
@@ -118,8 +119,10 @@ def describe_exemptions(snapshot: FleetSnapshot, service: str, canary: Sequence[
 def describe_rollback(snapshot: FleetSnapshot, scope: str, epoch: int) -> RollbackPlan:
     """Return the plan for rolling back a push. Raises PushError if there is nothing to roll back."""
     changes, schema = snapshot.plan_rollback(scope, epoch), snapshot.schema(service_of(scope))
-    texts = {key: write_text(schema, key, value) for key, value in snapshot.mask(scope, changes.values).items()}
-    preview = describe_preview(snapshot, scope, changes)
+    plan = draft_push(snapshot, scope, changes, None)
+    masked = with_plan(snapshot, plan).mask(scope, changes.values)
+    texts = {key: write_text(schema, key, value) for key, value in masked.items()}
+    preview = describe_preview(snapshot, plan)
     return RollbackPlan(texts, changes.unset, changes.reason, changes.for_s, snapshot.last_epoch(scope), preview)
 
 

@@ -18,6 +18,7 @@ from tars_settings.errors import ConfigurationError, PushError
 from tars_settings.fleet.fleet import Fleet, ask_worker, require_snapshot
 from tars_settings.fleet.history.log import PastPush
 from tars_settings.fleet.history.rollouts import Rollout
+from tars_settings.fleet.push.plan import draft_push
 from tars_settings.fleet.rollout.plan import DEFAULT_BAKE_S
 from tars_settings.fleet.snapshot.masking import mask_rollout, masked_history
 from tars_settings.limits import MAX_INTEGER
@@ -164,7 +165,7 @@ class Routes:
             changes = replace(parse_changes(self._fleet, snapshot, scope, values, texts, unset), for_s=for_s)
             if canary:
                 require_no_unset(changes)
-            answer = describe_preview(snapshot, scope, changes)
+            answer = describe_preview(snapshot, draft_push(snapshot, scope, changes, None))
             answer = replace(answer, caveats=[*answer.caveats, *describe_exemptions(snapshot, scope, canary)])
         except (ConfigurationError, PushError) as error:  # An unfinished edit does not belong in the audit log.
             return PreviewAnswer(error=error.message)

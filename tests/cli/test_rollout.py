@@ -299,7 +299,7 @@ def test_a_trial_that_could_not_begin_takes_no_push_of_a_colleague_back(
         on_progress(PushResult(scope, number, is_stored=False))
         raise PushError("taken back")
 
-    monkeypatch.setattr(tars_fleet, "push", push)
+    monkeypatch.setattr(tars_fleet, "_publish", push)
     with (
         pytest.raises(PushError, match="taken back"),
         Canaries(tars_fleet, Plan("stt-worker", Changes({"vad_threshold": 0.7}), ("canary",), 1)) as trial,

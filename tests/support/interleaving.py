@@ -39,18 +39,20 @@ def during_the_bake_time(*steps: Step) -> Iterator[None]:
 @contextmanager
 def once_the_push_is_stored(step: Step) -> Iterator[None]:
     """Run a step while the next push waits for acknowledgements. The push sees the effects before it times out."""
-    real_push = Fleet.push
+    real_publish = Fleet._publish
     remaining = [step]
 
-    def push(fleet: Fleet, *arguments: Any, on_progress: Callable[[PushResult], object], **options: Any) -> PushResult:
+    def publish(
+        fleet: Fleet, *arguments: Any, on_progress: Callable[[PushResult], object], **options: Any
+    ) -> PushResult:
         def follow(result: PushResult) -> None:
             on_progress(result)
             if result.is_stored and remaining:
                 remaining.pop()()
                 fleet.refresh()
 
-        return real_push(fleet, *arguments, on_progress=follow, **options)
+        return real_publish(fleet, *arguments, on_progress=follow, **options)
 
-    with patch.object(Fleet, "push", push):
+    with patch.object(Fleet, "_publish", publish):
         yield
     assert not remaining, "no push was stored"

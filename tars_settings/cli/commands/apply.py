@@ -1,30 +1,34 @@
 """`apply`: syncs the fleet with the desired state in YAML, TOML or JSON files."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from tars_settings.cli.command import argument, command, option
+from msgspec.structs import replace
+
+from tars_settings.cli.command import argument, command, is_json, option
 from tars_settings.cli.formats.key_value import parse_duration_option
-from tars_settings.cli.formats.load import SUFFIXES, read_object_file, read_values
+from tars_settings.cli.formats.load import SUFFIXES, list_names_in, read_object_file, read_values
 from tars_settings.cli.options import (
     force_option,
     reason_option,
     timeout_option,
 )
-from tars_settings.cli.pushing import preflight, push_and_wait, retrying_fleet
+from tars_settings.cli.pushing import plan_changes, push_and_wait, retrying_fleet
 from tars_settings.cli.terminal.output import EXIT_DIFFERENT, Result
 from tars_settings.cli.views.common import notes_table
 from tars_settings.cli.views.preview import preview, with_differences
 from tars_settings.errors import PushError, StorageError
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.fleet import Fleet
-from tars_settings.fleet.snapshot.diff import diff_values, keys_to_prune
+from tars_settings.fleet.fleet import Fleet, require_signable
+from tars_settings.fleet.push.plan import PlannedPush
+from tars_settings.fleet.push.renames import Renames
+from tars_settings.fleet.snapshot.diff import keys_to_prune
 from tars_settings.fleet.snapshot.masking import masked_keys
-from tars_settings.fleet.snapshot.notes import status_notes
+from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.protocol.names import KeySet, is_scope, overlap
+from tars_settings.protocol.names import KeySet, is_scope, overlap, service_of
 from tars_settings.text import plural
 
 
@@ -41,49 +45,98 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, forc
     with retrying_fleet(timeout_s) as fleet:
         desired = _read_scopes(fleet.snapshot(), path)
         snapshot = fleet.snapshot(*desired)
-        compared = {
-            scope: _compare(snapshot, scope, desired[scope], prune=prune) for scope in snapshot.sort_scopes(desired)
-        }
-        differences = {scope: changes for scope, (changes, _) in compared.items() if changes.keys}
-        notes = [
-            f"{scope} keeps {', '.join(sorted(kept))}: --prune skips secrets and unknown settings. "
-            "Use `unset` to remove them."
-            for scope, (_, kept) in compared.items()
-            if kept
-        ]
-        problems = {}
-        for scope, changes in differences.items():  # Validate every scope before pushing to any.
-            try:
-                problems[scope] = preflight(fleet, scope, changes, force=force, ask=not dry_run)
-            except PushError as error:
-                error.add_note(f"Nothing was pushed. The error is under {scope} in {path}.")
-                raise
-        if dry_run:
-            yield _show(fleet, path, differences, notes)
+        differences, notes = dict[str, Changes](), list[str]()
+        for scope in snapshot.sort_scopes(desired):
+            changes, kept = _compare(snapshot, scope, desired[scope], prune=prune)
+            if changes.keys:
+                differences[scope] = replace(changes, reason=reason)
+            if kept:
+                notes.append(
+                    f"{scope} keeps {', '.join(sorted(kept))}: --prune skips secrets and unknown settings. "
+                    "Use `unset` to remove them."
+                )
+        unlisted = _find_unlisted_scopes(snapshot, desired)
+        if unlisted:
+            notes.append(
+                f"Not compared, because {path} has no section for them: the values of {', '.join(unlisted)}. "
+                "Add a section, or run: tars-settings unset SCOPE --all"
+            )
+        plans = _plan_scopes(fleet, path, differences, force=force, ask=not dry_run)
+        if dry_run and plans:
+            yield _preview_plans(fleet, plans, notes)
             return
-        for scope, changes in differences.items():
-            exit_codes, before = list[int](), fleet.snapshot(scope)
-            options = {"reason": reason, "seen_epoch": snapshot.last_epoch(scope), "timeout_s": timeout_s}
-            for result in push_and_wait(fleet, scope, changes, problems[scope], **options):
-                yield result if exit_codes else with_differences(result, before, scope, changes)
-                exit_codes.append(result.exit_code)
-            if any(exit_codes):
-                raise PushError(f"stopped after {scope}. Fix the files, or run the command again to continue")
-        worker_notes = (note for worker in fleet.workers() for note in status_notes(worker))
-        refused = [note for note in worker_notes if note.kind == "refused" and note.scope in desired]
-    text = f"{'The' if differences else 'Nothing to do: the'} fleet matches {path}."
-    data = {"refused": list(dict.fromkeys(note.worker for note in refused))}
-    yield Result(data, [text, notes_table("PROBLEM", refused)], notes, exit_code=1 if refused else 0)
+        for plan in plans:
+            yield from _publish(fleet, plan, seen_epoch=snapshot.last_epoch(plan.scope), timeout_s=timeout_s)
+        rejections = _find_rejections(fleet.snapshot(), desired)
+
+    coverage = " in the scopes that it lists" if unlisted else ""
+    if rejections:
+        text = f"The pushed values match {path}{coverage}, but workers reject some of them."
+    elif plans or dry_run:
+        text = f"The fleet matches {path}{coverage}."
+    else:
+        text = f"Nothing to do: the fleet matches {path}{coverage}."
+    workers = list(dict.fromkeys(note.worker for note in rejections))
+    if dry_run and rejections and is_json():  # The JSON of a dry run has no field for them.
+        notes += [f"{note.worker} {note}" for note in rejections]
+    data = [] if dry_run else {"refused": workers}
+    yield Result(data, [text, notes_table("PROBLEM", rejections)], notes, exit_code=1 if rejections else 0)
 
 
-def _show(fleet: Fleet, path: str, differences: Mapping[str, Changes], notes: Sequence[str]) -> Result:
-    previews = [preview(fleet, scope, changes, differences) for scope, changes in differences.items()]
-    if not previews:
-        return Result([], [f"The fleet matches {path}."], notes)
-    count = sum(len(changes.keys) for changes in differences.values())
+def _plan_scopes(
+    fleet: Fleet, path: str, differences: Mapping[str, Changes], *, force: bool, ask: bool
+) -> list[PlannedPush]:
+    """Return a plan for each scope. Raises PushError if any of them could not be pushed."""
+    plans = []
+    for scope, changes in differences.items():
+        try:
+            plan = plan_changes(fleet, scope, changes, force=force, ask=ask)
+            require_signable(fleet, plan)
+        except PushError as error:
+            error.add_note(f"Nothing was pushed. The error is under {scope} in {path}.")
+            raise
+        plans.append(plan)
+    return plans
+
+
+def _publish(fleet: Fleet, plan: PlannedPush, *, seen_epoch: int, timeout_s: int) -> Iterator[Result]:
+    """Publish a plan and yield its results. Raises PushError unless it succeeds."""
+    exit_codes, before = list[int](), fleet.snapshot(plan.scope)
+    for result in push_and_wait(fleet, plan, seen_epoch=seen_epoch, timeout_s=timeout_s):
+        yield result if exit_codes else with_differences(result, before, plan)
+        exit_codes.append(result.exit_code)
+    if any(exit_codes):
+        raise PushError(f"stopped after {plan.scope}. Fix the files, or run the command again to continue")
+
+
+def _preview_plans(fleet: Fleet, plans: Sequence[PlannedPush], notes: Sequence[str]) -> Result:
+    previews = [preview(fleet, plan, plans) for plan in plans]
+    count = sum(len(plan.changes.keys) for plan in plans)
     summary = f"{plural(count, 'setting')} to change in {plural(len(previews), 'scope')}. Nothing was pushed."
     lines = [line for result in previews for line in result.text]
     return Result([result.data for result in previews], [*lines, "", summary], notes, exit_code=EXIT_DIFFERENT)
+
+
+def _find_rejections(snapshot: FleetSnapshot, scopes: Collection[str]) -> list[Note]:
+    """Return the workers' rejections of values in these scopes."""
+    rejections = []
+    for worker in snapshot.workers():
+        if worker.status.refused:
+            rejections += [note for note in snapshot.notes(worker) if note.kind == "refused" and note.scope in scopes]
+    return rejections
+
+
+def _find_unlisted_scopes(snapshot: FleetSnapshot, listed: Collection[str]) -> list[str]:
+    """Return the other scopes that give permanent values to the workers of the services in *listed*."""
+    related = set[str]()
+    for service in set(map(service_of, listed)):
+        related.update(snapshot.scopes(service))
+    unlisted = []
+    for scope in snapshot.sort_scopes(related.difference(listed)):
+        permanent = [assignment for assignment in snapshot.assignments(scope) if not assignment.for_s]
+        if any(not assignment.is_unset for assignment in permanent):
+            unlisted.append(scope)
+    return unlisted
 
 
 def _compare(
@@ -91,20 +144,22 @@ def _compare(
 ) -> tuple[Changes, set[str]]:
     """Return the changes to push, and the keys that pruning keeps because they are secret or unknown."""
     secrets = KeySet(setting.info.key for setting in snapshot.settings(scope) if setting.info.secret)
-    for key in filter(secrets.overlaps, desired):
-        raise PushError(
-            f"{key} of {scope} is a secret: remove it from the files, and run `tars-settings push {scope} {key}`"
-        )
-    assignments = snapshot.assignments(scope)
-    surplus = keys_to_prune(assignments, desired) if prune else {}
+    renames = Renames(snapshot, scope)
+    for key in desired:
+        if any(map(secrets.overlaps, renames.names_of(key))):
+            raise PushError(
+                f"{key} of {scope} is a secret: remove it from the files, and run `tars-settings push {scope} {key}`"
+            )
+    surplus = keys_to_prune(snapshot.assignments(scope), renames.with_all_names(desired)) if prune else {}
     kept = masked_keys(snapshot, scope, surplus)
-    return Changes(diff_values(assignments, desired), [key for key in surplus if key not in kept]), kept
+    return Changes(renames.diff(desired), [key for key in surplus if key not in kept]), kept
 
 
 def _read_scopes(snapshot: FleetSnapshot, path: str) -> dict[str, dict[str, Any]]:
     """Return the desired values by scope. Raises StorageError."""
     scopes: defaultdict[str, dict[str, Any]] = defaultdict(dict)
     known: defaultdict[str, KeySet] = defaultdict(KeySet)
+    names: defaultdict[str, set[str]] = defaultdict(set)
     files: dict[tuple[str, str], str] = {}
     """The file that sets each `(scope, key)`."""
     for file in _find_files(path):
@@ -125,8 +180,8 @@ def _read_scopes(snapshot: FleetSnapshot, path: str) -> dict[str, dict[str, Any]
                     raise StorageError(f"{places} {key} of {scope}: remove one of the two")
                 known[scope].add(key)
                 scopes[scope][key], files[scope, key] = value, file
-            scopes[scope]  # Create the entry, so that `--prune` also covers a scope without values.
-    return scopes
+            names[scope] |= list_names_in(content or {})  # Also for an empty section, which `--prune` covers too.
+    return {scope: Renames(snapshot, scope).keep_aliases(scopes[scope], names[scope]) for scope in names}
 
 
 def _find_files(path: str) -> Iterable[str]:

@@ -18,7 +18,7 @@ from tars_settings.cli.options import (
     reason_option,
     service_argument,
 )
-from tars_settings.cli.pushing import preflight, push_and_wait
+from tars_settings.cli.pushing import plan_changes, push_and_wait
 from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, warn
 from tars_settings.cli.terminal.style import error_line
 from tars_settings.cli.views.common import format_type
@@ -27,6 +27,7 @@ from tars_settings.errors import PushError, TarsSettingsError
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.fleet import ask_worker, require_snapshot
 from tars_settings.fleet.push.edits import parse_edits
+from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.settings import Setting
 from tars_settings.protocol.names import keys_above
@@ -67,13 +68,14 @@ def edit(service: str, reason: str) -> Iterator[Result]:
                     kept = {key: shown[key] for key, value in changed.items() if value == quoted.get(key)}
                     typed = {key: _unquote(key, value) for key, value in changed.items() if key not in kept}
                     values, removed = parse_edits(fleet.snapshot(), service, typed, shown)
-                    changes = Changes(kept | values, [*unset, *removed], reason)
+                    values = Renames(fleet.snapshot(), service).keep_aliases(kept | values, keys)
+                    changes = Changes(values, [*unset, *removed], reason)
                     if not changes.keys:
                         yield Result(None, [UNCHANGED])
                         return
-                    findings = preflight(fleet, service, changes)
+                    plan = plan_changes(fleet, service, changes)
                     snapshot = fleet.snapshot(service)
-                    results = push_and_wait(fleet, service, changes, findings, seen_epoch=seen_epoch)
+                    results = push_and_wait(fleet, plan, seen_epoch=seen_epoch)
                     first = next(results)  # Raises on a conflict with another operator, before anything is pushed.
                     break
                 except PushError as error:
@@ -81,7 +83,7 @@ def edit(service: str, reason: str) -> Iterator[Result]:
                     if not confirm("Edit the file again?", default=True):
                         raise PushError(UNCHANGED) from None
                     seen_epoch = fleet.last_epoch(service)  # The user has now seen the conflicting changes.
-        yield with_differences(first, snapshot, service, changes)
+        yield with_differences(first, snapshot, plan)
         yield from results
 
 

@@ -21,13 +21,14 @@ from tars_settings.cli.options import (
     service_argument,
     timeout_option,
 )
-from tars_settings.cli.pushing import preflight, push_and_wait, retrying_fleet
+from tars_settings.cli.pushing import plan_changes, push_and_wait, require_scope, retrying_fleet
 from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, is_interactive, warn
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.fleet import focused
+from tars_settings.fleet.fleet import focused, require_signable
 from tars_settings.fleet.push.conflicts import check_expected
-from tars_settings.fleet.snapshot.diff import diff_values
+from tars_settings.fleet.push.plan import PlannedPush, with_current_names
+from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import ALL, KeySet
 from tars_settings.protocol.temporary import CANCEL_TTL_S
@@ -99,34 +100,44 @@ def push(
         parts = [split_change(change) for change in changes]
         if is_interactive() and not force:  # Reject unknown keys before prompting for their values.
             _check_prompted_keys(fleet, service, parts)
-        snapshot, values = fleet.snapshot(), dict[str, Any]()
-        if file:
-            from tars_settings.cli.formats.load import read_value_files  # Rarely needed, so imported lazily.
-
-            values = read_value_files(snapshot, service, file, has_other_values=bool(parts))
-        values |= parse_changes(snapshot, service, parts)
+        values = _read_values(fleet.snapshot(), service, file, parts)
         if not values and not file:
             raise UsageError("there is nothing to change: pass KEY=VALUE or --file")
         if not values:
             yield Result(None, [f"Nothing to do: {name} has no value for {service}." for name in file])
             return
         new = Changes(values, reason=reason, for_s=for_s)
-        is_rollout = bool(groups and diff_values(fleet.assignments(service), values))
+        is_rollout = bool(groups and Renames(fleet.snapshot(service), service).diff(values))
         # A rollout exposes only its first group to unchecked values, and validates before each later stage.
-        findings = preflight(fleet, service, new, force=force, ask=not (dry_run or is_rollout))
+        plan = plan_changes(fleet, service, new, force=force, ask=not (dry_run or is_rollout))
         for key in [key for key, value in values.items() if isinstance(value, str) and value.lower() == "null"]:
             warn(f"{key} is set to the string '{values[key]}'. For a null value, use {key}:=null")
         if dry_run:
             check_expected(fleet.snapshot(service).pushes, service, expect_epoch)
             if is_rollout:
                 _check_rollout(fleet, service, new, groups, after_s, force=force)
-            yield _preview(fleet, service, new)
+            yield _preview(fleet, plan)
         elif is_rollout:
             from tars_settings.cli.rollout import run_rollout  # Rarely needed, so imported lazily.
 
-            yield from run_rollout(fleet, service, new, findings, timeout_s, canary=groups, bake_s=after_s, force=force)
+            yield from run_rollout(fleet, new, plan, timeout_s, canary=groups, bake_s=after_s, force=force)
         else:
-            yield from push_and_wait(fleet, service, new, findings, expect_epoch=expect_epoch, timeout_s=timeout_s)
+            yield from push_and_wait(fleet, plan, expect_epoch=expect_epoch, timeout_s=timeout_s)
+
+
+def _read_values(
+    snapshot: FleetSnapshot, service: str, files: Sequence[str], parts: Sequence[tuple[str, str, str]]
+) -> dict[str, Any]:
+    """Return the values of the files and of the arguments, which take precedence."""
+    values: dict[str, Any] = {}
+    typed = {name for name, _, _ in parts}
+    if files:
+        from tars_settings.cli.formats.load import read_value_files  # Rarely needed, so imported lazily.
+
+        values, names = read_value_files(snapshot, service, files, has_other_values=bool(parts))
+        typed |= names
+    values |= parse_changes(snapshot, service, parts)
+    return Renames(snapshot, service).keep_aliases(values, typed)
 
 
 def _check_rollout(
@@ -137,10 +148,12 @@ def _check_rollout(
         warn(warning)
 
 
-def _preview(fleet: tars_settings.Fleet, service: str, changes: Changes) -> Result:
+def _preview(fleet: tars_settings.Fleet, plan: PlannedPush) -> Result:
+    """Return the preview of a plan. Raises PushError if it could not be signed."""
     from tars_settings.cli.views.preview import preview  # A plain push does not need it, so imported lazily.
 
-    return preview(fleet, service, changes)
+    require_signable(fleet, plan)
+    return preview(fleet, plan)
 
 
 def _parse_groups(service: str, canary: Sequence[str], *, has_bake_time: bool) -> list[str]:
@@ -162,7 +175,9 @@ def _check_prompted_keys(fleet: tars_settings.Fleet, service: str, parts: Sequen
         known = snapshot.find_keys(service, [following])[following]
         if snapshot.workers(service) and not snapshot.schema(service).find(known):
             raise UsageError(f"expected KEY=VALUE. Did you mean {key}=VALUE, without a space?", hint="")
-    preflight(fleet, service, Changes(unset=bare))
+    if bare:
+        keys = list(snapshot.find_keys(service, bare).values())
+        require_signable(fleet, plan_changes(fleet, service, Changes(unset=keys)))
 
 
 def _parse_ttl(text: str) -> int:
@@ -191,20 +206,26 @@ def unset(
         snapshot = fleet.snapshot(service)
         current = [assignment.key for assignment in snapshot.assignments(service) if not assignment.is_unset]
         keys = current if all_ else list(snapshot.find_keys(service, keys).values())
-        changes = Changes({}, keys, reason, _parse_ttl(for_))
-        findings = preflight(fleet, service, changes, force=force)
-        if not any(map(KeySet(current).overlaps, keys)):
-            yield Result(None, [f"Nothing to do: {service} does not set {', '.join(keys) or 'anything'}."])
+        for_s = _parse_ttl(for_)
+        if not keys:
+            if not force:
+                require_scope(fleet, service)
+            yield Result(None, [f"Nothing to do: {service} does not set anything."])
+            return
+        plan = plan_changes(fleet, service, Changes({}, keys, reason, for_s), force=force)
+        if not any(map(KeySet(current).overlaps, with_current_names(snapshot, plan).unset)):
+            require_signable(fleet, plan)
+            yield Result(None, [f"Nothing to do: {service} does not set {', '.join(keys)}."])
             return
         if dry_run:
-            yield _preview(fleet, service, changes)
+            yield _preview(fleet, plan)
             return
         if all_ and is_interactive() and not force:
-            yield _preview(fleet, service, changes)
+            yield _preview(fleet, plan)
             if not confirm("Remove these values?"):
                 yield Result(None, [UNCHANGED])
                 return
-        yield from push_and_wait(fleet, service, changes, findings)
+        yield from push_and_wait(fleet, plan)
 
 
 @command("rollback", example="tars-settings rollback stt-worker")
@@ -236,17 +257,16 @@ def rollback(service: str, epoch: int | None, to: int | None, dry_run: bool, yes
                     yield from abort_rollout(fleet, service, rollout, yes=yes)
                 return
         is_repeated = epoch is None and to is None and last.is_rollback
+        plan = plan_changes(fleet, service, undo, force=True)
         if dry_run:
-            preflight(fleet, service, undo, force=True)
-            yield _preview(fleet, service, undo)
+            yield _preview(fleet, plan)
             return
         if is_interactive() and not yes and not is_repeated:
-            yield _preview(fleet, service, undo)
+            yield _preview(fleet, plan)
             if not confirm("Push these values?"):
                 yield Result(None, [UNCHANGED])
                 return
-        findings = preflight(fleet, service, undo, force=True)
-        yield from push_and_wait(fleet, service, undo, findings, seen_epoch=snapshot.last_epoch(service))
+        yield from push_and_wait(fleet, plan, seen_epoch=snapshot.last_epoch(service))
         if is_repeated:
             warn(
                 f"The latest revision, {last.epoch}, is already a rollback. To undo it, run: "

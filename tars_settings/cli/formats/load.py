@@ -37,12 +37,16 @@ class ValueFile(NamedTuple):
     """Whether it also has keys or variables that cannot be pushed to the scope."""
     has_sections: bool
     """Whether its top-level keys include scopes, as in the files of `list --save` and `apply`."""
+    names: set[str]
+    """The result of `list_names_in`."""
 
 
 def read_value_files(
     snapshot: FleetSnapshot, scope: str, names: Iterable[str], *, has_other_values: bool = False
-) -> dict[str, Any]:
-    """Merge the values of several files by key. Later files take precedence.
+) -> tuple[dict[str, Any], set[str]]:
+    """Merge the values of several files by key, and return them with the names that the files use.
+
+    Later files take precedence.
 
     Raises StorageError, or PushError if skipping keys leaves nothing to push: no value in any file, and no other
     values in the same push.
@@ -62,7 +66,17 @@ def read_value_files(
             raise PushError(f"nothing was pushed, because every key of {name} was skipped", hint, separator=". ")
         if file.has_sections:
             warn(f"{name} has a section for a service, which --file reads as a setting. {_suggest_apply(name)}")
-    return values
+    return values, set[str]().union(*(file.names for _, file in files))
+
+
+def list_names_in(content: Mapping[str, Any], prefix: str = "") -> set[str]:
+    """Return the names in a parsed file as they are written, with dots for nesting."""
+    names = set()
+    for name, value in content.items():
+        names.add(f"{prefix}{name}")
+        if isinstance(value, dict):
+            names |= list_names_in(value, f"{prefix}{name}.")
+    return names
 
 
 def _suggest_apply(name: str) -> str:
@@ -106,6 +120,7 @@ def read_value_file(snapshot: FleetSnapshot, scope: str, name: str) -> ValueFile
         {key: value for key, value in values.items() if key not in skipped},
         has_skipped=bool(skipped or skipped_variables),
         has_sections=bool(suffix) and _has_sections(snapshot, scope, content),
+        names=list_names_in(content),
     )
 
 

@@ -1,6 +1,6 @@
 """The preview of a push, as text and for `--json`: what changes, and which workers get the change."""
 
-from collections.abc import Mapping
+from collections.abc import Collection
 from functools import partial
 from typing import Any
 
@@ -11,11 +11,11 @@ from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.terminal.style import Line, Span
 from tars_settings.cli.views.common import describe_rollout_conflicts
 from tars_settings.cli.views.diff import diff_lines
-from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.display.values import format_value
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.preview.caveats import CaveatText, describe_caveats, summarize_impact
-from tars_settings.fleet.preview.preview import preview_push
+from tars_settings.fleet.preview.preview import preview_plan, with_plan
+from tars_settings.fleet.push.plan import PlannedPush, with_current_names
 from tars_settings.fleet.snapshot.masking import masked_settings
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import overlap
@@ -24,31 +24,32 @@ from tars_settings.text import list_names, plural
 MAX_NAMES = 3
 
 
-def preview(fleet: Fleet, scope: str, changes: Changes, together_with: Mapping[str, Changes] = {}) -> Result:
-    """Return the diff of a push and the workers that it affects. *together_with* is as in `preview_push`."""
-    snapshot = fleet.snapshot(scope, *together_with)
-    plan, formatter = preview_push(snapshot, scope, changes, together_with), partial(format_value, snapshot, scope)
-    lines = [Line(Span(scope, "strong"), "  ", Span(summarize_impact(plan.impact), "dim"))]
-    lines += diff_lines(plan.differences, formatter)
-    lines += [Line(Span(f"  = {key}: unchanged", "dim")) for key in plan.unchanged]
-    lines += map(_caveat_line, describe_caveats(plan.impact, formatter))
-    data = {"scope": scope, "changes": _whole_values(fleet, scope, changes), **to_builtins(plan)}
-    return Result(data, lines, describe_rollout_conflicts(snapshot, scope, changes))
+def preview(fleet: Fleet, plan: PlannedPush, together_with: Collection[PlannedPush] = ()) -> Result:
+    """Return the diff of a push and the workers that it affects. *together_with* is as in `preview_plan`."""
+    scope, snapshot = plan.scope, fleet.snapshot(plan.scope, *(other.scope for other in together_with))
+    effects, formatter = preview_plan(snapshot, plan, together_with), partial(format_value, snapshot, scope)
+    lines = [Line(Span(scope, "strong"), "  ", Span(summarize_impact(effects.impact), "dim"))]
+    lines += diff_lines(effects.differences, formatter)
+    lines += [Line(Span(f"  = {key}: unchanged", "dim")) for key in effects.unchanged]
+    lines += map(_caveat_line, describe_caveats(effects.impact, formatter))
+    data = {"scope": scope, "changes": _whole_values(fleet, snapshot, plan), **to_builtins(effects)}
+    return Result(data, lines, describe_rollout_conflicts(snapshot, scope, with_current_names(snapshot, plan)))
 
 
-def with_differences(result: Result, before: FleetSnapshot, scope: str, changes: Changes) -> Result:
+def with_differences(result: Result, before: FleetSnapshot, plan: PlannedPush) -> Result:
     """Return the report of a push, preceded by what the push has changed since the snapshot *before*."""
-    differences = preview_push(before, scope, changes).differences
+    scope, differences = plan.scope, preview_plan(before, plan).differences
     lines = [Line(Span(scope, "strong")), *diff_lines(differences, partial(format_value, before, scope))]
     data = result.data | {"differences": to_builtins(differences)} if isinstance(result.data, dict) else result.data
     return replace(result, data=data, text=[*(lines if differences else ()), *result.text])
 
 
-def _whole_values(fleet: Fleet, scope: str, changes: Changes) -> list[dict[str, Any]]:
+def _whole_values(fleet: Fleet, snapshot: FleetSnapshot, plan: PlannedPush) -> list[dict[str, Any]]:
     """Return the current and new value of each key, with secrets masked."""
-    snapshot = fleet.snapshot(scope)
+    scope, changes = plan.scope, with_current_names(snapshot, plan)
     settings = masked_settings(snapshot, scope, *changes.keys, in_use=ask_worker(fleet, scope, changes.keys))
-    current, new = {setting.info.key: setting.value for setting in settings}, snapshot.mask(scope, changes.values)
+    current = {setting.info.key: setting.value for setting in settings}
+    new = with_plan(snapshot, plan).mask(scope, changes.values)
     return [
         {
             "key": key,

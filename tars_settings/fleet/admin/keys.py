@@ -22,7 +22,8 @@ from tars_settings.fleet.credentials import (
 )
 from tars_settings.fleet.history.roster import Removal, Roster
 from tars_settings.fleet.observer import MAX_NAMES, Observer, Recording
-from tars_settings.fleet.push.prepare import prepare_delta
+from tars_settings.fleet.push.plan import draft_push
+from tars_settings.fleet.push.prepare import with_time
 from tars_settings.fleet.push.signing import write_journal
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
@@ -337,7 +338,7 @@ class Keys:
         changes = Changes(*split_assignments(stage), with_note(undo_marker(first.epoch), note), CANCEL_TTL_S)
         try:
             own, journals = store.trust.writers[signer.key_id], store.journals(scope)
-            delta = prepare_delta(snapshot, scope, changes, own, runtime.clock.time(), step=step)
+            delta = with_time(draft_push(snapshot, scope, changes, own, step=step).delta, runtime.clock.time())
             epoch = next_epoch(journals, own.id, delta.keys, runtime.revision_time(), store.trust.document)
             delta = replace(delta, epoch=epoch, order=next_order(store, scope, delta.pushed_at))
             write_journal(self._observer, signer, scope, [place_after(journals, delta)])

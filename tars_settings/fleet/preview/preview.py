@@ -1,15 +1,14 @@
 """The preview of a push: its differences and its impact, computed from a snapshot that contains the planned push."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.display.differences import DEFAULT, Difference, find_differences, key_of_part
 from tars_settings.fleet.preview.impact import Impact, find_impact
 from tars_settings.fleet.preview.values import Outcome
-from tars_settings.fleet.push.prepare import prepare_delta
+from tars_settings.fleet.push.plan import PlannedPush, draft_push
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, application_of
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, KeySet, keys_above, service_of
@@ -27,18 +26,25 @@ class Preview(Struct, frozen=True):
     impact: Impact
 
 
-def preview_push(
-    snapshot: FleetSnapshot, scope: str, changes: Changes, together_with: Mapping[str, Changes] = {}
-) -> Preview:
-    """Return the preview of a push, without sending a message. Raises PushError if the push cannot be encoded.
+def preview_push(snapshot: FleetSnapshot, scope: str, changes: Changes) -> Preview:
+    """Return the preview of changes that have no plan yet. Raises PushError if they cannot be encoded."""
+    return preview_plan(snapshot, draft_push(snapshot, scope, changes, None))
 
-    *together_with* are the pushes to other scopes that belong to the same operation.
+
+def preview_plan(snapshot: FleetSnapshot, plan: PlannedPush, together_with: Iterable[PlannedPush] = ()) -> Preview:
+    """Return the preview of a plan, without sending a message.
+
+    *together_with* are the plans of the same operation, which may include this one.
     """
-    pushes = {**together_with, scope: changes}
-    related = {other for other in pushes if ALL in (scope, other) or service_of(other) == service_of(scope)}
-    planned = [it for other in related for it in _plan(snapshot, other, pushes[other])]
+    scope = plan.scope
+    own = _list_assignments(snapshot, plan)
+    planned = list(own)
+    for other in together_with:
+        is_related = ALL in (scope, other.scope) or service_of(other.scope) == service_of(scope)
+        if is_related and other.scope != scope:
+            planned += _list_assignments(snapshot, other)
     after = FleetSnapshot(snapshot.pushes.with_planned(planned), snapshot.reports)
-    keys = dict.fromkeys(map(application_of(snapshot, scope).own_name, changes.keys))
+    keys = dict.fromkeys(map(application_of(snapshot, scope).own_name, plan.changes.keys))
     roots = [key for key in keys if keys.keys().isdisjoint(keys_above(key)[1:])]
     outcome = Outcome(snapshot, after, scope, roots)
     differences = {key: [*found, *_pinned_defaults(outcome, key)] for key, found in outcome.differences.items()}
@@ -46,7 +52,7 @@ def preview_push(
         scope,
         tuple(difference for found in differences.values() for difference in found),
         tuple(key for key in roots if not differences[key]),
-        find_impact(outcome, [it for it in planned if it.scope == scope]),
+        find_impact(outcome, own),
     )
 
 
@@ -67,15 +73,29 @@ def _pinned_defaults(outcome: Outcome, key: str) -> Iterator[Difference]:
             )
 
 
-def _plan(snapshot: FleetSnapshot, scope: str, changes: Changes) -> list[Assignment]:
+def with_plan(snapshot: FleetSnapshot, plan: PlannedPush) -> FleetSnapshot:
+    """Return the snapshot as if a plan were published. Mask the plan's values with it, because it has their secrets."""
+    return FleetSnapshot(snapshot.pushes.with_planned(_list_assignments(snapshot, plan)), snapshot.reports)
+
+
+def _list_assignments(snapshot: FleetSnapshot, plan: PlannedPush) -> list[Assignment]:
     """Return the assignments that workers would read from a push."""
-    if not changes.keys:
-        return []
-    now = snapshot.pushes.now()
-    delta = prepare_delta(snapshot, scope, changes, None, now)
-    push = Assignment(scope, "", None, snapshot.last_epoch(scope) + 1, "", "", int(now), for_s=delta.for_s)
-    push = replace(push, is_ended=delta.for_s == CANCEL_TTL_S)
+    scope, delta = plan.scope, plan.delta
+    # The snapshot masks the secrets that it knows more precisely: only the secret field of a nested model.
+    new_secrets = KeySet(set(delta.secret) - snapshot.secret_keys(scope, delta.secret))
     return [
-        replace(push, key=key, value=delta.values.get(key), is_unset=key not in delta.values)
+        Assignment(
+            scope=scope,
+            key=key,
+            value=delta.values.get(key),
+            epoch=snapshot.last_epoch(scope) + 1,
+            writer_id="",
+            writer="",
+            at=int(snapshot.pushes.now()),
+            for_s=delta.for_s,
+            is_unset=key not in delta.values,
+            is_ended=delta.for_s == CANCEL_TTL_S,
+            is_secret=new_secrets.overlaps(key),
+        )
         for key in delta.essential_keys
     ]

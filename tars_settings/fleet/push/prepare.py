@@ -10,6 +10,7 @@ from itertools import takewhile
 from typing import Any
 
 from msgspec import UNSET
+from msgspec.structs import replace
 
 from tars_settings.errors import PushError
 from tars_settings.fleet.changes import Changes
@@ -34,49 +35,58 @@ def prepare_delta(
     scope: str,
     changes: Changes,
     writer: Writer | None,
-    now_unix_s: float,
-    by: str = "",
-    step: RolloutStep | None = None,
+    *,
+    secrets: tuple[str, ...],
+    by: str,
+    step: RolloutStep | None,
 ) -> Delta:
-    """Return the delta for *changes*, without a revision. Raises PushError if they are empty or cannot be encoded."""
-    values, unset = make_compatible(snapshot, scope, changes.values, changes.unset, writer)
-    if not (values or unset):
-        raise PushError("there is nothing to change")
+    """Return the delta for the result of `make_compatible`, without a revision or a time. Raises PushError."""
     if not isinstance(changes.for_s, int) or changes.for_s < 0:
         raise PushError(f"invalid TTL {changes.for_s!r}: expected an integer number of seconds, or 0 for no expiry")
     for name, text in {"reason": changes.reason, "user name": by}.items():
         if len(text) > MAX_REASON_LENGTH:
             raise PushError(f"the {name} has {len(text)} characters: the limit is {MAX_REASON_LENGTH}")
-    values = {key: encode_value(key, value) for key, value in values.items()}
-    removed = tuple(dict.fromkeys(unset))
+    values = {key: encode_value(key, value) for key, value in changes.values.items()}
+    removed = tuple(dict.fromkeys(changes.unset))
     # Workers on 0.4.0 normally learn from a marker that a dict replaces its entries (K2).
     is_marker_enough = not changes.for_s and (writer is None or writer.may_set(scope, ENTRY))
     if not is_marker_enough and any(map(is_on_first_entry_version, snapshot.workers(scope))):
         removed += tuple(tombstones(Delta(0, 0, values=values, removed=removed), snapshot.pushes.assignments([scope])))
-    schema = snapshot.report(scope)
-    schema.check_masks(values)
-    # A cancellation is dated 0, so that it has expired on arrival whatever a worker's clock says.
-    at, pushed_at = (0, int(now_unix_s)) if changes.for_s == CANCEL_TTL_S else (int(now_unix_s), 0)
-    secrets = schema.secrets_to_sign({*values, *(assignment.key for assignment in snapshot.assignments(scope))})
-    about = 0, at, by or login_name(), changes.reason, values, removed, changes.for_s, pushed_at, secrets
-    return Delta(*about, rollback=encode_field(marked_rollback(changes.reason)), rollout=encode_field(step))
+    snapshot.report(scope).check_masks(values)
+    return Delta(
+        epoch=0,
+        at=0,
+        by=by or login_name(),
+        reason=changes.reason,
+        values=values,
+        removed=removed,
+        for_s=changes.for_s,
+        secret=secrets,
+        rollback=encode_field(marked_rollback(changes.reason)),
+        rollout=encode_field(step),
+    )
 
 
-def make_compatible(
-    snapshot: FleetSnapshot, scope: str, values: Mapping[str, Any], unset: Iterable[str], writer: Writer | None
-) -> tuple[Mapping[str, Any], Sequence[str]]:
-    """Return *values* and *unset* in a form that every known worker of the scope can read. Raises PushError."""
-    unset = list(unset)
-    obstacle = why_entries_unsupported(scope, (*values, *unset), snapshot.workers(scope), writer)
-    if not (obstacle or _is_edited_by_old_operator(snapshot, scope, (*values, *unset), writer)):
-        return values, unset
+def with_time(delta: Delta, now_unix_s: float) -> Delta:
+    """Return a delta with the time of its push, from which a TTL counts."""
+    if delta.for_s == CANCEL_TTL_S:  # Dated 0, so that it has expired on arrival whatever a worker's clock says.
+        return replace(delta, at=0, time=int(now_unix_s))
+    return replace(delta, at=int(now_unix_s))
+
+
+def make_compatible(snapshot: FleetSnapshot, scope: str, changes: Changes, writer: Writer | None) -> Changes:
+    """Return the changes in a form that every known worker of the scope can read. Raises PushError."""
+    obstacle = why_entries_unsupported(scope, changes.keys, snapshot.workers(scope), writer)
+    if not (obstacle or _is_edited_by_old_operator(snapshot, scope, changes.keys, writer)):
+        return changes
     own, settings = snapshot.assignments(scope), snapshot.settings(scope)
     try:
-        return collapse_entries(values, unset, own, snapshot.values(scope), settings, obstacle)
+        values, unset = collapse_entries(changes.values, changes.unset, own, snapshot.values(scope), settings, obstacle)
     except PushError:
         if obstacle:
             raise
-        return values, unset  # Every worker can read the entries, and `status` reports it if they are overwritten.
+        return changes  # Every worker can read the entries, and `status` reports it if they are overwritten.
+    return replace(changes, values=values, unset=unset)
 
 
 def _is_edited_by_old_operator(snapshot: FleetSnapshot, scope: str, keys: Iterable[str], writer: Writer | None) -> bool:

@@ -6,17 +6,18 @@ Each stage is a push with a TTL to a group's scope, so it expires even if the op
 import time
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Literal, NoReturn, Self
-
-from msgspec.structs import asdict
+from typing import TYPE_CHECKING, Literal, NoReturn, Self
 
 from tars_settings.errors import BrokerError, ObjectionError, PushError, TarsSettingsError
 from tars_settings.fleet.credentials import require_writer_key
 from tars_settings.fleet.history.unfinished import find_open, find_retried_keys
+from tars_settings.fleet.push.plan import Validation
+from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.queries import find_unresponsive
 from tars_settings.fleet.rollout.ending import describe_failures, end_stages, find_rollout
 from tars_settings.fleet.rollout.evidence import (
+    Holders,
     choose_sample,
     find_holders,
     find_unhealthy,
@@ -24,7 +25,6 @@ from tars_settings.fleet.rollout.evidence import (
 )
 from tars_settings.fleet.rollout.exemptions import Exemptions
 from tars_settings.fleet.rollout.monitor import Monitor
-from tars_settings.fleet.rollout.operator import Operator
 from tars_settings.fleet.rollout.plan import Plan, require_testable
 from tars_settings.fleet.snapshot.notes import Note, status_notes
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
@@ -34,17 +34,21 @@ from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import promotion_note
 from tars_settings.text import author
 
+if TYPE_CHECKING:
+    from tars_settings.fleet.fleet import Fleet
+
 PROGRESS_INTERVAL_S = 1.0
 
 
 class Canaries:
     """The stages of one rollout. Leaving the `with` block rolls back the canary stages."""
 
-    def __init__(self, fleet: Operator, plan: Plan) -> None:
+    def __init__(self, fleet: "Fleet", plan: Plan) -> None:
         self._fleet = fleet
         self._plan = plan
         self._service = plan.service
         self._keys = KeySet(plan.changes.values)
+        """The keys of the rollout. `check` adds the other names of renamed settings."""
         self._stages: dict[str, int] = {}
         """The revision of each stage, by scope."""
         self._known: set[PushId] = set()
@@ -84,6 +88,8 @@ class Canaries:
 
     def check(self) -> None:
         """Raise PushError if a group cannot be a canary: it is unknown or offline, or overrides one of the keys."""
+        renames = Renames(self._fleet.snapshot(), self._service)
+        self._keys = KeySet(renames.with_all_names(self._plan.changes.values))
         for scope in self._plan.scopes:
             self._check_group(scope)
         snapshot = self._fleet.snapshot(*self._plan.scopes)
@@ -124,10 +130,16 @@ class Canaries:
             if (value.scope, value.epoch) in other.rollout.pushes:
                 raise other.as_error()
 
-    def push(self, stage: int, on_progress: Callable[[PushResult], object] = lambda _: None) -> PushResult:
+    def push(
+        self,
+        stage: int,
+        on_progress: Callable[[PushResult], object] = lambda _: None,
+        validation: Validation = Validation.SKIP,
+    ) -> PushResult:
         """Start a stage. The one after the last group is the push to the whole service.
 
-        Raises PushError as `require_stages_active` does, or if no worker of a group can use a value.
+        Raises PushError as `require_stages_active` does, if validation fails, or if no worker of a group can use a
+        value.
         """
         plan, step = self._plan, self._plan.step(stage)
         scope, is_final, is_announced = step.scope_in(self._service), stage == len(plan.groups), False
@@ -141,11 +153,12 @@ class Canaries:
                     self._stages[scope] = result.epoch
             on_progress(result)
 
-        options = {"force": True, "timeout_s": plan.timeout_s, "by": plan.by, "on_progress": follow}
-        push = partial(self._fleet._signing(step).push, scope, **options)
+        changes = plan.changes if is_final else plan.canary_changes(stage)
+        planned = self._fleet._plan(scope, changes, validation, by=plan.by, step=step)
+        publish = partial(self._fleet._publish, planned, timeout_s=plan.timeout_s, on_progress=follow)
         if not is_final:
-            return self._push_canary(scope, partial(push, **asdict(plan.canary_changes(stage))), on_progress)
-        result = push(**asdict(plan.changes), seen_epoch=self.require_stages_active().last_epoch(scope))
+            return self._push_canary(scope, publish, on_progress)
+        result = publish(seen_epoch=self.require_stages_active().last_epoch(scope))
         if not result.is_ok:
             self._outcome = f"{promotion_note(scope)} with problems: {result.summary}"
         return result
@@ -236,27 +249,39 @@ class Canaries:
         """Return the problems that keep the stages so far from passing. Blocks while it queries their workers."""
         self._fleet.refresh()  # The connection may have dropped during the bake time.
         snapshot = self.require_stages_active()
-        workers = _workers_of(snapshot, self._stages)
-        late = [worker for worker in workers if worker.is_online and not snapshot.is_up_to_date(worker)]
-        problems = self._find_new_problems(snapshot) or self._monitor.find_disconnected(workers)
-        problems += [Note(worker.name, "late") for worker in late]
-        if problems:
+        if problems := self._find_failures(snapshot) + self._find_late(snapshot):
             return problems
 
         unresponsive = []
         for scope, epoch in self._stages.items():
-            holders = find_holders(snapshot, scope, epoch)
-            if untested := [key for key, adopters in holders.items() if not adopters]:
-                self._abort(f"no worker of {scope} was using the new {untested[0]} when the bake time ended")
+            holders = self._require_holders(snapshot, scope, epoch)
             if problems := find_unhealthy(holders, filter(self._retried.overlaps, holders)):
                 return problems
             if unresponsive := self._query(choose_sample(holders, snapshot.workers(scope))):
                 break
-        self.warnings += map(str, self._exemptions.grant_unqueried(workers))
+        self.warnings += map(str, self._exemptions.grant_unqueried(_workers_of(snapshot, self._stages)))
 
-        snapshot = self.require_stages_active()  # The queries took time, and a status may explain a missing response.
+        # The queries took time, and a status may explain a missing response.
+        return self._find_failures(self.require_stages_active()) or unresponsive
+
+    def _find_failures(self, snapshot: FleetSnapshot) -> list[Note]:
+        """Return the workers' new problems, or else the workers that have gone offline."""
         workers = _workers_of(snapshot, self._stages)
-        return self._find_new_problems(snapshot) or self._monitor.find_disconnected(workers) or unresponsive
+        return self._find_new_problems(snapshot) or self._monitor.find_disconnected(workers)
+
+    def _find_late(self, snapshot: FleetSnapshot) -> list[Note]:
+        online = [worker for worker in _workers_of(snapshot, self._stages) if worker.is_online]
+        return [Note(worker.name, "late") for worker in online if not snapshot.is_up_to_date(worker)]
+
+    def _require_holders(self, snapshot: FleetSnapshot, scope: str, epoch: int) -> Holders:
+        """Return the workers that use each value of a stage. Raises PushError unless each value has one."""
+        holders = find_holders(snapshot, scope, epoch)
+        if not holders:
+            self._abort(f"the history of {scope} does not show which values its canary stage has set")
+        for key, workers in holders.items():
+            if not workers:
+                self._abort(f"no worker of {scope} was using the new {key} when the bake time ended")
+        return holders
 
     def _find_new_problems(self, snapshot: FleetSnapshot) -> list[Note]:
         """Return the workers' restarts, new problems, and rejections of the stages."""

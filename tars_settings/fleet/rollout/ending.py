@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from types import SimpleNamespace
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
 from msgspec.structs import replace
 
@@ -11,20 +11,23 @@ from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.credentials import login_name
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.history.unfinished import find_open
+from tars_settings.fleet.push.plan import Validation
 from tars_settings.fleet.push.publisher import TIMEOUT_S
-from tars_settings.fleet.rollout.operator import Operator
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.reasons import MAX_OUTCOME_LENGTH, with_note
 from tars_settings.text import author
 
+if TYPE_CHECKING:
+    from tars_settings.fleet.fleet import Fleet
 
-def find_rollout(fleet: Operator, service: str, rollout_id: str) -> Rollout | None:
+
+def find_rollout(fleet: "Fleet", service: str, rollout_id: str) -> Rollout | None:
     """Return the current state of a rollout, or None if the history has none of its pushes."""
     return next((it for it in fleet.snapshot(service).rollouts(service) if it.id == rollout_id), None)
 
 
 def end_stages(
-    fleet: Operator,
+    fleet: "Fleet",
     stages: Mapping[str, int],
     result: Literal["completed", "aborted"],
     outcome: str,
@@ -41,7 +44,9 @@ def end_stages(
             fleet.refresh()  # After Ctrl-C, the push may still be in flight.
             if value := _in_effect(fleet, scope, epoch):
                 step = value.rollout and replace(value.rollout, result=result, outcome=outcome[:MAX_OUTCOME_LENGTH])
-                fleet._signing(step).roll_back(scope, epoch, reason=outcome, by=by, timeout_s=timeout_s)
+                undo = fleet.plan_rollback(scope, epoch)
+                undo = replace(undo, reason=with_note(undo.reason, outcome))
+                fleet._publish(fleet._plan(scope, undo, Validation.SKIP, by=by, step=step), timeout_s=timeout_s)
         except BrokerError as error:
             failures.append((scope, error))
         except PushError as error:
@@ -55,18 +60,18 @@ def describe_failures(failures: list[tuple[str, BrokerError | PushError]]) -> st
     return "; ".join(f"{scope} keeps the new values until they expire: {error}" for scope, error in failures)
 
 
-def _in_effect(fleet: Operator, scope: str, epoch: int) -> Assignment | None:
+def _in_effect(fleet: "Fleet", scope: str, epoch: int) -> Assignment | None:
     """Return a value of a stage, unless the stage has expired or another push has superseded it."""
     return next((value for value in fleet.snapshot(scope).assignments(scope) if value.epoch == epoch), None)
 
 
-def plan_abort(fleet: Operator, rollout: Rollout) -> dict[str, Changes]:
+def plan_abort(fleet: "Fleet", rollout: Rollout) -> dict[str, Changes]:
     """Return the rollbacks that `abort` would push now, by scope."""
     stages = [stage for stage in rollout.stages[:-1] if stage.epoch and _in_effect(fleet, stage.scope, stage.epoch)]
     return {stage.scope: fleet.snapshot(stage.scope).plan_rollback(stage.scope, stage.epoch) for stage in stages}
 
 
-def abort(fleet: Operator, service: str, rollout_id: str, reason: str, by: str) -> Rollout:
+def abort(fleet: "Fleet", service: str, rollout_id: str, reason: str, by: str) -> Rollout:
     """Implement `Fleet.abort_rollout`."""
     fleet.refresh()
     rollout = _choose(fleet.snapshot(service).rollouts(service), service, rollout_id)
@@ -86,7 +91,7 @@ def abort(fleet: Operator, service: str, rollout_id: str, reason: str, by: str) 
     raise PushError(f"rollout {rollout.id} has already completed", _describe_undo(fleet, rollout), separator=". ")
 
 
-def _describe_undo(fleet: Operator, rollout: Rollout) -> str:
+def _describe_undo(fleet: "Fleet", rollout: Rollout) -> str:
     """Return how to undo a completed rollout. If its process died after the promotion, stages are still in effect."""
     stages = [rollout.stages[-1]]
     for left_behind in find_open(fleet.snapshot(rollout.service).pushes, [rollout]):
@@ -95,7 +100,7 @@ def _describe_undo(fleet: Operator, rollout: Rollout) -> str:
     return f"To undo it, roll back {' and '.join(revisions)}" if revisions else ""
 
 
-def _own_name(fleet: Operator, by: str) -> str:
+def _own_name(fleet: "Fleet", by: str) -> str:
     """Return this operator as the history shows it."""
     user, key = by or login_name(), fleet.config.writer_key
     writer = fleet.snapshot().pushes.store.trust.writers.get(key.key_id) if key else None

@@ -3,22 +3,25 @@
 import math
 import time
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
-from msgspec.structs import asdict, replace
 
 from tars_settings.errors import PushError
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.push.conflicts import check_seen
-from tars_settings.fleet.push.result import PushResult, WorkerKey
+from tars_settings.fleet.push.plan import Validation
+from tars_settings.fleet.push.renames import Renames
+from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.rollout.canaries import Canaries
 from tars_settings.fleet.rollout.ending import find_rollout
-from tars_settings.fleet.rollout.operator import Operator
 from tars_settings.fleet.rollout.plan import Plan, check_stages, describe_untested
-from tars_settings.fleet.snapshot.diff import diff_values
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.protocol.journal import Delta
 from tars_settings.schema.encoding import encode_value
+
+if TYPE_CHECKING:
+    from tars_settings.fleet.fleet import Fleet
 
 MIN_INTERVAL_S = 0.2
 """The shortest time between two reports on the same phase. Each one examines all workers."""
@@ -49,14 +52,13 @@ class Runner:
     """Runs one rollout in the calling thread."""
 
     def __init__(
-        self, fleet: Operator, plan: Plan, on_progress: Callable[[RolloutResult], object] = lambda _: None
+        self, fleet: "Fleet", plan: Plan, on_progress: Callable[[RolloutResult], object] = lambda _: None
     ) -> None:
         self._fleet = fleet
         self._plan = plan
         self._on_progress = on_progress
         self._canaries = Canaries(fleet, plan)
         self._latest: PushResult | None = None
-        self._unvalidated: tuple[WorkerKey, ...] = ()
         self._untested: tuple[str, ...] = ()
         self._reported: tuple[object, float] = (None, -math.inf)
         """The phase of the last report, and its time on the monotonic clock."""
@@ -64,19 +66,22 @@ class Runner:
     def check(self, seen_epoch: int | None) -> tuple[str, ...]:
         """Implement `Fleet.check_rollout`."""
         fleet, plan, values = self._fleet, self._plan, self._plan.changes.values
-        if not plan.force:  # Only the first group is exposed to values that no worker has validated.
-            fleet.check(plan.service, values, ask=False)
+        if not plan.force:
+            fleet._session.require_readable(plan.service)
+            fleet.snapshot().require(plan.service)
+        # Only the first group is exposed to values that no worker has validated.
+        promotion = fleet._plan(plan.service, plan.changes, Validation.SKIP if plan.force else Validation.SCHEMA)
         self._canaries.check()
         snapshot = fleet.snapshot(plan.service)
-        encoded = {key: encode_value(key, value) for key, value in values.items()}
+        encoded = {key: encode_value(key, value) for key, value in promotion.changes.values.items()}
         check_seen(snapshot.pushes, plan.service, Delta(0, 0, values=encoded), seen_epoch)
-        if not diff_values(snapshot.assignments(plan.service), values):
+        if not Renames(snapshot, plan.service).diff(values):
             raise PushError(f"{plan.service} already has these values, so there is nothing to roll out")
         check_stages(snapshot, plan)
         if fleet.config.writer_key:  # Users without a writer key can still preview a rollout.
-            fleet.try_signing(plan.service, **asdict(plan.changes))
+            fleet._try_signing(promotion)
             for stage, scope in enumerate(plan.scopes):
-                fleet.try_signing(scope, **asdict(plan.canary_changes(stage)))
+                fleet._try_signing(fleet._plan(scope, plan.canary_changes(stage), Validation.SKIP))
         self._untested = describe_untested(snapshot, plan.service, values)
         return self._warnings
 
@@ -93,7 +98,7 @@ class Runner:
             with self._canaries:
                 problems = self._run_canaries()
                 if not problems:
-                    self._start_stage(len(self._plan.groups), self._plan.service)
+                    self._start_stage(len(self._plan.groups))
         except PushError as cause:
             error = cause
         rollout = find_rollout(self._fleet, self._plan.service, self._plan.id)
@@ -103,20 +108,19 @@ class Runner:
 
     def _run_canaries(self) -> list[Note]:
         """Run the canary stages until one has problems, and return those."""
-        for stage, scope in enumerate(self._plan.scopes):
-            self._start_stage(stage, scope)
+        for stage in range(len(self._plan.groups)):
+            self._start_stage(stage)
             if problems := self._canaries.watch(self._plan.bake_s, self._report):
                 return problems
         return []
 
-    def _start_stage(self, stage: int, scope: str) -> None:
-        plan = self._plan
-        self._unvalidated = self._fleet.check(scope, plan.changes.values) if stage and not plan.force else ()
-        self._record(self._canaries.push(stage, self._record))
+    def _start_stage(self, stage: int) -> None:
+        validation = Validation.WORKERS if stage and not self._plan.force else Validation.SKIP
+        self._record(self._canaries.push(stage, self._record, validation))
 
     def _record(self, result: PushResult) -> None:
         if result.is_stored:
-            self._latest = replace(result, unvalidated=self._unvalidated)
+            self._latest = result
             self._report(None)
 
     def _report(self, bake_left_s: float | None) -> None:

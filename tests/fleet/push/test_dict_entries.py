@@ -4,7 +4,6 @@ import json
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, Phase, given, settings
@@ -172,13 +171,11 @@ def test_for_earlier_releases_an_entry_is_pushed_with_its_permanent_neighbours(
 def test_for_earlier_releases_an_entry_is_refused_if_somebody_changes_another_one(
     fleet: InMemoryFleet, old_worker: Worker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    check = fleet.check
+    def push_during_preflight(*_: object) -> tuple[()]:
+        fleet.push("app", {"limits.kitchen": 5}, by="ben", force=True)
+        return ()
 
-    def push_before(*arguments: Any, **options: Any) -> None:
-        monkeypatch.setattr(fleet, "check", check)
-        fleet.push("app", {"limits.kitchen": 5}, by="ben")
-
-    monkeypatch.setattr(fleet, "check", push_before)
+    monkeypatch.setattr("tars_settings.fleet.push.plan.preflight", push_during_preflight)
     with pytest.raises(ConflictError, match=r"ben .* has changed limits.kitchen of app since you loaded it"):
         fleet.push("app", {"limits.living-room": 6})
 

@@ -1,0 +1,160 @@
+"""The plan of a push. It is made once, and then previewed or published."""
+
+from collections.abc import Mapping
+from enum import Enum, auto
+from typing import Any
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from tars_settings.errors import ObjectionError
+from tars_settings.fleet.changes import Changes
+from tars_settings.fleet.observer import Observer
+from tars_settings.fleet.push.preflight import preflight, skip_preflight
+from tars_settings.fleet.push.prepare import make_compatible, prepare_delta
+from tars_settings.fleet.push.renames import Renames
+from tars_settings.fleet.push.result import WorkerKey
+from tars_settings.fleet.push.secret_marks import find_secret_marks
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.protocol.crypto import Signer
+from tars_settings.protocol.journal import Delta
+from tars_settings.protocol.reasons import RolloutStep, marked_rollback
+from tars_settings.protocol.trust import Writer
+
+
+class Validation(Enum):
+    """How a plan is validated."""
+
+    SKIP = auto()
+    WARN = auto()
+    """Against the workers' schemas. An objection is recorded in the plan instead of raised."""
+    SCHEMA = auto()
+    """Against the workers' schemas."""
+    WORKERS = auto()
+    """Against the schemas, and then by a sample of the workers (pre-flight validation)."""
+
+
+class PlannedPush(Struct, frozen=True, kw_only=True):
+    """A push that is ready to be signed."""
+
+    scope: str
+    changes: Changes
+    """The requested changes, with renamed settings under the names that are published."""
+    compatible: Changes
+    """The same, with whole dicts where workers cannot read single entries."""
+    delta: Delta
+    """The encoded push. Publishing sets its revision and its time."""
+    other_names: Mapping[str, list[str]]
+    """The other names of each key in `compatible` that has any."""
+    renamed: Mapping[str, str]
+    """The published name of each value that was requested under another one."""
+    seen_epoch: int | None = None
+    """The revision from which whole dicts were built. Publishing them must not overwrite later changes to entries."""
+    objections: tuple[str, ...] = ()
+    """What `Validation.WARN` has found."""
+    unvalidated: tuple[WorkerKey, ...] = ()
+    """As in `PushResult`."""
+
+
+def plan_push(
+    observer: Observer,
+    signer: Signer | None,
+    scope: str,
+    changes: Changes,
+    validation: Validation,
+    *,
+    by: str = "",
+    step: RolloutStep | None = None,
+) -> PlannedPush:
+    """Prepare and validate a push to a scope that *observer* follows. *step* is its part in a rollout.
+
+    Blocks only for `Validation.WORKERS`. Raises PushError, which is an ObjectionError if validation fails.
+    """
+    snapshot = observer.snapshot()
+    writer = observer.store.trust.writers.get(signer.key_id) if signer else None
+    plan = draft_push(snapshot, scope, changes, writer, by=by, step=step)
+    if validation is Validation.SKIP:
+        return plan
+    try:
+        _check_schemas(snapshot, plan)
+    except ObjectionError as error:
+        if validation is not Validation.WARN:
+            raise
+        return replace(plan, objections=(str(error),))
+    if validation is not Validation.WORKERS or not plan.delta.values:
+        return plan
+
+    values, unset = _under_field_names(snapshot, plan, plan.delta.values), plan.compatible.unset
+    # Workers ignore the query unless its signer is allowed to make this push.
+    if signer is None or writer is None or not writer.may_set(scope, *plan.compatible.keys):
+        return replace(plan, unvalidated=skip_preflight(snapshot, scope, values))
+    if not writer.may_set(scope, *values):
+        values = plan.delta.values
+    observer.require_open()
+    return replace(plan, unvalidated=preflight(observer, signer, scope, values, unset))
+
+
+def draft_push(
+    snapshot: FleetSnapshot,
+    scope: str,
+    requested: Changes,
+    writer: Writer | None,
+    *,
+    by: str = "",
+    step: RolloutStep | None = None,
+) -> PlannedPush:
+    """Return a plan that is not validated. Sends no message. Raises PushError if the changes cannot be encoded."""
+    renames = Renames(snapshot, scope)
+    # A rollback already has the names of the pushes that it undoes.
+    changes = requested if marked_rollback(requested.reason) else renames.translate(requested, writer)
+    compatible = make_compatible(snapshot, scope, changes, writer)
+    other_names = {}
+    for key in compatible.keys:
+        if others := renames.names_of(key)[1:]:
+            other_names[key] = others
+    renamed = {}
+    for key in requested.values:
+        if key not in changes.values:
+            renamed[key] = next(name for name in renames.names_of(key) if name in changes.values)
+    secrets = find_secret_marks(snapshot, scope, compatible, other_names)
+    has_whole_dicts = not compatible.values.keys() <= changes.values.keys()
+    return PlannedPush(
+        scope=scope,
+        changes=changes,
+        compatible=compatible,
+        delta=prepare_delta(snapshot, scope, compatible, writer, secrets=secrets, by=by, step=step),
+        other_names=other_names,
+        renamed=renamed,
+        seen_epoch=snapshot.last_epoch(scope) if has_whole_dicts else None,
+    )
+
+
+def with_current_names(snapshot: FleetSnapshot, plan: PlannedPush) -> Changes:
+    """Return the changes of a plan under the names that the snapshot's settings and assignments have."""
+    changes = plan.changes
+    names = snapshot.current_names(plan.scope, changes.keys)
+    values = {names.get(key, key): value for key, value in changes.values.items()}
+    unset = dict.fromkeys(names.get(key, key) for key in changes.unset)
+    return replace(changes, values=values, unset=list(unset))
+
+
+def _check_schemas(snapshot: FleetSnapshot, plan: PlannedPush) -> None:
+    """Raise ObjectionError for an unknown scope or key, or an invalid value."""
+    report = snapshot.report(plan.scope)
+    values = _under_field_names(snapshot, plan, plan.compatible.values)
+    snapshot.require(plan.scope)
+    report.check_keys(values)
+    snapshot.require(plan.scope, *_under_field_names(snapshot, plan, dict.fromkeys(plan.compatible.unset)))
+    report.check_values(values)
+
+
+def _under_field_names(snapshot: FleetSnapshot, plan: PlannedPush, values: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the values under each name that their fields have, so that every release validates them."""
+    report, result = snapshot.report(plan.scope), {}
+    for key, value in values.items():
+        others = [name for name in plan.other_names.get(key, ()) if report.find(name)]
+        if report.find(key) or not others:
+            result[key] = value
+        for name in others:
+            result.setdefault(name, value)
+    return result

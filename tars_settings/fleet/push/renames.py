@@ -1,0 +1,215 @@
+"""The names under which a push reaches every worker while a setting is being renamed.
+
+A release renames a setting by keeping the old name as an alias. Its workers read both names, and the latest push to
+either wins. Older workers read only the old name, and those of a later release may read only the new one.
+
+- A value is published under the requested name if every known worker reads it, and otherwise under one that they do.
+- An unset removes the value under each name under which it was pushed.
+- A request that sets both names is left as it is.
+
+Offline workers count too: they read the push when they reconnect.
+"""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import product
+from typing import Any
+
+from msgspec.structs import replace
+
+from tars_settings.fleet.changes import Changes
+from tars_settings.fleet.snapshot.diff import diff_values
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.limits import MAX_OPTIONS
+from tars_settings.protocol.merge import Assignment, effective
+from tars_settings.protocol.names import KeySet, join_names, names_in, service_of
+from tars_settings.protocol.trust import Writer
+from tars_settings.schema.model import Schema, parse_schema
+
+
+class _Release:
+    """The settings classes that some workers of a service run."""
+
+    def __init__(self, service: str, schemas: Sequence[Schema]) -> None:
+        self.service = service
+        self.schemas = [schema for schema in schemas if schema.properties]  # An empty schema matches every key.
+
+    def names_of(self, key: str) -> list[str]:
+        """Return the names under which the release reads a key, its own name first. Empty if it does not."""
+        names: list[str] = []
+        for schema in self.schemas:
+            names += _find_names(schema, key)
+        return list(dict.fromkeys(names))
+
+    def count_fields(self, names: Iterable[str]) -> int:
+        """Return how many of *names* are fields, as opposed to aliases."""
+        return sum(any(schema.find(name) for schema in self.schemas) for name in names)
+
+
+class Renames:
+    """The names that the settings of a scope have in the releases that its workers run."""
+
+    def __init__(self, snapshot: FleetSnapshot, scope: str) -> None:
+        self._snapshot = snapshot
+        self._scope = scope
+        self._releases = _find_releases(snapshot, scope)
+
+    def names_of(self, key: str) -> list[str]:
+        """Return *key*, followed by the other names of the same setting."""
+        names = [key]
+        for name in names:  # The list grows, because a setting can be renamed more than once.
+            for release in self._releases:
+                names += [other for other in release.names_of(name) if other not in names]
+            if len(names) > MAX_OPTIONS:
+                return [key]
+        return names if len(names) > 1 and self._is_one_setting(names) else [key]
+
+    def _is_one_setting(self, names: Sequence[str]) -> bool:
+        """Return False if a release has two of the names as fields, or if only some services treat them as one."""
+        using, linking = set[str](), set[str]()
+        for release in self._releases:
+            if release.count_fields(names) > 1:
+                return False
+            read = [name for name in names if release.names_of(name)]
+            if read:
+                using.add(release.service)
+            if len(read) > 1:
+                linking.add(release.service)
+        return using == linking
+
+    def with_all_names(self, keys: Iterable[str]) -> list[str]:
+        """Return *keys* and their other names."""
+        names: list[str] = []
+        for key in keys:
+            names += self.names_of(key)
+        return names
+
+    def keep_aliases(self, values: Mapping[str, Any], typed: Collection[str]) -> dict[str, Any]:
+        """Return values by key, but under an alias wherever the user has *typed* that.
+
+        The alias may be the only name that an unknown, older release reads. A name in upper case is taken for an
+        environment variable.
+        """
+        result = {}
+        for key, value in values.items():
+            aliases = [name for name in self.names_of(key) if name in typed and not name.isupper()]
+            result[aliases[0] if aliases else key] = value
+        return result
+
+    def translate(self, changes: Changes, writer: Writer | None) -> Changes:
+        """Return the changes under the names to publish."""
+        if not self._releases:
+            return changes
+        values = {}
+        for key, value in changes.values.items():
+            names = [key] if self._is_set_twice(key, changes.values) else self._names_to_set(key, writer)
+            values |= dict.fromkeys(names, value)
+        pushed = KeySet(value.key for value in self._pushed() if not value.is_unset)
+        unset: list[str] = []
+        for key in changes.unset:
+            is_set_under_other_name = any(name in changes.values for name in self.names_of(key)[1:])
+            if not is_set_under_other_name:
+                unset += self._names_to_unset(key, pushed, writer)
+        return replace(changes, values=values, unset=list(dict.fromkeys(unset)))
+
+    def _is_set_twice(self, key: str, values: Mapping[str, Any]) -> bool:
+        return any(name in values for name in self.names_of(key)[1:])
+
+    def _names_to_set(self, key: str, writer: Writer | None) -> list[str]:
+        """Return one name that every release reads, or one for each release if there is no such name."""
+        names = self.names_of(key)
+        releases = [release for release in self._releases if any(map(release.names_of, names))]
+        allowed = [name for name in names if self._may_set(name, writer)]
+        for name in allowed:
+            if all(release.names_of(name) for release in releases):
+                return [name]
+        chosen: list[str] = []
+        for release in releases:
+            if not any(map(release.names_of, chosen)):
+                chosen += [name for name in allowed if release.names_of(name)][:1]
+        return chosen or [key]
+
+    def _names_to_unset(self, key: str, pushed: KeySet, writer: Writer | None) -> list[str]:
+        names = []
+        for name in self.names_of(key):
+            if pushed.overlaps(name) and not self._is_retired(key, name):
+                names.append(name)
+        return [name for name in names if name == key or self._may_set(name, writer)] or [key]
+
+    def _is_retired(self, old: str, new: str) -> bool:
+        """Return whether a release has dropped the alias *old*. Unsetting that must not remove its value of *new*."""
+        is_renamed = any(release.names_of(old)[:1] == [new] for release in self._releases)
+        return is_renamed and any(release.names_of(new) and not release.names_of(old) for release in self._releases)
+
+    def _may_set(self, key: str, writer: Writer | None) -> bool:
+        return writer is None or writer.may_set(self._scope, key)
+
+    def _pushed(self) -> list[Assignment]:
+        """Return the scope's effective assignments, under the names that were pushed."""
+        return effective(self._snapshot.pushes.assignments([self._scope]))
+
+    def diff(self, wanted: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the values in *wanted* that some release does not get from the scope's permanent values."""
+        renamed = {key for key in wanted if len(self.names_of(key)) > 1 and not self._is_set_twice(key, wanted)}
+        others = {key: value for key, value in wanted.items() if key not in renamed}
+        different = set(diff_values(self._snapshot.assignments(self._scope), others))
+        for release in self._releases if renamed else ():
+            assignments = [replace(it, key=_own_name(release, [it.key]) or it.key) for it in self._pushed()]
+            for key in renamed:
+                name = _own_name(release, self.names_of(key))
+                if name and diff_values(assignments, {name: wanted[key]}):
+                    different.add(key)
+        return {key: value for key, value in wanted.items() if key in different}
+
+
+def _own_name(release: _Release, names: Iterable[str]) -> str:
+    """Return what a release calls the setting that has these names, or an empty string if it has no such setting."""
+    for name in names:
+        if found := release.names_of(name):
+            return found[0]
+    return ""
+
+
+def _find_releases(snapshot: FleetSnapshot, scope: str) -> list[_Release]:
+    """Return the releases of a scope's workers, or none if no class has an alias.
+
+    A group without workers gets those of its service.
+    """
+    if not any(_has_aliases(parse_schema(message)) for message in snapshot.reports.schemas(scope)):
+        return []
+    workers = snapshot.workers(scope) or snapshot.workers(service_of(scope))
+    examples = {(worker.service, worker.status.schemas): worker for worker in workers}
+    releases = []
+    for worker in examples.values():
+        schemas = [parse_schema(message) for message in snapshot.reports.schemas_used_by(worker)]
+        releases.append(_Release(worker.service, schemas))
+    return releases
+
+
+def _has_aliases(schema: Schema) -> bool:
+    return any(part.names for _, part in schema.settings())
+
+
+def _find_names(schema: Schema, key: str) -> list[str]:
+    """Return the names under which a class reads a key, its own name first. Empty if it has no such setting."""
+    parts, paths = [schema], [tuple[str, ...]()]
+    for name in names_in(key):
+        options = [option for part in parts for option in part.options]
+        names = _find_field(options, name)
+        parts = [part for option in options if (part := option.below(names[0])) is not None][:MAX_OPTIONS]
+        if not parts:
+            return []
+        paths = [(*path, last) for path, last in product(paths, names)][:MAX_OPTIONS]
+    found = [join_names(path) for path in paths]
+    return found if len(found) > 1 else [key]
+
+
+def _find_field(options: Sequence[Schema], name: str) -> list[str]:
+    """Return the name and the aliases of the field that answers to *name*. A dict entry has only its name."""
+    for option in options:
+        if name in option.properties:
+            return list(dict.fromkeys((name, *option.properties[name].names)))
+    for option in options:
+        for field, part in option.properties.items():
+            if name in part.names:
+                return list(dict.fromkeys((field, *part.names)))
+    return [name]
