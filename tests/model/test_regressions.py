@@ -52,7 +52,7 @@ def test_a_setting_is_listed_under_both_names_while_a_rename_is_deployed(fleet):
 
     assert listed() == (old.current.threshold, new.current.gate) == (1, 1)
     fleet.push("app", {"gate": 2})
-    assert listed() == (old.current.threshold, new.current.gate) == (1, 2)
+    assert listed() == (old.current.threshold, new.current.gate) == (2, 2)
     fleet.push("app", {"threshold": 3})
     assert listed() == (old.current.threshold, new.current.gate) == (3, 3)
     fleet.push("app", {"threshold": 500}, force=True)

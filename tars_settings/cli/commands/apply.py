@@ -57,10 +57,7 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, forc
                 )
         unlisted = _find_unlisted_scopes(snapshot, desired)
         if unlisted:
-            notes.append(
-                f"Not compared, because {path} has no section for them: the values of {', '.join(unlisted)}. "
-                "Add a section, or run: tars-settings unset SCOPE --all"
-            )
+            notes.append(f"Not compared, because {path} has no section for them: the values of {', '.join(unlisted)}.")
         plans = _plan_scopes(fleet, path, differences, force=force, ask=not dry_run)
         if dry_run and plans:
             yield _preview_plans(fleet, plans, notes)

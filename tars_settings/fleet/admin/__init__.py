@@ -1,1 +1,1 @@
-"""Administration of a fleet: creating it, managing its keys, and backing it up."""
+"""Administration of a fleet: creating it, managing its keys, backing it up, and forgetting workers."""

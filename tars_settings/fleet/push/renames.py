@@ -7,7 +7,8 @@ either wins. Older workers read only the old name, and those of a later release 
 - An unset removes the value under each name under which it was pushed.
 - A request that sets both names is left as it is.
 
-Offline workers count too: they read the push when they reconnect.
+Offline workers count too, because they read the push when they reconnect. Their status names no classes, so they may
+run any class of their service that is still on the broker.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -52,9 +53,15 @@ class Renames:
         self._snapshot = snapshot
         self._scope = scope
         self._releases = _find_releases(snapshot, scope)
+        self._names: dict[str, list[str]] = {}
 
     def names_of(self, key: str) -> list[str]:
         """Return *key*, followed by the other names of the same setting."""
+        if key not in self._names:
+            self._names[key] = self._collect_names(key)
+        return self._names[key]
+
+    def _collect_names(self, key: str) -> list[str]:
         names = [key]
         for name in names:  # The list grows, because a setting can be renamed more than once.
             for release in self._releases:
@@ -99,7 +106,7 @@ class Renames:
         """Return the changes under the names to publish."""
         if not self._releases:
             return changes
-        values = {}
+        values: dict[str, Any] = {}
         for key, value in changes.values.items():
             names = [key] if self._is_set_twice(key, changes.values) else self._names_to_set(key, writer)
             values |= dict.fromkeys(names, value)
@@ -129,11 +136,9 @@ class Renames:
         return chosen or [key]
 
     def _names_to_unset(self, key: str, pushed: KeySet, writer: Writer | None) -> list[str]:
-        names = []
-        for name in self.names_of(key):
-            if pushed.overlaps(name) and not self._is_retired(key, name):
-                names.append(name)
-        return [name for name in names if name == key or self._may_set(name, writer)] or [key]
+        others = [name for name in self.names_of(key)[1:] if pushed.overlaps(name) and self._may_set(name, writer)]
+        others = [name for name in others if not self._is_retired(key, name)]
+        return [key, *others] if pushed.overlaps(key) or not others else others
 
     def _is_retired(self, old: str, new: str) -> bool:
         """Return whether a release has dropped the alias *old*. Unsetting that must not remove its value of *new*."""
@@ -177,11 +182,15 @@ def _find_releases(snapshot: FleetSnapshot, scope: str) -> list[_Release]:
     if not any(_has_aliases(parse_schema(message)) for message in snapshot.reports.schemas(scope)):
         return []
     workers = snapshot.workers(scope) or snapshot.workers(service_of(scope))
-    examples = {(worker.service, worker.status.schemas): worker for worker in workers}
-    releases = []
+    examples = {(worker.service, worker.status.schemas): worker for worker in workers if worker.is_online}
+    releases, used = [], set[tuple[str, bytes]]()
     for worker in examples.values():
-        schemas = [parse_schema(message) for message in snapshot.reports.schemas_used_by(worker)]
-        releases.append(_Release(worker.service, schemas))
+        messages = snapshot.reports.schemas_used_by(worker)
+        releases.append(_Release(worker.service, list(map(parse_schema, messages))))
+        used.update((worker.service, message) for message in messages)
+    for service in sorted({worker.service for worker in workers if not worker.is_online}):
+        unused = [message for message in snapshot.reports.schemas(service) if (service, message) not in used]
+        releases += [_Release(service, [parse_schema(message)]) for message in unused]
     return releases
 
 

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from tars_settings import ConflictError, Fleet, PushResult, Settings
-from tars_settings.cli.commands import apply
 from tars_settings.config import resolve_config
 from tars_settings.connection.runtime import resolve_runtime
+from tars_settings.fleet.push import renames
 from tars_settings.protocol.events import Publish
 from tars_settings.testing import InMemoryFleet
 from tars_settings.testing.broker import InMemoryBroker, InMemoryConnection
@@ -197,10 +197,10 @@ def test_a_late_change_counts_as_unseen_until_it_is_read(fleet: InMemoryFleet, r
 def test_apply_does_not_overwrite_a_late_change(
     fleet: InMemoryFleet, reconnect: Callable[[], None], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    file, compare, ann = tmp_path / "fleet.yaml", apply.diff_values, Person("ann", tmp_path)
+    file, compare, ann = tmp_path / "fleet.yaml", renames.diff_values, Person("ann", tmp_path)
     file.write_text("app: {a: ann}")
     live = fleet.join(AppSettings)
-    monkeypatch.setattr(apply, "diff_values", lambda *arguments: (reconnect(), compare(*arguments))[1])
+    monkeypatch.setattr(renames, "diff_values", lambda *arguments: (reconnect(), compare(*arguments))[1])
     assert "ben (test) has changed a of app" in ann.type("apply", file, exit_code=1)
     ann.type("apply", file)
     assert live.current.a == "ann"

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from tars_settings import ConflictError, Settings, join
-from tars_settings.cli.commands import apply
 from tars_settings.cli.commands import edit as edit_command
 from tars_settings.cli.commands import push as push_command
+from tars_settings.fleet.push import renames
 from tars_settings.testing import InMemoryFleet
 from tests.support.command_line import Person
 from tests.support.waiting import wait_for_worker
@@ -154,7 +154,7 @@ def test_apply_does_not_overwrite_what_somebody_changes_meanwhile(
     tars_fleet: InMemoryFleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The colleague pushes after the comparison, and before the push that follows from it."""
-    file, compare, ann = tmp_path / "fleet.yaml", apply.diff_values, Person("ann", tmp_path)
+    file, compare, ann = tmp_path / "fleet.yaml", renames.diff_values, Person("ann", tmp_path)
     file.write_text("app: {rate: 2}")
 
     def compare_slowly(assignments: Any, wanted: Any) -> Any:
@@ -164,7 +164,7 @@ def test_apply_does_not_overwrite_what_somebody_changes_meanwhile(
 
     with join(AppSettings) as live:
         wait_for_worker(tars_fleet, "app")
-        monkeypatch.setattr(apply, "diff_values", compare_slowly)
+        monkeypatch.setattr(renames, "diff_values", compare_slowly)
         colleague = {"rate": 5}
         output = ann.type("apply", file, exit_code=1)
         assert "ben (test) has changed rate of app since you loaded it. Nothing was pushed" in output

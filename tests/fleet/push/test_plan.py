@@ -1,6 +1,7 @@
 """A push is planned once, and then previewed or published."""
 
 import json
+from contextlib import closing
 from pathlib import Path
 from unittest.mock import patch
 
@@ -76,7 +77,7 @@ def test_a_rollback_keeps_a_restored_secret_masked(tars_fleet: InMemoryFleet, an
     class Old(Settings, service="api"):
         dsn: SecretStr = SecretStr("")
 
-    with tars_fleet.join(Old, instance="a"):
+    with closing(tars_fleet.join(Old, instance="a")):
         tars_fleet.push("api", {"dsn": "hunter2"})
         epoch = tars_fleet.push("api", unset=["dsn"]).epoch
     live = tars_fleet.join(Api, instance="a")
@@ -98,7 +99,7 @@ def test_a_rollback_to_a_plain_value_does_not_make_it_secret(tars_fleet: InMemor
     class Old(Settings, service="api"):
         dsn: SecretStr = SecretStr("")
 
-    with tars_fleet.join(Old, instance="a"):
+    with closing(tars_fleet.join(Old, instance="a")):
         tars_fleet.push("api", {"dsn": "hunter2"})
         tars_fleet.push("api", unset=["dsn"])
     tars_fleet.join(Api, instance="a")

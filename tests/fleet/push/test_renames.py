@@ -1,6 +1,7 @@
 """A write reaches every release while a setting is being renamed."""
 
 import json
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -91,7 +92,7 @@ def test_unset_of_the_new_name_removes_the_value_of_the_old_one(tars_fleet: InMe
 
 
 def test_unset_of_a_retired_name_keeps_the_value(tars_fleet: InMemoryFleet) -> None:
-    with tars_fleet.join(Both, instance="b"):
+    with closing(tars_fleet.join(Both, instance="b")):
         tars_fleet.push("api", {"threshold": 7})
         tars_fleet.push("api", {"gate": 7})
     final = tars_fleet.join(Final, instance="c")

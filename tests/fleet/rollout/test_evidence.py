@@ -310,3 +310,10 @@ def test_it_does_not_start_if_the_operator_cannot_receive_responses(ann, broker,
             with pytest.raises(PushError, match=r"allow this operator to read system/config/\+/_answer/\+"):
                 fleet.roll_out("api", VALUES, canary=["canary"], bake_s=0)
             assert fleet.history("api@canary") == []
+
+
+def test_a_stage_whose_values_are_unknown_aborts_it(tars_fleet, canary, other):
+    with patch("tars_settings.fleet.rollout.canaries.find_holders", return_value={}):
+        result = roll_out(tars_fleet)
+    assert "does not show which values" in str(result.error)
+    assert (canary.current.rate, other.current.rate) == (1, 1)

@@ -7,9 +7,9 @@ all the same publishes its status again (H9).
 
 from enum import Enum, auto
 
+from tars_settings.fleet.observer import Observer
 from tars_settings.fleet.push.publisher import TIMEOUT_S
 from tars_settings.fleet.queries import can_receive_responses, find_unresponsive
-from tars_settings.fleet.session import Session
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.crypto import Signer
@@ -30,20 +30,23 @@ class Verdict(Enum):
         return self in (Verdict.OFFLINE, Verdict.UNRESPONSIVE)
 
 
-def judge_workers(session: Session, scope: str) -> dict[Worker, Verdict]:
+def judge_workers(observer: Observer, signer: Signer | None, scope: str) -> dict[Worker, Verdict]:
     """Return a verdict on each worker of a scope that may be gone. Blocks while those that may be running are queried.
 
-    Raises BrokerError if the broker stops responding, because the silence of a worker then proves nothing.
+    *signer* is this operator's key, or None if workers would ignore its queries. Raises BrokerError if the broker stops
+    responding, because the silence of a worker then proves nothing.
     """
-    snapshot, signer = session.snapshot(), _find_query_signer(session)
+    snapshot = observer.snapshot()
+    if signer and not can_receive_responses(observer):
+        signer = None
     suspects = [worker for worker in snapshot.workers(scope) if not worker.is_online or _is_late(snapshot, worker)]
     asked = [worker for worker in suspects if signer and _may_respond(worker)]
-    unresponsive = find_unresponsive(session.observer, signer, asked) if signer else []
+    unresponsive = find_unresponsive(observer, signer, asked) if signer else []
     if unresponsive:
-        session.client.catch_up(TIMEOUT_S)
+        observer.client.catch_up(TIMEOUT_S)
 
     asked_names, unresponsive_names = {it.name for it in asked}, {it.name for it in unresponsive}
-    current = {worker.name: worker for worker in session.snapshot().workers(scope)}
+    current = {worker.name: worker for worker in observer.snapshot().workers(scope)}
     verdicts = {}
     for suspect in suspects:
         worker = current.get(suspect.name)
@@ -69,10 +72,3 @@ def _is_late(snapshot: FleetSnapshot, worker: Worker) -> bool:
 def _may_respond(worker: Worker) -> bool:
     """Return whether a query is worth sending. A silent worker may only have a slow clock."""
     return worker.status.answers and (worker.is_online or worker.is_silent)
-
-
-def _find_query_signer(session: Session) -> Signer | None:
-    """Return this operator's key, unless workers would ignore its queries or the broker withholds their responses."""
-    if session.writer and can_receive_responses(session.observer):
-        return session.config.writer_key
-    return None
