@@ -1,6 +1,6 @@
 """The steps that all writing commands share: planning, publishing and reporting."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
