@@ -11,10 +11,9 @@ from tars_settings.errors import ObjectionError
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.observer import Observer
 from tars_settings.fleet.push.preflight import preflight, skip_preflight
-from tars_settings.fleet.push.prepare import make_compatible, prepare_delta
+from tars_settings.fleet.push.prepare import find_secret_marks, make_compatible, prepare_delta
 from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.push.result import WorkerKey
-from tars_settings.fleet.push.secret_marks import find_secret_marks
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.journal import Delta

@@ -15,15 +15,26 @@ from msgspec.structs import replace
 from tars_settings.errors import PushError
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.credentials import login_name
+from tars_settings.fleet.history.log import list_assignments
 from tars_settings.fleet.snapshot.old_versions import is_on_first_entry_version
 from tars_settings.fleet.snapshot.settings import Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.limits import MAX_REASON_LENGTH
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.merge import Assignment, look_up, merge, put
-from tars_settings.protocol.names import ENTRY, is_at_or_above, is_entry, is_key, join_names, names_in, to_journal_key
-from tars_settings.protocol.reasons import RolloutStep, encode_field, marked_rollback
+from tars_settings.protocol.merge import Assignment, effective, look_up, merge, put
+from tars_settings.protocol.names import (
+    ENTRY,
+    KeySet,
+    is_at_or_above,
+    is_entry,
+    is_key,
+    join_names,
+    names_in,
+    to_journal_key,
+)
+from tars_settings.protocol.reasons import Rollback, RolloutStep, encode_field, marked_rollback
+from tars_settings.protocol.signed_secrets import SignedSecrets
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.protocol.trust import Writer
 from tars_settings.protocol.writing.entries import has_pushed_entries_as_dict, may_predate_entries, tombstones
@@ -65,6 +76,36 @@ def prepare_delta(
         rollback=encode_field(marked_rollback(changes.reason)),
         rollout=encode_field(step),
     )
+
+
+def find_secret_marks(
+    snapshot: FleetSnapshot, scope: str, changes: Changes, other_names: Mapping[str, Sequence[str]]
+) -> tuple[str, ...]:
+    """Return the value for `Delta.secret`. *other_names* has the other names of renamed keys.
+
+    A value stays secret under another name, and when a rollback restores it.
+    """
+    schema = snapshot.report(scope)
+    present = [assignment.key for assignment in snapshot.assignments(scope)]
+    marks = set(schema.secrets_to_sign({*changes.values, *present}))
+    rollback = marked_rollback(changes.reason)
+    past = _find_past_marks(snapshot, scope, rollback) if rollback and changes.values else ()
+    marks.update(KeySet(changes.values).overlapping(past))
+    for key in changes.values:
+        for name in other_names.get(key, ()):
+            for mark in (*schema.secrets_to_sign([name]), *KeySet([name]).overlapping(past)):
+                marks.add(key + mark.removeprefix(name) if is_at_or_above(name, mark) else key)
+    return tuple(sorted(marks))
+
+
+def _find_past_marks(snapshot: FleetSnapshot, scope: str, rollback: Rollback) -> tuple[str, ...]:
+    """Return the keys that were signed as secret in the state that a rollback restores."""
+    last_epoch = rollback.undo - 1 if rollback.undo is not None else rollback.to or 0
+    store = snapshot.pushes.store
+    past = [it for it in snapshot.pushes.past_journals(scope, store) if it.writer_id in store.trust.writers]
+    earlier = [it for it in list_assignments(store, scope, past) if it.epoch <= last_epoch and not it.for_s]
+    secret = KeySet(it.key for it in effective(earlier) if it.is_secret and not it.is_unset)
+    return secret.overlapping(SignedSecrets(scope, [*store.journals(scope), *past], store.trust.writers).keys)
 
 
 def with_time(delta: Delta, now_unix_s: float) -> Delta:
