@@ -173,7 +173,9 @@ def mask_defaults(schema: Schema, secret_keys: Container[str] = (), key: str = "
 
     The default is removed if the setting has a secret type or is in *secret_keys*.
     """
-    if schema.secret or key in secret_keys:
+    if schema.default is None and schema.has_fields:
+        default = None  # That a nested model is absent reveals nothing, and decides the defaults of its fields.
+    elif schema.secret or key in secret_keys:
         default = UNSET
     else:
         default = mask_value(schema.default, key=key if schema.can_mask_by_name else "")

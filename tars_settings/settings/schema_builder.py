@@ -5,7 +5,7 @@ import zlib
 from collections.abc import Collection, Mapping
 from enum import Flag
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 from msgspec import UNSET, structs
@@ -55,6 +55,15 @@ def _add_variables(model: type[BaseModel], schema: Schema, common: Collection[st
 _EMPTY: dict[str, Any] = {"help": "", "examples": (), "description": "", "default": UNSET, "variable": ""}
 """The keywords to drop from an oversized schema, in this order, with their empty values."""
 
+_CLASS_ID, _FACTORY_ID = "x-class-id", "x-factory-id"
+"""Unpublished keywords that tell whether the `default_factory` of a field is the class of its nested model."""
+
+
+class _Unpublished(NamedTuple):
+    """A default that the schema does not contain. Its factory is never called, because it can have side effects."""
+
+    factory_id: int | None = None
+
 
 class _Generator(GenerateJsonSchema):
     """Omits what JSON Schema cannot describe, where the base class would raise or warn."""
@@ -76,9 +85,18 @@ class _Generator(GenerateJsonSchema):
         """Ignore the warning about a default that is not JSON-serialisable."""
 
     def model_schema(self, schema: Any) -> JsonSchemaValue:
-        """Add the `restart` option of a class."""
+        """Add the identity of a class, and its `restart` option."""
+        result = dict(super().model_schema(schema))
+        if not schema.get("root_model"):  # The root can have a default of its own.
+            result[_CLASS_ID] = id(schema["cls"])
         restart = needs_restart(schema["cls"])
-        return super().model_schema(schema) | ({} if restart is None else {"restart": restart})
+        if restart is not None:
+            result["restart"] = restart
+        return result
+
+    def dataclass_schema(self, schema: Any) -> JsonSchemaValue:
+        """Add the identity of a class."""
+        return super().dataclass_schema(schema) | {_CLASS_ID: id(schema["cls"])}
 
     def decimal_schema(self, schema: Any) -> JsonSchemaValue:
         """Describe a decimal as either a number with its constraints or a string (`DECIMAL_TEXT`)."""
@@ -103,6 +121,8 @@ def _extra_keywords(schema: Any) -> JsonSchemaValue:
             paths = alias if isinstance(alias[0], list) else [[alias] if isinstance(alias, str) else alias]
             names = [path[0] for path in paths if len(path) == 1]
             return {"names": names} if names else {}
+        case "default":
+            return {_FACTORY_ID: id(schema["default_factory"]) if "default_factory" in schema else None}
         case "function-before" | "function-wrap" | "function-plain":
             return {"parser": "json"}
         case "str" if schema.keys() & {"strip_whitespace", "to_lower", "to_upper"}:  # These run before constraints.
@@ -142,11 +162,12 @@ class _Builder:
         *restart* is the flag of the enclosing value. It applies unless the field, or else its model, has its own.
         """
         self._parts_left -= 1
-        reference = raw.get("$ref", "").rpartition("/")[2]
-        if reference in seen or self._parts_left < 0:
+        raw, references = self._resolve(raw)
+        if not set(references).isdisjoint(seen) or self._parts_left < 0:
             return Schema()  # The class is recursive, or far too large.
-        if reference:
-            raw, seen = {**self._definitions[reference], **raw}, (*seen, reference)
+        seen = (*seen, *references)
+        if default == _Unpublished(raw.get(_CLASS_ID, 0)):
+            default = UNSET  # With `default_factory=Model`, the fields have the defaults that the class declares.
         # The `restart` and `local` flags of an object also apply to its fields.
         local = {"local": True} if raw.get("local") is True else {}
         marks = local | ({"restart": raw["restart"]} if isinstance(raw.get("restart"), bool) else {})
@@ -173,6 +194,17 @@ class _Builder:
             schema = msgspec.convert(parts, Schema)
         return structs.replace(schema, default=UNSET)
 
+    def _resolve(self, raw: Mapping[str, Any]) -> tuple[Mapping[str, Any], list[str]]:
+        """Return a schema merged with its definitions, and their names. A `RootModel[Model]` has two."""
+        references: list[str] = []
+        reference = raw.get("$ref", "").rpartition("/")[2]
+        while reference in self._definitions and reference not in references:
+            references.append(reference)
+            definition = self._definitions[reference]
+            raw = {**definition, **raw}
+            reference = definition.get("$ref", "").rpartition("/")[2]
+        return raw, references
+
     def _build_setting(
         self,
         raw: Mapping[str, Any],
@@ -183,16 +215,18 @@ class _Builder:
         *,
         restart: bool,
     ) -> Schema:
-        own = {**self._definitions.get(raw.get("$ref", "").rpartition("/")[2], {}), **raw}.get("restart")
+        resolved, _ = self._resolve(raw)
+        own = resolved.get("restart")
         restart = own if isinstance(own, bool) else restart
         if parent is None:
             return structs.replace(self._build(raw, None, UNSET, seen, restart=restart), restart=restart)
         key = f"{parent}.{name}" if parent else name
         path = path_to(self._model, key)
         secret = bool(path) and is_secret(path[-1].annotation)
-        # The default of a nested model can differ from the defaults of its fields.
-        default = defaults[name] if isinstance(defaults, dict) and name in defaults else raw.get("default", UNSET)
+        default = _default_of_field(raw, name, defaults)
         schema = self._build(raw, key, default, seen, restart=restart)
+        if isinstance(default, _Unpublished):
+            default = UNSET
         if path and default is not None and has_nested_secret(path, self._nested_secrets):
             default = UNSET
         all_variables = tuple(variables(self._model, key))
@@ -204,6 +238,19 @@ class _Builder:
             parser=_parser_for(self._model, path[-1], schema) if path else "",
             **{"default": default, "variable": next(iter(all_variables), "")} | self._omitted,
         )
+
+
+def _default_of_field(raw: Mapping[str, Any], name: str, enclosing: Any) -> Any:
+    """Return the default of a field, given that of its model: JSON data, `_Unpublished`, or UNSET if it has none."""
+    if isinstance(enclosing, _Unpublished):
+        return _Unpublished()
+    if isinstance(enclosing, dict):
+        return enclosing.get(name, _Unpublished())
+    if "default" in raw:
+        return raw["default"]
+    if _FACTORY_ID in raw:
+        return _Unpublished(raw[_FACTORY_ID])
+    return UNSET
 
 
 def _parser_for(model: type[BaseModel], field: Field, schema: Schema) -> str:

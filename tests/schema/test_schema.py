@@ -93,7 +93,7 @@ def test_a_schema_describes_each_setting() -> None:
     assert settings["login.user"].default == "root"
     assert {key for key, info in settings.items() if info.secret} == {"login.password", "logins", "number", "token"}
     assert settings["pet.kind"].choices == ("cat", "dog")
-    assert (settings["pet.lives"].default, settings["pet.barks"].default) == (3, True)
+    assert (settings["pet.lives"].default, settings["pet.barks"].default) == (3, None)
     types = {key: settings[key].type for key in ("silence", "price", "words", "limits", "anything", "tree.children")}
     assert types == {
         "silence": "duration",

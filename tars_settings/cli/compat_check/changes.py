@@ -1,11 +1,11 @@
 """Comparing a release's class with the classes that a worker runs."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from msgspec import UNSET
 
 from tars_settings.schema.model import Schema, parse_schema
+from tars_settings.settings.fields import path_to
 from tars_settings.settings.model import Settings
 from tars_settings.settings.schema_builder import encode_schema
 from tars_settings.settings.validation.attempt import top_level_field
@@ -23,6 +23,7 @@ class Changes:
         self.schema = parse_schema(encode_schema(model))
         self.code = fingerprints(model)
         self.model_validators = [name for name in self.code if name.startswith("model:")]
+        self._model = model
         self._running = running
         self.has_digests = bool(running) and all(schema.code is not None for schema in running)
         """Whether the running validators are known. Older versions do not publish digests."""
@@ -113,18 +114,33 @@ class Changes:
         # Such a default differs between hosts, so its source code is compared instead.
         is_computed = name in self.code and not self.is_code_changed(name)
         return any(
-            _includes(new, old) and (is_computed or _has_same_defaults(new, old))
+            _includes(new, old) and (is_computed or self._has_same_defaults(key, new, old))
             for new in self.schema.find(key)
             for old in self.before(key)
         )
 
+    def _has_same_defaults(self, key: str, new: Schema, old: Schema) -> bool:
+        if new.secret and UNSET in (new.default, old.default):
+            return True  # A secret's default is not published.
+        new_parts = [(key, new), *new.settings(f"{key}.")]
+        old_parts = [(key, old), *old.settings(f"{key}.")]
+        if len(new_parts) != len(old_parts):
+            return False
+        for (part_key, new_part), (_, old_part) in zip(new_parts, old_parts, strict=True):
+            if new_part.default != old_part.default and not self._is_left_to_enclosing_default(part_key, new_part):
+                return False
+        return True
 
-def _has_same_defaults(new: Schema, old: Schema) -> bool:
-    def defaults(schema: Schema) -> list[Any]:
-        return [schema.default, *(part.default for _, part in schema.settings())]
+    def _is_left_to_enclosing_default(self, key: str, part: Schema) -> bool:
+        """Return whether a nested field's default is unpublished only because of the default of its model.
 
-    # A secret's default is not published.
-    return bool(new.secret and new.default is UNSET) or defaults(new) == defaults(old)
+        Workers up to 0.5.0 publish the default of the field's class instead, which is no sign of a change.
+        """
+        path = path_to(self._model, key)
+        if len(path) < 2 or part.default is not UNSET:
+            return False
+        info = path[-1].info
+        return info is None or info.default_factory is None
 
 
 def _includes(new: Schema, old: Schema) -> bool:

@@ -1,0 +1,125 @@
+"""The value that a worker holds for a setting that nothing sets.
+
+A schema gives each field of a nested model the default that it has while the model exists. Whether the model exists,
+and which member of a union it is, depends on the enclosing defaults and on the pushed values:
+
+- A model whose value is None, or anything else that is not an object, has no fields.
+- A push to one field of such a model creates the model, with the defaults of its class.
+- A push to one field of an existing model leaves the other fields as they are, unless it selects another member.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Literal, NamedTuple
+
+from msgspec import UNSET
+
+from tars_settings.limits import MAX_OPTIONS
+from tars_settings.protocol.names import join_names, names_in
+from tars_settings.schema.model import Schema
+
+
+class Default(NamedTuple):
+    """The default of a setting."""
+
+    kind: Literal["known", "unknown", "absent"]
+    """`unknown` if it is computed, secret or ambiguous, or if there is none. `absent` if its model does not exist."""
+    value: Any = None
+    """None unless the default is known."""
+    model_key: str = ""
+    """For an absent setting, the key of the enclosing field that holds no model, or a model without this field."""
+
+
+UNKNOWN_DEFAULT = Default("unknown")
+
+
+class _Place(NamedTuple):
+    """A field on the way to a setting."""
+
+    schema: Schema
+    pushed: Any
+    """The pushed value of the field, or UNSET."""
+    is_required: bool = False
+
+
+def find_default(schemas: Iterable[Schema], key: str, pushed: Mapping[str, Any]) -> Default:
+    """Return the default of a setting in the application that has these schemas. Unknown if its classes disagree.
+
+    *pushed* holds the merged pushed values as nested dicts. Only those around the setting matter, not its own.
+    """
+    defaults: list[Default] = []
+    for schema in schemas:
+        if schema.find(key):
+            defaults += _list_possible_defaults(schema, list(names_in(key)), pushed)
+    if not defaults or any(default != defaults[0] for default in defaults):
+        return UNKNOWN_DEFAULT
+    return defaults[0]
+
+
+def _list_possible_defaults(root: Schema, names: Sequence[str], pushed: Mapping[str, Any]) -> list[Default]:
+    """Return a default for each member of a union that a worker may hold on the way to a setting."""
+    defaults = []
+    places = [_field_of(root, names[0], pushed)]
+    for depth, name in enumerate(names[1:], start=1):
+        absent = Default("absent", model_key=join_names(names[:depth]))
+        below = []
+        for place in places[:MAX_OPTIONS]:
+            if _holds_no_model(place):
+                defaults.append(absent)
+                continue
+            members = _list_possible_members(place)
+            if not members:
+                return [UNKNOWN_DEFAULT]
+            for member in members:
+                if name in member.properties:
+                    below.append(_field_of(member, name, place.pushed))
+                else:
+                    defaults.append(absent)
+        places = below
+    for place in places:
+        is_published = place.schema.default is not UNSET and not place.schema.secret
+        defaults.append(Default("known", place.schema.default) if is_published else UNKNOWN_DEFAULT)
+    return defaults
+
+
+def _field_of(model: Schema, name: str, pushed: Any) -> _Place:
+    own_pushed = pushed.get(name, UNSET) if isinstance(pushed, Mapping) else UNSET
+    return _Place(model.properties.get(name, Schema()), own_pushed, is_required=name in model.required)
+
+
+def _holds_no_model(place: _Place) -> bool:
+    value = place.schema.default if place.pushed is UNSET else place.pushed
+    return place.schema.has_fields and value is not UNSET and not isinstance(value, dict)
+
+
+def _list_possible_members(place: _Place) -> list[Schema]:
+    """Return the models that a field may hold. Empty if the schema does not have the defaults of that model."""
+    schema = place.schema
+    members = [option for option in schema.options if option.properties]
+    is_nullable = any(option.type == "null" for option in schema.options)
+    if schema.secret and is_nullable and schema.default is UNSET and place.pushed is UNSET:
+        return []  # Workers up to 0.5.0 withhold even a default of None if the model contains a secret.
+    if len(members) < 2:
+        return members
+
+    pushed = place.pushed if isinstance(place.pushed, dict) else {}
+    selected = [member for member in members if _fits(member, pushed)]
+    if isinstance(schema.default, dict):
+        # All members carry the values of this default, which are wrong for a member that a push selects instead.
+        return [member for member in selected if _fits(member, schema.default)]
+    if schema.default is UNSET and not place.is_required:
+        # Under a `default_factory`, only the member that the factory creates has defaults.
+        return [member for member in selected if _has_defaults(member)]
+    return selected
+
+
+def _fits(member: Schema, values: Mapping[str, Any]) -> bool:
+    """Return whether a member of a union defines all of these fields, and allows their values as its tags."""
+    for name, value in values.items():
+        field = member.properties.get(name)
+        if field is None or (field.choices and value not in field.choices):
+            return False
+    return True
+
+
+def _has_defaults(member: Schema) -> bool:
+    return any(field.default is not UNSET for field in member.properties.values())
