@@ -1,19 +1,14 @@
 """The history entries and rollout cards of the web UI, built from a `Timeline`. Secrets are masked."""
 
-from collections.abc import Iterator
-from functools import partial
-
 from msgspec import Struct
 
-from tars_settings.fleet.display.lines import Piece, value_text
-from tars_settings.fleet.display.timeline import Entry, Timeline
-from tars_settings.fleet.display.values import format_value
+from tars_settings.fleet.display.entries import Entry, format_author, format_changes, format_label, format_ttl
+from tars_settings.fleet.display.lines import DiffLine
+from tars_settings.fleet.display.timeline import Timeline
 from tars_settings.fleet.history.rollouts import Rollout, RolloutState, Stage
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import promotion_note
-from tars_settings.text import author
-from tars_settings.ui.differences import DiffLine, describe_differences
 
 FAILED_SHOWN_S = 24 * 3600
 """How long the card of an aborted or expired rollout remains, so that an operator who returns sees why it ended."""
@@ -52,6 +47,8 @@ class HistoryEntry(Struct, frozen=True):
     """The kind of action, such as `Rollback of revision 3`. Empty for an ordinary push and for a rollout."""
     for_s: int
     """The TTL in seconds, or 0."""
+    ttl: str
+    """The TTL for display, such as `for 10m`, or empty."""
     keys: tuple[str, ...]
     """The keys that the action sets or unsets."""
     diff: list[DiffLine]
@@ -94,18 +91,18 @@ def _is_retry(later: Rollout, rollout: Rollout) -> bool:
 
 
 def _describe(snapshot: FleetSnapshot, entry: Entry, is_in_force: bool, at: int = 0) -> HistoryEntry:
-    signers = (f"re-signed by {name}" for name in entry.signers)
     return HistoryEntry(
         scope=entry.scope,
         epoch=entry.epoch,
         at=at or entry.at,
         by=entry.by,
-        author=", ".join([author(entry), *signers, *(["removed"] if entry.is_revoked else [])]),
+        author=format_author(entry),
         reason=entry.reason,
-        label=_label(entry),
+        label=format_label(entry),
         for_s=entry.for_s,
+        ttl=format_ttl(entry),
         keys=(*entry.values, *entry.unset, *entry.other_keys),
-        diff=[*describe_differences(snapshot, entry.scope, entry.differences), *_other_lines(snapshot, entry)],
+        diff=format_changes(snapshot, entry),
         is_in_force=is_in_force and not entry.is_cancellation and not entry.is_revoked,
         rollout=_summarize(entry.rollout) if entry.rollout else None,
     )
@@ -114,24 +111,3 @@ def _describe(snapshot: FleetSnapshot, entry: Entry, is_in_force: bool, at: int 
 def _summarize(it: Rollout) -> RolloutSummary:
     outcome = "" if it.outcome == promotion_note(it.service) else it.outcome
     return RolloutSummary(it.id, it.state, outcome, it.stages, it.bake_s, it.expires_at)
-
-
-def _label(entry: Entry) -> str:
-    if rollback := entry.rollback:
-        return f"Rollback of revision {rollback.undo}" if rollback.to is None else f"Rollback to revision {rollback.to}"
-    return "Canary stage" if entry.kind == "canary" else ""
-
-
-def _other_lines(snapshot: FleetSnapshot, entry: Entry) -> Iterator[DiffLine]:
-    """Yield a line for each key that the entry's differences do not mention."""
-    changed = {difference.key for difference in entry.differences}
-    for key in (key for key in (*entry.values, *entry.unset) if key not in changed):
-        if entry.is_cancellation:
-            yield DiffLine(key, "-", key, (Piece("note", "temporary value cancelled"),))
-        elif key in entry.values:
-            text = value_text(key, entry.values[key], partial(format_value, snapshot, entry.scope))
-            yield DiffLine(key, "~", key, (Piece("new", text), Piece("note", " (same as the permanent value)")))
-        else:
-            yield DiffLine(key, "-", key, (Piece("note", "unset"),))
-    for key in entry.other_keys:
-        yield DiffLine(key, "~", key, (Piece("note", "for other services"),))

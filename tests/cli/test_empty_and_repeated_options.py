@@ -61,7 +61,7 @@ def test_an_empty_duration_path_group_or_number_is_rejected(change: Change, argu
 
 def test_an_empty_filter_matches_every_push(change: Change) -> None:
     change(AppSettings, "push", "rate=2")
-    assert "rate: (default) → 2" in change(AppSettings, "history", "--by", "", "--search", "")[1]
+    assert "(default) → 2" in change(AppSettings, "history", "--by", "", "--search", "")[1]
 
 
 @pytest.mark.parametrize(("option", "first", "second"), [("--for", "10m", "2h"), ("--reason", "a", "b")])

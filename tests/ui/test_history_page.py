@@ -76,7 +76,7 @@ def test_a_history_lists_every_push_that_affects_its_workers(
     page.goto(f"{address}/#app")
     page.get_by_role("link", name="History of").click()
     entries = page.locator(".log .entry")
-    for text in ("app@porto", "TRACE", "hunting-a-bug", "for 90 minutes"):
+    for text in ("app@porto", "TRACE", "hunting-a-bug", "for 1h30m"):
         expect(entries.first).to_contain_text(text)
     expect(entries.last).to_contain_text("All services")
     page.get_by_label("Group or worker").select_option("hall")

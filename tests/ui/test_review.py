@@ -58,7 +58,7 @@ def test_the_review_the_result_and_the_rollback_show_the_same_diff(page: Page) -
     expect(diff(page)).to_have_text("+silence 2s (default) → 1m30s")
     push(page)
     result = page.get_by_label("Last push")
-    expect(result.locator(".diff")).to_have_text("+silence (default) → 1m30s")  # The history stores no defaults.
+    expect(result.locator(".diff")).to_have_text("+silence 2s (default) → 1m30s")
     result.get_by_role("button", name="Roll back").click()
     rollback = page.get_by_label("Rollback", exact=True)
     expect(rollback.locator(".diff")).to_have_text("−silence 1m30s → 2s (default)")  # noqa: RUF001

@@ -84,12 +84,12 @@ def history(service: str, since: str, by: str, search: str, reveal: bool) -> Res
         footer = [*_describe_older(page.older), *(_describe_scope(snapshot, service) if service else ())]
         yield from ["", *footer] if width and page.entries and footer else footer
 
-    pushes = [
-        asdict(push) | {"last_epoch": snapshot.last_epoch(scope)}
-        for scope in ([service] if service else snapshot.scopes())
-        for push in masked_history(snapshot, scope, reveal)
-        if push.at >= since_s and is_by(push, by) and push.contains(search)
-    ]
+    pushes = []
+    for scope in [service] if service else snapshot.scopes():
+        last_epoch = snapshot.last_epoch(scope)
+        for push, shown in zip(snapshot.history(scope), masked_history(snapshot, scope, reveal), strict=True):
+            if push.at >= since_s and is_by(push, by) and (shown.contains(search) or timeline.matches(push, search)):
+                pushes.append(asdict(shown) | {"last_epoch": last_epoch})
     if not service:
         pushes.sort(key=itemgetter("at"), reverse=True)
     gaps = [gap for scope in sorted(timeline.scopes, key=service.__ne__) for gap in snapshot.history_gaps(scope)]

@@ -4,12 +4,12 @@ from collections.abc import Sequence
 
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.fleet.display.differences import Difference
-from tars_settings.fleet.display.lines import Formatter, Piece, Role, format_difference
+from tars_settings.fleet.display.lines import DiffLine, Formatter, Piece, Role, format_difference
 
 MAX_LABEL_WIDTH = 32
 """Values are aligned after labels up to this length."""
 
-_SIGNS = {"+": Span("+", "good"), "-": Span("-", "bad"), "~": Span("~", "warning")}
+_SIGNS = {"+": Span("+", "good"), "-": Span("-", "bad"), "~": Span("~", "warning"), "=": Span("=")}
 _STYLES: dict[Role, Style] = {"note": "dim", "inherited": "dim", "old": "bad", "new": "good"}
 
 
@@ -18,7 +18,11 @@ def diff_lines(differences: Sequence[Difference], format_value: Formatter | None
 
     *format_value* is the formatter of `format_difference`.
     """
-    formatted = [format_difference(difference, format_value) for difference in differences]
+    return style_lines([format_difference(difference, format_value) for difference in differences], indent)
+
+
+def style_lines(formatted: Sequence[DiffLine], indent: int) -> list[Line]:
+    """Return formatted differences as styled lines, with their values aligned."""
     labels = [f"{line.label}:" for line in formatted]
     width = max((len(label) for label in labels if len(label) <= MAX_LABEL_WIDTH), default=0)
     lines = []

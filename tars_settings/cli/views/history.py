@@ -2,18 +2,15 @@
 
 from collections.abc import Iterable, Iterator
 from datetime import date, timedelta
-from functools import partial
 from itertools import groupby
 
-from tars_settings.cli.terminal.output import format_duration, format_time
+from tars_settings.cli.terminal.output import format_time
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.terminal.wrapping import escape, measure
-from tars_settings.cli.views.diff import diff_lines
-from tars_settings.fleet.display.timeline import Entry
-from tars_settings.fleet.display.values import format_value
+from tars_settings.cli.views.diff import style_lines
+from tars_settings.fleet.display.entries import Entry, format_author, format_changes, format_label, format_ttl
 from tars_settings.fleet.history.rollouts import Rollout, Stage
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.text import author
 
 MARGIN = len("12:00  ")
 MAX_WIDTH = 100
@@ -53,16 +50,16 @@ def format_line(snapshot: FleetSnapshot, entry: Entry) -> Line:
         Span(entry.scope, "active"),
         ": ",
         action,
-        f" by {_format_author(entry)}: ",
+        f" by {format_author(entry)}: ",
         _join(_change_lines(snapshot, entry, is_aligned=False), "; "),
-        f" {_format_ttl(entry)}" if entry.for_s else "",
+        f" {format_ttl(entry)}" if entry.for_s else "",
         Line(" (", _join(notes, "; "), ")") if notes else "",
     )
 
 
 def _format_record(snapshot: FleetSnapshot, entry: Entry, width: int) -> Iterator[Line]:
     time = Span(format_time(entry.at).split()[1], "dim")
-    head = Line(time, "  ", Span(entry.scope, "active"), f"  {_format_author(entry)}")
+    head = Line(time, "  ", Span(entry.scope, "active"), f"  {format_author(entry)}")
     revision = Span(f"revision {entry.epoch}" if entry.epoch else "", "dim")
     room = width - len(revision.text) - 2
     has_reason_inline = measure(escape(with_reason := Line(head, f": {entry.reason}"))) <= room
@@ -71,7 +68,7 @@ def _format_record(snapshot: FleetSnapshot, entry: Entry, width: int) -> Iterato
     yield Line(head, gap, revision, indent=MARGIN)
     details = [*_change_lines(snapshot, entry, is_aligned=True), _label(entry)]
     if entry.for_s:
-        details.append(Line(Span(f"Temporary, {_format_ttl(entry)}", "warning")))
+        details.append(Line(Span(f"Temporary, {format_ttl(entry)}", "warning")))
     if rollout := entry.rollout:
         scope_width = max(len(stage.scope) for stage in rollout.stages)
         details += [Line("  ", _format_stage(stage, scope_width)) for stage in rollout.stages]
@@ -81,26 +78,10 @@ def _format_record(snapshot: FleetSnapshot, entry: Entry, width: int) -> Iterato
 
 
 def _change_lines(snapshot: FleetSnapshot, entry: Entry, *, is_aligned: bool) -> list[Line]:
-    """Return the diff, followed by the keys that it does not mention."""
-    keys = (*entry.values, *entry.unset)
-    if entry.is_cancellation:
-        return [Line(Span("-", "bad"), f" {key}: temporary value cancelled") for key in keys]
-    text = partial(format_value, snapshot, entry.scope)
+    changes = format_changes(snapshot, entry)
     if is_aligned:
-        lines = diff_lines(entry.differences, text, indent=0)
-    else:
-        lines = [_unwrap(diff_lines([difference], text, indent=0)) for difference in entry.differences]
-    changed = {difference.key for difference in entry.differences}
-    for key in (key for key in keys if key not in changed):
-        if key in entry.values:
-            lines.append(
-                Line(f"= {key}: {text(key, entry.values[key])} ", Span("(same as the permanent value)", "dim"))
-            )
-        else:
-            lines.append(Line(Span("-", "bad"), f" {key}: unset"))
-    if entry.other_keys:
-        lines.append(Line(Span(f"for other services: {', '.join(entry.other_keys)}", "dim")))
-    return lines
+        return style_lines(changes, indent=0)
+    return [_unwrap(style_lines([change], indent=0)) for change in changes]
 
 
 def _unwrap(lines: Iterable[Line]) -> Line:
@@ -116,10 +97,8 @@ def _label(entry: Entry) -> Line:
     """Return what kind of action an entry is. Empty for an ordinary push."""
     if entry.rollout:
         return _format_state(entry.rollout)
-    if rollback := entry.rollback:
-        target = f"of revision {rollback.undo}" if rollback.to is None else f"to revision {rollback.to}"
-        return Line(Span(f"Rollback {target}", "warning"))
-    return Line("Canary stage" if entry.kind == "canary" else "")
+    label = format_label(entry)
+    return Line(Span(label, "warning")) if entry.rollback else Line(label)
 
 
 def _format_state(rollout: Rollout) -> Line:
@@ -134,15 +113,6 @@ def _format_stage(stage: Stage, scope_width: int = 0) -> Line:
         return Line(f"{stage.scope} ", f"revision {stage.epoch} " if stage.epoch else "", state)
     start = f"{' ' * (9 - len(stage.state))}{format_time(stage.started_at).split()[1]}  revision {stage.epoch}"
     return Line(f"{stage.scope:{scope_width}}  ", state, Span(start if stage.epoch else "", "dim"))
-
-
-def _format_author(entry: Entry) -> str:
-    signers = (f"re-signed by {name}" for name in entry.signers)
-    return ", ".join([author(entry), *signers, *(["removed"] if entry.is_revoked else [])])
-
-
-def _format_ttl(entry: Entry) -> str:
-    return f"for {format_duration(entry.for_s)}"
 
 
 def _format_day(day: date) -> str:

@@ -40,7 +40,7 @@ class DiffLine(Struct, frozen=True):
 
     key: str
     """The key of the setting."""
-    sign: Literal["+", "-", "~"]
+    sign: Literal["+", "-", "~", "="]
     label: str
     """The changed part, such as `tools[unlock_door].enabled`."""
     pieces: tuple[Piece, ...]

@@ -2,65 +2,30 @@
 
 It covers the scope, the scopes that it inherits from, and those that override it for some of its workers. Group
 membership and the service's settings are today's, because workers do not report their past.
-
-Entries are structs that serialize to JSON, so that the CLI and the web UI show the same facts.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, partial
 from operator import itemgetter
-from typing import Any, Literal
+from typing import Any
 
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
 from tars_settings.fleet.display.differences import DEFAULT, Difference, find_differences
+from tars_settings.fleet.display.entries import Entry, list_texts
+from tars_settings.fleet.display.past_differences import DEFAULT_OR_INHERITED, UNKNOWN, PastView, compare_views
+from tars_settings.fleet.display.values import mask_secrets
 from tars_settings.fleet.history.log import PastPush
-from tars_settings.fleet.history.past_values import PastValue, PastValues, Position, push_keys
+from tars_settings.fleet.history.past_values import PastValues, Position, assignments_of, push_keys
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.mask import mask_value
-from tars_settings.protocol.merge import look_up, put
-from tars_settings.protocol.names import ALL, is_at_or_above, service_of
-from tars_settings.protocol.reasons import Rollback, format_reason, is_canary, rollback_of, without_marker
+from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.names import ALL, keys_above, overlap, service_of
+from tars_settings.protocol.reasons import format_reason, is_canary, rollback_of, without_marker
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.text import has_words, to_text
-
-DEFAULT_OR_INHERITED = "default or inherited"
-UNKNOWN = "unknown"
-"""The sources of a `Difference` where this host's history has a gap."""
-
-
-class Entry(Struct, frozen=True):
-    """One user action. Secrets are masked unless the timeline reveals them."""
-
-    kind: Literal["push", "rollback", "rollout", "canary"]
-    """`canary` is a single stage, shown without its rollout."""
-    scope: str
-    """The target. For a rollout, this is the service."""
-    epoch: int
-    """The revision to pass to `rollback`. 0 for a rollout that has not reached the service."""
-    at: int
-    """The Unix time of that revision, or of a rollout's start if there is none."""
-    writer: str
-    by: str
-    signers: tuple[str, ...]
-    is_revoked: bool
-    reason: str
-    """The user's own words, without a marker."""
-    for_s: int
-    """The TTL in seconds, or 0 if the values are permanent."""
-    is_cancellation: bool
-    """Whether the push only ends the temporary values of its keys."""
-    values: dict[str, Any]
-    unset: tuple[str, ...]
-    differences: tuple[Difference, ...]
-    """The changes to the scope's permanent values. A key has none if the push repeats its value."""
-    other_keys: tuple[str, ...]
-    """The keys of a push to `_all` that the service does not define. A rollback undoes them too."""
-    rollback: Rollback | None
-    rollout: Rollout | None
 
 
 class Page(Struct, frozen=True):
@@ -102,9 +67,10 @@ class Timeline:
     def page(
         self, *, since_s: float = 0, before_s: float = 0, by: str = "", search: str = "", limit: int | None = None
     ) -> Page:
-        """Return the latest entries that match all filters. Only those entries are diffed.
+        """Return the latest entries that match all filters. Without *search*, only those entries are diffed.
 
-        A rollout matches *since_s* and *by* if any of its pushes does. *search* never matches a masked value.
+        A rollout matches *since_s* and *by* if any of its pushes does. *search* matches the texts that the history
+        shows, and values as they were pushed, but never a masked value.
         """
         actions = [
             action
@@ -112,7 +78,7 @@ class Timeline:
             if any(push.at >= since_s for push in action.pushes)
             and (not before_s or action.push.at < before_s)
             and any(is_by(push, by) for push in action.pushes)
-            and (not search or has_words(self._searchable_texts(action), search))
+            and self._matches(action, search)
         ]
         entries = list(map(self._describe, actions[:limit]))
         return Page(entries, len(actions) - len(entries))
@@ -125,8 +91,15 @@ class Timeline:
 
     def describe(self, push: PastPush) -> Entry:
         """Return an entry for one unmasked push from the snapshot's history, even if it is part of a rollout."""
+        return self._describe(self._action_of(push))
+
+    def matches(self, push: PastPush, search: str) -> bool:
+        """Return whether `describe` of a push matches the search terms, as in `page`."""
+        return self._matches(self._action_of(push), search)
+
+    def _action_of(self, push: PastPush) -> _Action:
         history = self._history(push.scope)
-        return self._describe(_Action(history.positions[history.pushes.index(push)], push, None, [push]))
+        return _Action(history.positions[history.index_of(push)], push, None, [push])
 
     # Which pushes, and which of them belong together
 
@@ -177,16 +150,21 @@ class Timeline:
                 action.position, action.push = position, push
         return sorted(actions, key=lambda action: action.position)[::-1]
 
-    def _searchable_texts(self, action: _Action) -> Iterator[str]:
-        if rollout := action.rollout:
-            yield from ("rollout", rollout.state, rollout.outcome, *(stage.scope for stage in rollout.stages))
+    def _matches(self, action: _Action, search: str) -> bool:
+        if not search:
+            return True
+        return has_words([*list_texts(self._snapshot, self._describe(action)), *self._pushed_texts(action)], search)
+
+    def _pushed_texts(self, action: _Action) -> Iterator[str]:
+        """Yield what an action pushed, because its diff omits the unchanged parts of a value."""
+        rollout = action.rollout
         for push in action.pushes:
             yield from (push.scope, push.by, push.writer, *push_keys(push))
             yield from (without_marker(push.reason),) if rollout else (push.reason, format_reason(push.reason))
             keys = self._own_keys(push)
             for key, value in (*push.values.items(), *push.former.items()):
                 if key in keys:
-                    yield f"{key}={to_text(self._mask(push.scope, key, key in push.secret, value))}"
+                    yield f"{key}={to_text(self._mask([push.scope], key, value, is_secret=key in push.secret))}"
 
     # What an action changed
 
@@ -194,20 +172,15 @@ class Timeline:
         push, rollout = action.push, action.rollout
         scope, keys = rollout.service if rollout else push.scope, self._own_keys(push)
         is_cancellation = push.for_s == CANCEL_TTL_S and not rollout
-        secret = {*push.secret, *(rollout.secret if rollout else ())}
         values, differences = {}, list[Difference]()
         for key in sorted(keys):
-            old, new = self._previous(action, scope, key), push.values.get(key, UNSET)
-            mask = partial(self._mask, scope, key, key in secret or bool(old and old.is_secret))
-            if new is not UNSET:
-                values[key] = mask(new)
-            if not is_cancellation:
-                schemas = self._snapshot.report(service_of(scope)).find(key)
-                found = find_differences(key, old.value if old else UNSET, new, mask, schemas)
-                differences += self._with_sources(found, scope, action.position, is_known=old is not None)
-                if old and isinstance(new, dict) and (dropped := self._dropped_defaults(action, scope, key, new)):
-                    found = find_differences(key, dropped, {}, mask, schemas)
-                    differences += (replace(difference, old_source=DEFAULT) for difference in found)
+            if key in push.values:
+                values[key] = self._mask(
+                    [scope], key, push.values[key], is_secret=self._is_marked_secret(action, scope, key)
+                )
+            is_within_other_key = any(upper != key and upper in keys for upper in keys_above(key))
+            if not is_cancellation and not is_within_other_key:
+                differences += self._find_differences(action, scope, key)
         rollback = None if rollout else rollback_of(push)
         return Entry(
             kind="rollout" if rollout else "rollback" if rollback else "canary" if is_canary(push) else "push",
@@ -229,77 +202,58 @@ class Timeline:
             rollout=rollout and replace(rollout, values=values),
         )
 
-    def _previous(self, action: _Action, scope: str, key: str) -> PastValue | None:
-        """Return the value that a key had in the target scope, or None if it is unknown."""
-        push, history = action.push, self._history(scope)
-        if push.scope != scope:
-            return history.value_before(action.position, key)
-        return PastValue(push.former.get(key, UNSET)) if history.is_complete_at(push.epoch - 1) else None
+    def _find_differences(self, action: _Action, scope: str, key: str) -> list[Difference]:
+        """Return how an action changed the value that *scope* had at a key."""
+        push, report = action.push, self._snapshot.report(service_of(scope))
+        is_secret = self._is_marked_secret(action, scope, key)
+        old, new = push.former.get(key, UNSET), push.values.get(key, UNSET)
+        is_old_known = push.scope == scope and self._history(scope).is_complete_at(push.epoch - 1)
+        if is_old_known and not any(value is UNSET or isinstance(value, dict) for value in (old, new)):
+            # Only a missing value or a dict lets defaults and inherited values show through.
+            mask = partial(self._mask, [scope], key, is_secret=is_secret)
+            return find_differences(key, old, new, mask, report.find(key))
 
-    def _dropped_defaults(self, action: _Action, scope: str, key: str, new: dict[str, Any]) -> dict[str, Any]:
-        """Return the entries of today's default that a whole dict removed, where only entries were pushed before."""
-        info = self._snapshot.report(service_of(scope)).settings.get(key)
-        if info is None or not isinstance(info.default, dict) or new.keys() >= info.default.keys():
-            return {}
-        pushed: set[str] = set()
-        for other in self._snapshot.scopes_above(scope):
-            past = self._previous(action, other, key)
-            if past is None or self._was_whole(action, other, key):
-                return {}
-            pushed.update(past.value if isinstance(past.value, dict) else ())
-        return {name: it for name, it in info.default.items() if pushed and name not in pushed and name not in new}
+        before, fallback = self._assignments_before(action, scope, key)
+        after = [*before, *(replace(assignment, scope=scope) for assignment in assignments_of(push, key))]
+        involved = [assignment for assignment in before if overlap(assignment.key, key) and not assignment.is_unset]
+        is_secret = is_secret or any(assignment.is_secret for assignment in involved)
+        scopes = list({scope, *(assignment.scope for assignment in involved)})
+        old_view = PastView(report, scope, before, fallback=fallback, is_secret=is_secret)
+        new_view = PastView(report, scope, after, fallback=fallback, is_secret=is_secret)
+        return list(compare_views(key, old_view, new_view, partial(self._mask, scopes, is_secret=is_secret)))
 
-    def _was_whole(self, action: _Action, scope: str, key: str) -> bool:
-        """Return whether a scope had replaced the default of a dict before an action, instead of extending it."""
-        history = self._history(scope)
-        for position, push in zip(reversed(history.positions), reversed(history.pushes), strict=True):
-            is_earlier = push.epoch < action.push.epoch if scope == action.push.scope else position < action.position
-            if is_earlier and not push.for_s and (keys := [it for it in push_keys(push) if is_at_or_above(it, key)]):
-                tree: dict[str, Any] = {}
-                for other in sorted(keys):
-                    put(tree, other, push.values.get(other, UNSET))
-                return look_up(tree, key) is not UNSET
-        return False
-
-    def _with_sources(
-        self, differences: Iterable[Difference], scope: str, position: Position, *, is_known: bool
-    ) -> Iterator[Difference]:
-        """Yield the differences, each with the source of a value that the scope itself did not set."""
-        for difference in differences:
-            if difference.path or difference.kind == "changed":
-                yield difference
-                continue
-            is_removed = difference.kind == "removed"
-            source, value = self._fallback(scope, position, difference) if is_known or is_removed else (UNKNOWN, UNSET)
-            kind = difference.kind if value is UNSET else "changed"
-            if is_removed:
-                yield replace(difference, kind=kind, new=value, new_source=source)
+    def _assignments_before(self, action: _Action, scope: str, key: str) -> tuple[list[Assignment], str]:
+        """Return the known assignments around a key before an action, and the source of any other value."""
+        assignments: list[Assignment] = []
+        for other in reversed(self._snapshot.scopes_above(scope)):
+            history = self._history(other)
+            if other == action.push.scope == scope:
+                found = history.assignments_before_push(action.push, key)
             else:
-                yield replace(difference, kind=kind, old=value, old_source=source)
+                found = history.assignments_before(action.position, key)
+            if found is None:
+                return assignments, UNKNOWN if other == scope else DEFAULT_OR_INHERITED
+            assignments = [*found, *assignments]
+        return assignments, DEFAULT
 
-    def _fallback(self, scope: str, position: Position, difference: Difference) -> tuple[str, Any]:
-        """Return the scope that a key was inherited from and its value, or else `DEFAULT` and UNSET.
+    def _is_marked_secret(self, action: _Action, scope: str, key: str) -> bool:
+        """Return whether a push has marked the new value of a key, or the scope's own old value, as secret."""
+        if key in action.push.secret or (action.rollout and key in action.rollout.secret):
+            return True
+        if action.push.scope == scope:
+            return False  # The mark of a push also covers the value that it replaces.
+        replaced = self._history(scope).assignments_before(action.position, key) or ()
+        return any(assignment.is_secret and overlap(assignment.key, key) for assignment in replaced)
 
-        The source is empty if the setting has no default. The value is also UNSET if it is secret or not a scalar.
-        """
-        key = difference.key
-        for wider in reversed(self._snapshot.scopes_above(scope)[:-1]):
-            past = self._history(wider).value_before(position, key)
-            if past is None:
-                return DEFAULT_OR_INHERITED, UNSET
-            if past.value is not UNSET:
-                is_secret = past.is_secret or difference.is_secret
-                is_public = all(self._mask(it, key, is_secret, past.value) == past.value for it in (wider, scope))
-                return wider, past.value if is_public and not isinstance(past.value, dict | list) else UNSET
-        return "" if self._snapshot.report(service_of(scope)).is_required(key) else DEFAULT, UNSET
-
-    def _mask(self, scope: str, key: str, is_secret: bool, value: Any) -> Any:
+    def _mask(self, scopes: Sequence[str], key: str, value: Any, *, is_secret: bool) -> Any:
+        """Mask what is secret in any of the scopes that a value can come from."""
         if self._reveal:
             return value
-        # A fleet that is focused on a service must mask the values of `_all` as those of the service.
-        for other in (scope, service_of(self._scope)) if scope == ALL else (scope,):
-            value = self._snapshot.mask(other, {key: value})[key]
-        return mask_value(value, is_secret)
+        if ALL in scopes:  # A fleet that is focused on a service must mask the values of `_all` as the service's.
+            scopes = [*scopes, service_of(self._scope)]
+        for scope in scopes:
+            value = mask_secrets(self._snapshot, scope, key, value, is_secret=is_secret)
+        return value
 
 
 def is_by(push: PastPush, name: str) -> bool:

@@ -4,25 +4,14 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Sequence
 from functools import cached_property
-from typing import Any, NamedTuple
-
-from msgspec import UNSET
 
 from tars_settings.fleet.history.journals import Journals
 from tars_settings.fleet.history.log import PastPush, is_complete_at
-from tars_settings.protocol.merge import look_up, put
-from tars_settings.protocol.names import is_at_or_above, overlap
+from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.names import overlap
 
 Position = tuple[int, int]
 """Sorts the pushes of different scopes chronologically."""
-
-
-class PastValue(NamedTuple):
-    """The unmasked permanent value of a key in one scope."""
-
-    value: Any
-    """`msgspec.UNSET` if the scope had none."""
-    is_secret: bool = False
 
 
 class PastValues:
@@ -44,38 +33,79 @@ class PastValues:
         """Return whether this host knows every value that was in effect at a revision."""
         return not self._has_gaps or is_complete_at(self._journals.with_removed, self._scope, self._past, epoch)
 
-    def value_before(self, position: Position, key: str) -> PastValue | None:
-        """Return the value of a key just before a position, or None if a missing push may have changed it."""
+    def index_of(self, push: PastPush) -> int:
+        """Return the index of one of `pushes`. Raises ValueError for any other push."""
+        return self.pushes.index(push, self._first_indexes.get(push.epoch, 0))
+
+    def assignments_before(self, position: Position, key: str) -> list[Assignment] | None:
+        """Return the last permanent assignments within a key's top-level field just before a position, oldest first.
+
+        Returns None if a missing push may have changed them.
+        """
         count = bisect_left(self.positions, position)
         previous = self.pushes[count - 1].epoch if count else 0
         if not all(map(self.is_complete_at, (previous, *(push.epoch - 1 for push in self.pushes[count : count + 1])))):
             return None
-        indexes, relevant = self._by_field.get(_field(key), []), []
-        for place in reversed(range(bisect_left(indexes, count))):
-            push = self.pushes[indexes[place]]
-            if push.is_revoked and self._revoked_at[push.epoch] < position[0]:
-                continue
-            relevant.append(push)
-            if any(is_at_or_above(other, key) for other in push_keys(push)):
-                break
-        tree: dict[str, Any] = {}
-        for push in reversed(relevant):
-            for other in sorted(push_keys(push)):
-                put(tree, other, push.values.get(other, UNSET))
-        return PastValue(look_up(tree, key), any(overlap(other, key) for push in relevant for other in push.secret))
+        return self._last_assignments(count, _field(key), at=position[0])
+
+    def assignments_before_push(self, push: PastPush, key: str) -> list[Assignment] | None:
+        """Like `assignments_before`, for one of `pushes`. Several of those can share a position."""
+        if not self.is_complete_at(push.epoch - 1):
+            return None
+        index = self.index_of(push)
+        return self._last_assignments(index, _field(key), at=self.positions[index][0])
+
+    def _last_assignments(self, count: int, field: str, *, at: int) -> list[Assignment]:
+        """Return the last assignment to each key of a field among the first *count* pushes, as of a Unix time."""
+        last: list[tuple[int, str]] = []
+        for key, indexes in self._indexes.get(field, {}).items():
+            for place in reversed(range(bisect_left(indexes, count))):
+                push = self.pushes[indexes[place]]
+                if not (push.is_revoked and self._revoked_at[push.epoch] < at):
+                    last.append((indexes[place], key))
+                    break
+        return [_assignment_of(self.pushes[index], key) for index, key in sorted(last)]
 
     @cached_property
     def _has_gaps(self) -> bool:
         return bool(self._journals.history_gaps(self._scope))
 
     @cached_property
-    def _by_field(self) -> dict[str, list[int]]:
-        """The indexes of the permanent pushes to each top-level field."""
-        indexes = defaultdict[str, list[int]](list)
+    def _first_indexes(self) -> dict[int, int]:
+        """The index of the first push with each revision. Concurrent pushes can share a revision."""
+        indexes: dict[int, int] = {}
         for index, push in enumerate(self.pushes):
-            for field in () if push.for_s else set(map(_field, push_keys(push))):
-                indexes[field].append(index)
+            indexes.setdefault(push.epoch, index)
         return indexes
+
+    @cached_property
+    def _indexes(self) -> dict[str, dict[str, list[int]]]:
+        """The indexes of the permanent pushes, by top-level field and then by key."""
+        indexes = defaultdict[str, dict[str, list[int]]](dict)
+        for index, push in enumerate(self.pushes):
+            for key in () if push.for_s else push_keys(push):
+                indexes[_field(key)].setdefault(key, []).append(index)
+        return indexes
+
+
+def assignments_of(push: PastPush, key: str) -> list[Assignment]:
+    """Return a push's assignments within a key's top-level field, without their TTL."""
+    keys = [other for other in push_keys(push) if _field(other) == _field(key)]
+    return [_assignment_of(push, other) for other in sorted(keys)]
+
+
+def _assignment_of(push: PastPush, key: str) -> Assignment:
+    return Assignment(
+        scope=push.scope,
+        key=key,
+        value=push.values.get(key),
+        epoch=push.epoch,
+        writer_id="",
+        writer=push.writer,
+        at=push.at,
+        is_unset=key not in push.values,
+        is_secret=any(overlap(key, secret) for secret in push.secret),
+    )
 
 
 def push_keys(push: PastPush) -> tuple[str, ...]:

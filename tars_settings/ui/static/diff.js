@@ -1,8 +1,8 @@
-/** The diff of a push, as the server has worded it in fleet/preview/display.py. Nothing is truncated. */
+/** The diff of a push, as the server has worded it in fleet/display/lines.py. Nothing is truncated. */
 
 import { h } from "./dom.js";
 
-const SIGNS = { "+": ["added", "+"], "-": ["removed", "−"], "~": ["changed", "~"] };
+const SIGNS = { "+": ["added", "+"], "-": ["removed", "−"], "~": ["changed", "~"], "=": ["unchanged", "="] };
 const TAGS = { old: "del", inherited: "del", removed: "del", new: "ins", added: "ins" };
 
 /**

@@ -12,12 +12,12 @@ import { clockTime, lasting, shortName } from "./text.js";
  * @param {{hasDay?: boolean, badge?: any}} options `hasDay` says that a heading gives the date. `badge` follows the target.
  */
 export function historyEntry(entry, { hasDay = false, badge = null } = {}) {
-  const { scope, epoch, at, author, reason, label, for_s: forS, is_in_force: isInForce, rollout } = entry;
+  const { scope, epoch, at, author, reason, label, ttl, is_in_force: isInForce, rollout } = entry;
   return h("li", { key: rollout ? `${scope} ${rollout.id}` : `${scope} ${epoch} ${author} ${at}`, class: "entry" },
     h("div", { class: "entry-target" },
       h("a", { class: "chip", href: `#${scope}`, translate: "no" }, scope === "_all" ? "All services" : scope), badge,
       label && h("span", { class: "chip warning" }, label),
-      forS > 0 && h("span", { class: "chip warning" }, `for ${lasting(forS)}`),
+      ttl && h("span", { class: "chip warning" }, ttl),
       rollout && rolloutState(rollout)),
     h("time", { class: "soft", title: new Date(1000 * at).toLocaleString() }, clockTime(at, hasDay)),
     diff(entry.diff),

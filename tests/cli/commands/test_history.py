@@ -33,9 +33,9 @@ def test_text_includes_other_scopes_but_json_does_not(ann: Person, join: Join) -
     ann.type("push", SERVICE, "silence_s=2")
     ann.type("push", "stt-worker@porto", "silence_s=3", "log_level=DEBUG", "--reason", "a bug")
     assert lines(ann, SERVICE) == [
-        'stt-worker@porto: revision 1 by ann (test): + log_level: (default) → "DEBUG"; '
+        'stt-worker@porto: revision 1 by ann (test): + log_level: "INFO" (default) → "DEBUG"; '
         "+ silence_s: 2 (stt-worker) → 3 (a bug)",
-        "stt-worker: revision 1 by ann (test): + silence_s: (default) → 2",
+        "stt-worker: revision 1 by ann (test): + silence_s: 1.0 (default) → 2",
     ]
     assert [push["scope"] for push in ann.read("history", SERVICE)] == [SERVICE]
     assert {push["scope"] for push in ann.read("history")} == {SERVICE, "stt-worker@porto"}
@@ -75,7 +75,7 @@ def test_a_host_with_gaps_does_not_claim_a_previous_value(ann: Person, join: Joi
         for number in range(1, 14):
             fleet.push(SERVICE, {"chunk_bytes": number}, force=True)
     ben = Person("ben", tmp_path, ann.fleet)
-    assert lines(ann, SERVICE)[-1].endswith("chunk_bytes: (default) → 1")
+    assert lines(ann, SERVICE)[-1].endswith("chunk_bytes: 4096 (default) → 1")
     latest, *_, oldest = lines(ben, SERVICE)
     assert latest.endswith("chunk_bytes: 12 → 13")
     assert "chunk_bytes: (unknown) → " in oldest
@@ -111,7 +111,7 @@ def test_a_record_moves_a_long_reason_below_the_change(ann: Person, join: Join) 
     _, head, *rest = map(str, format_records(snapshot, Timeline(snapshot, SERVICE).page().entries, 80))
     assert re.fullmatch(r"\d\d:\d\d  stt-worker  ann \(test\) +revision 1", head)
     assert len(head) == 80
-    assert rest == ["       + silence_s: (default) → 2", f"       Reason: {reason}"]
+    assert rest == ["       + silence_s: 1.0 (default) → 2", f"       Reason: {reason}"]
 
 
 @pytest.mark.in_memory

@@ -307,7 +307,7 @@ def test_history_shows_the_newest_push_first(ann: Person, join: Join) -> None:
     newest, oldest = ann.read("history", "stt-worker")
     assert (newest["epoch"], newest["values"], newest["for_s"]) == (epoch, {"silence_s": 2}, 90)
     assert (oldest["epoch"], oldest["by"], oldest["reason"]) == (1, "ann", "noisy")
-    assert "silence_s: (default) → 2 for 1m30s" in ann.type("history", "stt-worker")
+    assert "silence_s: 1.0 (default) → 2 for 1m30s" in ann.type("history", "stt-worker")
 
 
 def test_the_schema_describes_all_settings_for_editors(ann: Person, join: Join) -> None:

@@ -23,8 +23,10 @@ def application(annotation: Any, default: Any) -> type[Settings]:
 
 
 def test_the_class_defaults_that_an_older_worker_publishes_under_a_factory_are_no_change() -> None:
-    running = encode_schema(application(Db, Field(default_factory=Db)))  # Version 0.5.0 publishes this for any factory.
-    changes = Changes(application(Db, Field(default_factory=lambda: Db(host="a"))), [parse_schema(running)])
+    model = application(Db, Field(default_factory=lambda: Db(host="a")))
+    running = encode_schema(model).replace(b'{"type":"string"}', b'{"type":"string","default":"localhost"}')
+    assert b"localhost" in running
+    changes = Changes(model, [parse_schema(running)])
     assert changes.is_unchanged("db")
     assert changes.is_unchanged("db.host")
 

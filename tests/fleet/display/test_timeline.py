@@ -1,5 +1,6 @@
 """The timeline: every push that affects a scope's workers, with one entry per user action."""
 
+from datetime import timedelta
 from typing import Any
 
 import msgspec
@@ -9,7 +10,8 @@ from pydantic import SecretStr
 from tars_settings import Settings
 from tars_settings.fleet.display import timeline
 from tars_settings.fleet.display.differences import find_differences
-from tars_settings.fleet.display.timeline import Entry, Timeline
+from tars_settings.fleet.display.entries import Entry
+from tars_settings.fleet.display.timeline import Timeline
 from tars_settings.mask import MASK
 from tars_settings.protocol.reasons import Rollback, canary_marker, undo_marker
 from tars_settings.testing import InMemoryFleet
@@ -22,6 +24,7 @@ class App(Settings, service="app"):
     limits: dict[str, int] = {"a": 1}
     pin: SecretStr = SecretStr("")
     url: str = ""
+    pause: timedelta = timedelta(seconds=5)
 
 
 class Door(Settings, service="door"):
@@ -91,7 +94,7 @@ def test_a_dict_entry_is_inherited_only_if_the_wider_scope_had_that_entry(fleet:
     fleet.push("app", {"limits": {"a": 2, "b": 2}})
     fleet.push("app", unset=["limits.b"])
     fleet.push("app@hall", {"limits.a": 3, "limits.b": 3})
-    assert changes(entries(fleet)[0]) == [("limits.a", "app", 3), ("limits.b", "default", 3)]
+    assert changes(entries(fleet)[0]) == [("limits.a", "app", 3), ("limits.b", msgspec.UNSET, 3)]
 
 
 def test_rollbacks_and_cancellations_are_labelled(fleet: InMemoryFleet) -> None:
@@ -155,9 +158,9 @@ def test_only_the_entries_of_a_page_are_diffed(fleet: InMemoryFleet, monkeypatch
 
 @pytest.mark.parametrize(
     ("key", "inherited", "own", "shown"),
-    [("rate", 2, 3, 2), ("pin", "1234", "5678", msgspec.UNSET), ("url", "mqtt://ann:1234@a", "b", msgspec.UNSET)],
+    [("rate", 2, 3, 2), ("pin", "1234", "5678", MASK), ("url", "mqtt://ann:1234@a", "b", f"mqtt://ann:{MASK}@a")],
 )
-def test_an_override_shows_the_inherited_value_unless_that_is_secret(fleet, key, inherited, own, shown):
+def test_an_override_shows_the_inherited_value_with_its_secrets_masked(fleet, key, inherited, own, shown):
     fleet.push("app", {key: inherited})
     fleet.push("app@porto", {key: own})
     fleet.push("app@porto", unset=[key])
@@ -165,21 +168,22 @@ def test_an_override_shows_the_inherited_value_unless_that_is_secret(fleet, key,
     assert (added.old, added.old_source) == (removed.new, removed.new_source) == (shown, "app")
 
 
-def test_a_whole_dict_lists_the_default_entries_that_it_removes(fleet: InMemoryFleet) -> None:
-    fleet.push("app", {"limits.b": 2})
-    fleet.push("app", {"limits": {"b": 3}})
-    fleet.push("app", {"limits": {"b": 4}})
-    fleet.push("app", unset=["limits"])
-    fleet.push("_all", {"limits.c": 2})
-    fleet.push("app@hall", {"limits": {"c": 3}})
-    fleet.push("app", {"limits": {"a": 1, "c": 3}})
-    dropped = [
-        (entry.scope, entry.epoch, difference.old)
-        for entry in entries(fleet)
-        for difference in entry.differences
-        if difference.path and difference.old_source
-    ]
-    assert dropped == [("app@hall", 1, 1), ("app", 2, 1)]
+@pytest.mark.parametrize(
+    "search", ["1m30s", "PT1M30S", "pause: 5s (default) → 1m30s", "Temporary, for 10m", "revision 1"]
+)
+def test_a_search_finds_the_text_that_an_entry_shows(fleet: InMemoryFleet, search: str) -> None:
+    fleet.push("app", {"pause": timedelta(seconds=90)}, for_s=600)
+    fleet.push("app", {"rate": 2})
+    fleet.push("app", {"rate": 3})
+    found = entries(fleet, search=search)
+    assert found[-1].values == {"pause": "PT1M30S"}
+    assert {"rate": 3} not in [entry.values for entry in found]
+
+
+def test_a_search_does_not_match_an_inherited_secret(fleet: InMemoryFleet) -> None:
+    fleet.push("app", {"pin": "hunter2"})
+    fleet.push("app@porto", {"pin": "other"})
+    assert entries(fleet, search="hunter2") == []
 
 
 def test_a_rollout_is_one_entry_whose_pushes_can_be_described_separately(fleet: InMemoryFleet) -> None:
