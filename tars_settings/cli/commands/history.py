@@ -27,10 +27,10 @@ from tars_settings.cli.views.common import (
 )
 from tars_settings.cli.views.history import format_line, format_records
 from tars_settings.fleet.admin.revocation import find_lost, find_replacement
+from tars_settings.fleet.display.masked_pushes import mask_push, masked_history
 from tars_settings.fleet.display.timeline import Timeline, is_by
 from tars_settings.fleet.fleet import focused, require_snapshot
 from tars_settings.fleet.history.log import PastPush
-from tars_settings.fleet.snapshot.masking import mask_pushes, masked_history
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.merge import Assignment, Period, effective
@@ -197,8 +197,7 @@ def _describe_event(snapshot: FleetSnapshot, event: str, lost: Assignment) -> Re
 
 
 def _describe_push(snapshot: FleetSnapshot, timeline: Timeline, push: PastPush) -> Result:
-    (masked,) = mask_pushes(snapshot, push.scope, [push])
-    return Result(masked, [format_line(snapshot, timeline.describe(push))])
+    return Result(mask_push(snapshot, push), [format_line(snapshot, timeline.describe(push))])
 
 
 def _describe_worker(snapshot: FleetSnapshot, worker: Worker) -> Result:

@@ -1,15 +1,13 @@
-"""Masking of secrets in settings and pushes, for display in the CLI and the web UI."""
+"""Masking of secrets in settings, for display in the CLI and the web UI."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from msgspec.structs import replace
 
-from tars_settings.fleet.history.log import PastPush
-from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.snapshot.settings import Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, select_settings
-from tars_settings.mask import MASK, mask_value
+from tars_settings.mask import MASK
 from tars_settings.protocol.query import InUse
 from tars_settings.schema.model import holds_strings
 
@@ -54,24 +52,3 @@ def _is_masked_by_worker(value: Any) -> bool:
     Workers mask these values before sending them, and the mask itself is the only indication on the wire.
     """
     return MASK in str(value)
-
-
-def masked_history(snapshot: FleetSnapshot, scope: str, reveal: bool = False) -> list[PastPush]:
-    """Return the pushes to a scope, newest first, with secrets masked unless *reveal* is set."""
-    pushes = snapshot.history(scope)
-    return pushes if reveal else mask_pushes(snapshot, scope, pushes)
-
-
-def mask_pushes(snapshot: FleetSnapshot, scope: str, pushes: Iterable[PastPush]) -> list[PastPush]:
-    """Return the pushes with secrets masked in their new and previous values."""
-
-    def mask(values: Mapping[str, Any], push: PastPush) -> dict[str, Any]:
-        return {key: mask_value(value, key in push.secret) for key, value in snapshot.mask(scope, values).items()}
-
-    return [replace(push, values=mask(push.values, push), former=mask(push.former, push)) for push in pushes]
-
-
-def mask_rollout(snapshot: FleetSnapshot, rollout: Rollout) -> Rollout:
-    """Return a rollout with secrets masked in its values."""
-    values = snapshot.mask(rollout.service, rollout.values)
-    return replace(rollout, values={key: mask_value(value, key in rollout.secret) for key, value in values.items()})

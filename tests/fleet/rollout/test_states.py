@@ -18,7 +18,7 @@ from tars_settings import (
     RolloutResult,
     Settings,
 )
-from tars_settings.fleet.snapshot.masking import mask_rollout
+from tars_settings.fleet.display.masked_pushes import mask_rollout
 from tars_settings.testing import InMemoryFleet
 from tests.support.command_line import Person
 from tests.support.rollouts import abandon_rollout
