@@ -213,8 +213,11 @@ class Timeline:
             mask = partial(self._mask, [scope], key, is_secret=is_secret)
             return find_differences(key, old, new, mask, report.find(key))
 
-        before, fallback = self._assignments_before(action, scope, key)
-        after = [*before, *(replace(assignment, scope=scope) for assignment in assignments_of(push, key))]
+        # The default of a nested field depends on the other fields of its models. Entries of a dict are independent.
+        top_level = key.partition(".")[0]
+        context = key if top_level in report.settings else top_level
+        before, fallback = self._assignments_before(action, scope, context)
+        after = [*before, *(replace(assignment, scope=scope) for assignment in assignments_of(push, context))]
         involved = [assignment for assignment in before if overlap(assignment.key, key) and not assignment.is_unset]
         is_secret = is_secret or any(assignment.is_secret for assignment in involved)
         scopes = list({scope, *(assignment.scope for assignment in involved)})
@@ -223,7 +226,7 @@ class Timeline:
         return list(compare_views(key, old_view, new_view, partial(self._mask, scopes, is_secret=is_secret)))
 
     def _assignments_before(self, action: _Action, scope: str, key: str) -> tuple[list[Assignment], str]:
-        """Return the known assignments around a key before an action, and the source of any other value."""
+        """Return the known assignments that overlap a key before an action, and the source of any other value."""
         assignments: list[Assignment] = []
         for other in reversed(self._snapshot.scopes_above(scope)):
             history = self._history(other)
@@ -243,7 +246,7 @@ class Timeline:
         if action.push.scope == scope:
             return False  # The mark of a push also covers the value that it replaces.
         replaced = self._history(scope).assignments_before(action.position, key) or ()
-        return any(assignment.is_secret and overlap(assignment.key, key) for assignment in replaced)
+        return any(assignment.is_secret for assignment in replaced)
 
     def _mask(self, scopes: Sequence[str], key: str, value: Any, *, is_secret: bool) -> Any:
         """Mask what is secret in any of the scopes that a value can come from."""

@@ -8,7 +8,7 @@ from functools import cached_property
 from tars_settings.fleet.history.journals import Journals
 from tars_settings.fleet.history.log import PastPush, is_complete_at
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.names import overlap
+from tars_settings.protocol.names import keys_above, overlap
 
 Position = tuple[int, int]
 """Sorts the pushes of different scopes chronologically."""
@@ -38,7 +38,7 @@ class PastValues:
         return self.pushes.index(push, self._first_indexes.get(push.epoch, 0))
 
     def assignments_before(self, position: Position, key: str) -> list[Assignment] | None:
-        """Return the last permanent assignments within a key's top-level field just before a position, oldest first.
+        """Return the last permanent assignments that overlap a key just before a position, oldest first.
 
         Returns None if a missing push may have changed them.
         """
@@ -46,25 +46,26 @@ class PastValues:
         previous = self.pushes[count - 1].epoch if count else 0
         if not all(map(self.is_complete_at, (previous, *(push.epoch - 1 for push in self.pushes[count : count + 1])))):
             return None
-        return self._last_assignments(count, _field(key), at=position[0])
+        return self._last_assignments(count, key, at=position[0])
 
     def assignments_before_push(self, push: PastPush, key: str) -> list[Assignment] | None:
         """Like `assignments_before`, for one of `pushes`. Several of those can share a position."""
         if not self.is_complete_at(push.epoch - 1):
             return None
         index = self.index_of(push)
-        return self._last_assignments(index, _field(key), at=self.positions[index][0])
+        return self._last_assignments(index, key, at=self.positions[index][0])
 
-    def _last_assignments(self, count: int, field: str, *, at: int) -> list[Assignment]:
-        """Return the last assignment to each key of a field among the first *count* pushes, as of a Unix time."""
+    def _last_assignments(self, count: int, key: str, *, at: int) -> list[Assignment]:
+        """Return the last assignment to each overlapping key among the first *count* pushes, as of a Unix time."""
         last: list[tuple[int, str]] = []
-        for key, indexes in self._indexes.get(field, {}).items():
+        for other in {*keys_above(key), *self._keys_below.get(key, ())}:
+            indexes = self._indexes.get(other, [])
             for place in reversed(range(bisect_left(indexes, count))):
                 push = self.pushes[indexes[place]]
                 if not (push.is_revoked and self._revoked_at[push.epoch] < at):
-                    last.append((indexes[place], key))
+                    last.append((indexes[place], other))
                     break
-        return [_assignment_of(self.pushes[index], key) for index, key in sorted(last)]
+        return [_assignment_of(self.pushes[index], other) for index, other in sorted(last)]
 
     @cached_property
     def _has_gaps(self) -> bool:
@@ -79,18 +80,27 @@ class PastValues:
         return indexes
 
     @cached_property
-    def _indexes(self) -> dict[str, dict[str, list[int]]]:
-        """The indexes of the permanent pushes, by top-level field and then by key."""
-        indexes = defaultdict[str, dict[str, list[int]]](dict)
+    def _indexes(self) -> dict[str, list[int]]:
+        """The indexes of the permanent pushes to each key."""
+        indexes = defaultdict[str, list[int]](list)
         for index, push in enumerate(self.pushes):
             for key in () if push.for_s else push_keys(push):
-                indexes[_field(key)].setdefault(key, []).append(index)
+                indexes[key].append(index)
         return indexes
+
+    @cached_property
+    def _keys_below(self) -> dict[str, list[str]]:
+        """The pushed keys at or below each key."""
+        below = defaultdict[str, list[str]](list)
+        for key in self._indexes:
+            for upper in keys_above(key):
+                below[upper].append(key)
+        return below
 
 
 def assignments_of(push: PastPush, key: str) -> list[Assignment]:
-    """Return a push's assignments within a key's top-level field, without their TTL."""
-    keys = [other for other in push_keys(push) if _field(other) == _field(key)]
+    """Return a push's assignments that overlap a key, without their TTL."""
+    keys = [other for other in push_keys(push) if overlap(other, key)]
     return [_assignment_of(push, other) for other in sorted(keys)]
 
 
@@ -111,7 +121,3 @@ def _assignment_of(push: PastPush, key: str) -> Assignment:
 def push_keys(push: PastPush) -> tuple[str, ...]:
     """Return the keys that a push sets or unsets."""
     return (*push.values, *push.unset)
-
-
-def _field(key: str) -> str:
-    return key.partition(".")[0]
