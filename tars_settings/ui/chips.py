@@ -110,7 +110,7 @@ def _class_facts(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting
                 continue
             if cause.reason == "undefined":
                 chip = Chip("undefined", key, ", ".join(cause.sources))
-            elif view.application.classes.omits_default(key):
+            elif holding.is_default_unknown:
                 chip = Chip("default", key)
             else:
                 masked = mask_secrets(snapshot, view.service, key, holding.setting.value)

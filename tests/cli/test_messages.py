@@ -59,7 +59,7 @@ def test_durations_are_short_for_people_and_iso_for_scripts(ann: Person, workers
         assert "PT1" not in output
     assert "P1D" in ann.type("list", "app", "label"), "a string that looks like a duration is unchanged"
     assert ann.type("get", "app", "pause") == "PT1M30S\n"
-    assert ann.read("history", "app")[0]["values"]["pause"] == "PT1M30S"
+    assert ann.read("history", "app", "--search", "1m30s")[0]["values"]["pause"] == "PT1M30S"
     ann.type("list", "app", "--save", tmp_path / "app.yaml")
     assert "PT1M30S" in (tmp_path / "app.yaml").read_text()
 

@@ -174,8 +174,21 @@ def value_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setti
         elif not setting.assignment and _is_default_unknown(snapshot, scope, setting):
             reason = "it is secret" if setting.info.secret else "each worker computes it"
             yield f"The default of {key} is not published, because {reason}."
+    yield from _missing_model_warnings(snapshot, scope, settings)
     yield from class_warnings(settings)
     yield from rejection_warnings(scope, settings)
+
+
+def _missing_model_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:
+    """Yield why fields of a nested model are null, once for each model."""
+    keys = [it.info.key for it in settings if it.value is None and not it.source and not _is_local_everywhere(it)]
+    pushed = snapshot.values(scope) if keys else {}
+    by_model: dict[str, list[str]] = {}
+    for key in keys:
+        if model_key := classes_of(snapshot, scope).find_missing_model(key, pushed):
+            by_model.setdefault(model_key, []).append(key)
+    for model_key, fields in by_model.items():
+        yield f"There is no value for {list_names(fields, MAX_NAMES)}, because {model_key} is null or of another type."
 
 
 def _describe_local(snapshot: FleetSnapshot, scope: str, setting: Setting) -> str:
@@ -241,7 +254,10 @@ def _is_local_everywhere(setting: Setting) -> bool:
 def _is_default_unknown(snapshot: FleetSnapshot, scope: str, setting: Setting) -> bool:
     if setting.info.secret and setting.info.nullable:
         return False  # Workers omit every secret default, and this one is nearly always None.
-    return classes_of(snapshot, scope).omits_default(setting.info.key)
+    if setting.info.default is not None:
+        return False
+    pushed = snapshot.values(scope) if "." in setting.info.key else {}
+    return classes_of(snapshot, scope).omits_default(setting.info.key, pushed)
 
 
 def _is_worker(snapshot: FleetSnapshot, scope: str) -> bool:

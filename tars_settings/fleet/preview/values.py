@@ -36,13 +36,16 @@ class ScopeValues:
         self._settings = {setting.info.key: setting for setting in settings}
         self._keys = KeySet(self._settings)
         self._origins = build_origins(current)
-        self._unpublished = {key for key, it in self._settings.items() if it.info.differs or classes.omits_default(key)}
+        tree = merge(current)
+        self._unpublished = {
+            key for key, it in self._settings.items() if it.info.differs or classes.omits_default(key, tree)
+        }
         known: dict[str, Any] = {}
         for key, setting in sorted(self._settings.items()):
             if setting.assignment or not (classes.is_required(key) or key in self._unpublished):
                 put(known, key, setting.value)
         # Pushed values that fit no setting, such as null in place of a nested model, are changes too.
-        self._values = overlay(known, merge(current))
+        self._values = overlay(known, tree)
 
     def get(self, key: str) -> Any:
         """Return the value at a key, or UNSET if there is none or the workers do not publish it."""

@@ -26,7 +26,7 @@ from tars_settings.protocol.merge import (
     origins_at,
     without_removed,
 )
-from tars_settings.protocol.names import ALL, KeySet, overlap
+from tars_settings.protocol.names import ALL, KeySet, keys_above, overlap
 from tars_settings.protocol.shadowing import shadowed_values
 from tars_settings.protocol.status import LocalKeys, Refusal, Shadow, is_frozen
 from tars_settings.protocol.temporary import ends_at
@@ -86,6 +86,11 @@ class Holding:
         """The changes that would apply if the worker did not reject them."""
         return self.view.rejected_at(self.key)
 
+    @property
+    def is_default_unknown(self) -> bool:
+        """Whether the worker's classes have a default for the setting that they do not publish."""
+        return self.view.application.classes.omits_default(self.key, merge(self.view.accepted(self.key)))
+
     @cached_property
     def local_source(self) -> str | None:
         """The kind of source if the worker sets the value itself, and otherwise None. Empty if it has not said."""
@@ -99,6 +104,17 @@ class Holding:
             for key in view.hidden_keys:
                 if overlap(self.key, key):
                     return view.overriding_source(key)
+        return self._find_source_of_model()
+
+    def _find_source_of_model(self) -> str | None:
+        """Return the local source that creates the setting's missing model, by setting another of its fields."""
+        view = self.view
+        if not view.local or "." not in self.key:
+            return None
+        model_key = view.application.classes.find_missing_model(self.key, merge(view.accepted(self.key)))
+        for group in view.local if model_key else ():
+            if any(model_key in keys_above(key) for key in group.keys):
+                return group.source
         return None
 
     @property
@@ -177,7 +193,7 @@ class WorkerView:
         """Return the settings for which the worker's status can show an obstacle that others do not have."""
         keys = {*self.hidden_keys, *self.restart_keys, *self.outdated_fields}
         for group in self.local or ():
-            keys.update(group.keys)
+            keys.update(key.partition(".")[0] for key in group.keys)  # One field can create a whole model.
         if self._refusals or self._has_expired_early:
             pushed = self.application.rename(self._pushes.assignments(self.scopes))
             keys.update(it.key for it in pushed if self.has_expired(it) or self._is_covered(it))

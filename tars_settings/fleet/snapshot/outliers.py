@@ -14,7 +14,7 @@ from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.settings import MAX_OUTLIER_NAMES, OutlierReason, Outliers, Setting
 from tars_settings.fleet.snapshot.views import WorkersByView
 from tars_settings.fleet.snapshot.workers import Worker
-from tars_settings.protocol.merge import Assignment, effective, without_removed
+from tars_settings.protocol.merge import Assignment, effective, merge, without_removed
 from tars_settings.protocol.names import ALL
 
 
@@ -145,8 +145,8 @@ class ScopeUsage:
             return OutlierCause("override", tuple(scopes))
         if shown.info.differs and not shown.assignment:
             return None  # No default is shown.
-        is_computed = not holding.origins and view.application.classes.omits_default(key)
-        if is_computed and not self._classes.omits_default(key):
+        is_computed = not holding.origins and holding.is_default_unknown
+        if is_computed and not self._classes.omits_default(key, merge(view.accepted(key))):
             return OutlierCause("default")
         return None if is_same(holding.setting.value, shown.value) else OutlierCause("default")
 

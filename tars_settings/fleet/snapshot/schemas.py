@@ -14,6 +14,7 @@ from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.mask import MASK, has_secret_name, mask_value
 from tars_settings.protocol.names import ALL, KeySet, keys_above, service_of
 from tars_settings.protocol.status import hash_schema
+from tars_settings.schema.defaults import Default, find_default
 from tars_settings.schema.lookup import find_keys, suggest
 from tars_settings.schema.model import Schema, SettingInfo, mask_defaults, parse_schema, parse_setting_infos
 from tars_settings.schema.validation import validation_error
@@ -168,10 +169,24 @@ class ScopeSchema:
         schemas = [schema for schema in self.schemas if schema.find(key)]
         return bool(schemas) and all(_is_required(schema, upper) for schema in schemas for upper in keys_above(key))
 
-    def omits_default(self, key: str) -> bool:
-        """Return whether a setting has a default that the schemas omit: a secret, or the result of a factory."""
-        parts = [part for schema in self.schemas for upper in keys_above(key) for part in schema.find(upper)]
-        return bool(parts) and all(part.default is msgspec.UNSET for part in parts) and not self.is_required(key)
+    def omits_default(self, key: str, pushed: Mapping[str, Any] = {}) -> bool:
+        """Return whether a setting has a default that the schemas omit: a secret, or the result of a factory.
+
+        *pushed* are the merged pushed values, which can create or replace the model around a nested field.
+        """
+        defaults = self._list_defaults(key, pushed)
+        return bool(defaults) and all(default.kind == "unknown" for default in defaults) and not self.is_required(key)
+
+    def find_missing_model(self, key: str, pushed: Mapping[str, Any]) -> str | None:
+        """Return the key of the enclosing field that leaves a setting without a value, as `auth=None` does."""
+        defaults = self._list_defaults(key, pushed)
+        if defaults and all(default.kind == "absent" for default in defaults):
+            return defaults[0].model_key
+        return None
+
+    def _list_defaults(self, key: str, pushed: Mapping[str, Any]) -> list[Default]:
+        setting = next((upper for upper in keys_above(key) if upper in self.settings), key)  # A dict has entries.
+        return [find_default([schema], setting, pushed) for schema in self.schemas if schema.find(setting)]
 
     def _find_parts(self, hashes: Iterable[str], key: str) -> Iterator[Schema]:
         """Yield a setting's schema from each of one application's classes that defines it."""

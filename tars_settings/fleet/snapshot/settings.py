@@ -20,6 +20,7 @@ from tars_settings.protocol.merge import (
     without_hidden,
 )
 from tars_settings.protocol.names import KeySet, overlap, service_of
+from tars_settings.schema.defaults import find_default
 from tars_settings.schema.model import Schema, SettingInfo
 
 USAGE_FIELDS = ("required", "workers", "set_locally", "local_sources", "refused", "unreported", "outliers")
@@ -115,6 +116,8 @@ def build_settings(
         if is_own and not known_keys.overlaps(assignment.key):
             known[assignment.key] = SettingInfo(assignment.key, "unknown")
     whole_keys = whole_keys_of(effective(current))
+    all_schemas = [schema for some in schemas.values() for schema in some]
+    known = {key: _with_default_in_effect(info, all_schemas, values) for key, info in known.items()}
 
     def effective_value(key: str, default: Any) -> Any:
         value = look_up(values, key)
@@ -131,6 +134,17 @@ def build_settings(
         )
         for key, info in known.items()
     ]
+
+
+def _with_default_in_effect(info: SettingInfo, schemas: Sequence[Schema], pushed: Mapping[str, Any]) -> SettingInfo:
+    """Return a nested field with the default that its enclosing models give it. That is None if absent or unknown."""
+    if "." not in info.key or info.differs or info.secret:
+        return info
+    defaults = [find_default([schema], info.key, pushed) for schema in schemas if schema.find(info.key)]
+    known = [default.value for default in defaults if default.kind == "known"]
+    if not defaults or info.default in known:  # Where versions disagree, *info* has the default of most workers.
+        return info
+    return replace(info, default=known[0] if len(known) == len(defaults) else None)
 
 
 def expand_shared_names(current: Sequence[Assignment], common: Mapping[str, str]) -> Sequence[Assignment]:

@@ -83,7 +83,7 @@ def _describe(snapshot: FleetSnapshot, view: WorkerView, holding: Holding) -> He
     value = holding.setting.assignment
     if not value and classes.is_required(key):
         return Held("shared", "not set")
-    if not value and classes.omits_default(key):
+    if not value and holding.is_default_unknown:
         return Held("shared", "default")
     is_secret = any(origin.is_secret for origin in holding.origins)
     text = format_masked(snapshot, view.service, key, holding.setting.value, is_secret=is_secret)

@@ -64,6 +64,8 @@ def to_lines(differences: tuple[Difference, ...]) -> list[str]:
         [("app", {"limits": {"a": 1}}), ("app@porto", {"limits.b": 5}), ("app", ["limits"])],
         [("_all", {"limits.a": 2}), ("app", {"limits": {"c": 2}}), ("app", {"limits": {"c": 3}})],
         [("app", {"db": {"port": 2}}), ("app@porto", {"db.host": "b"}), ("app", ["db"])],
+        [("app", {"replica.port": 2}), ("app", {"replica.host": "b"}), ("app", ["replica"])],
+        [("app", {"replica": {"port": 2}}), ("app@porto", {"replica": None}), ("app@porto", ["replica"])],
         [("app", {"token": 1}), ("app", ["token"])],
     ],
 )
