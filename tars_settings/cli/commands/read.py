@@ -349,7 +349,10 @@ def _layers_table(
         ]
         for push in pushes
     ]
-    rows += [["default", s.info.key, text(s.info.key, s.info.default), "", "", ""] for s in settings if not s.required]
+    for setting in settings:
+        if not setting.required:
+            default = format_setting(snapshot, scope, Setting(setting.info, setting.info.default))
+            rows.append(["default", setting.info.key, default, "", "", ""])
     if is_terminal() and len({row[1] for row in rows} | {s.info.key for s in settings}) == 1:
         del columns[1]  # The line above the table has the key.
         rows = [[first, *rest] for first, _, *rest in rows]

@@ -38,6 +38,7 @@ def test_only_the_models_own_class_is_a_factory_with_known_defaults(ann: Person,
     live = workers.join("kitchen", App)
     assert ann.read("get", "app", "guest.issuer") == live.current.guest.issuer
     assert "computed" in ann.type("list", "app", "admin.issuer")
+    assert "null" not in ann.type("explain", "app", "admin.issuer")
 
 
 def test_a_local_value_that_creates_a_model_counts_for_all_of_its_fields(
