@@ -12,7 +12,6 @@ run any class of their service that is still on the broker.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from itertools import product
 from typing import Any
 
 from msgspec.structs import replace
@@ -22,8 +21,9 @@ from tars_settings.fleet.snapshot.diff import diff_values
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_OPTIONS
 from tars_settings.protocol.merge import Assignment, effective
-from tars_settings.protocol.names import KeySet, join_names, names_in, service_of
+from tars_settings.protocol.names import KeySet, service_of
 from tars_settings.protocol.trust import Writer
+from tars_settings.schema.aliases import find_names
 from tars_settings.schema.model import Schema, parse_schema
 
 
@@ -38,7 +38,7 @@ class _Release:
         """Return the names under which the release reads a key, its own name first. Empty if it does not."""
         names: list[str] = []
         for schema in self.schemas:
-            names += _find_names(schema, key)
+            names += find_names(schema, key)
         return list(dict.fromkeys(names))
 
     def count_fields(self, names: Iterable[str]) -> int:
@@ -196,29 +196,3 @@ def _find_releases(snapshot: FleetSnapshot, scope: str) -> list[_Release]:
 
 def _has_aliases(schema: Schema) -> bool:
     return any(part.names for _, part in schema.settings())
-
-
-def _find_names(schema: Schema, key: str) -> list[str]:
-    """Return the names under which a class reads a key, its own name first. Empty if it has no such setting."""
-    parts, paths = [schema], [tuple[str, ...]()]
-    for name in names_in(key):
-        options = [option for part in parts for option in part.options]
-        names = _find_field(options, name)
-        parts = [part for option in options if (part := option.below(names[0])) is not None][:MAX_OPTIONS]
-        if not parts:
-            return []
-        paths = [(*path, last) for path, last in product(paths, names)][:MAX_OPTIONS]
-    found = [join_names(path) for path in paths]
-    return found if len(found) > 1 else [key]
-
-
-def _find_field(options: Sequence[Schema], name: str) -> list[str]:
-    """Return the name and the aliases of the field that answers to *name*. A dict entry has only its name."""
-    for option in options:
-        if name in option.properties:
-            return list(dict.fromkeys((name, *option.properties[name].names)))
-    for option in options:
-        for field, part in option.properties.items():
-            if name in part.names:
-                return list(dict.fromkeys((field, *part.names)))
-    return [name]

@@ -3,16 +3,15 @@
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
-from typing import Any
 
 from msgspec.structs import replace
 
 from tars_settings.fleet.history.journals import Journals
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
-from tars_settings.limits import MAX_OPTIONS
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.names import join_names, names_in, overlap
-from tars_settings.schema.model import Schema, SettingInfo
+from tars_settings.protocol.names import overlap
+from tars_settings.schema.aliases import find_own_name, rename_fields
+from tars_settings.schema.model import SettingInfo
 
 
 class Application:
@@ -33,7 +32,7 @@ class Application:
     def own_names(self, key: str) -> tuple[str, ...]:
         """Return the keys of the settings that a push of *key* reaches. Empty if no class reads it."""
         if key not in self._names:
-            names = (_resolve(schema, key) for schema in self.classes.schemas)
+            names = (find_own_name(schema, key) for schema in self.classes.schemas)
             self._names[key] = tuple(dict.fromkeys(filter(None, names)))
         return self._names[key]
 
@@ -49,7 +48,7 @@ class Application:
             for key in self.own_names(assignment.key) or (assignment.key,):
                 value = assignment.value
                 if isinstance(value, dict):
-                    value = _rename_fields(self.classes.find(key), value)
+                    value = rename_fields(self.classes.find(key), value)
                 is_unchanged = key == assignment.key and value == assignment.value
                 renamed.append(assignment if is_unchanged else replace(assignment, key=key, value=value))
         return renamed
@@ -96,50 +95,3 @@ class Application:
         for schema in self.classes.schemas:
             shared.update({name: part.common for name, part in schema.properties.items() if part.common})
         return shared
-
-
-def _resolve(schema: Schema, key: str) -> str:
-    """Return a key with aliases and a variable name replaced by field names, or "" if the class has no such key."""
-    if schema.find(key):
-        return key
-    names, parts = names_in(key), [schema]
-    resolved = []
-    for name in (_field_of_variable(schema, names[0]), *names[1:]):
-        options = [option for part in parts for option in part.options]
-        resolved.append(_field_of_alias(options, name))
-        parts = _parts_below(options, resolved[-1])
-    return join_names(resolved) if parts else ""
-
-
-def _field_of_variable(schema: Schema, variable: str) -> str:
-    if variable not in schema.properties:
-        for name, part in schema.properties.items():
-            if variable in (part.variable, *part.variables):
-                return name
-    return variable
-
-
-def _field_of_alias(options: Sequence[Schema], alias: str) -> str:
-    if not any(alias in option.properties for option in options):
-        for option in options:
-            for name, part in option.properties.items():
-                if alias in part.names:
-                    return name
-    return alias
-
-
-def _parts_below(options: Iterable[Schema], name: str) -> list[Schema]:
-    parts = (option.below(name) for option in options)
-    return [part for part in parts if part is not None][:MAX_OPTIONS]
-
-
-def _rename_fields(parts: Sequence[Schema], value: Any) -> Any:
-    """Return a pushed object with the aliases of nested models replaced by field names."""
-    if not (parts and isinstance(value, dict)):
-        return value
-    options = [option for part in parts for option in part.options]
-    renamed = {}
-    for alias, inner in value.items():
-        name = _field_of_alias(options, alias)
-        renamed[name] = _rename_fields(_parts_below(options, name), inner) if isinstance(inner, dict) else inner
-    return renamed
