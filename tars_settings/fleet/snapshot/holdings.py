@@ -100,10 +100,9 @@ class Holding:
                 is_replaced = group.overridable and self.origins and not isinstance(self.setting.value, dict)
                 if not is_replaced:
                     return group.source
-        if self.origins or view.local is None:
-            for key in view.hidden_keys:
-                if overlap(self.key, key):
-                    return view.overriding_source(key)
+        for key in view.hidden_keys:
+            if overlap(self.key, key) and (self.origins or view.local is None):
+                return view.overriding_source(key)
         return self._find_source_of_model()
 
     def _find_source_of_model(self) -> str | None:
