@@ -11,11 +11,9 @@ from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.views.common import describe_rollout_conflicts, notes_table
 from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.credentials import load_operator_config
+from tars_settings.fleet.admin import load_operator_config
 from tars_settings.fleet.fleet import Fleet, make_plan, publish_plan, require_snapshot
-from tars_settings.fleet.push.plan import PlannedPush, Validation, with_current_names
-from tars_settings.fleet.push.result import PushResult
+from tars_settings.fleet.push import Changes, PlannedPush, PushResult, Validation, with_current_names
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.text import plural
 

@@ -20,14 +20,11 @@ from tars_settings.cli.views.common import notes_table
 from tars_settings.cli.views.preview import preview
 from tars_settings.cli.views.rollout import describe_rollout, format_stages
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.fleet import Fleet, require_signable
-from tars_settings.fleet.history.rollouts import Rollout
-from tars_settings.fleet.push.plan import PlannedPush
-from tars_settings.fleet.push.result import PushResult, describe_unvalidated
-from tars_settings.fleet.rollout.ending import find_rollout, plan_abort
-from tars_settings.fleet.rollout.runner import RolloutResult
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.history import Rollout
+from tars_settings.fleet.push import Changes, PlannedPush, PushResult, describe_unvalidated
+from tars_settings.fleet.rollout import RolloutResult, find_rollout, plan_abort
+from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.progress import use_display
 from tars_settings.protocol.reasons import marked_rollback
 from tars_settings.text import author

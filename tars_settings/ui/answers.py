@@ -9,12 +9,18 @@ from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.push.result import PushResult
-from tars_settings.fleet.snapshot.masking import masked_settings
-from tars_settings.fleet.snapshot.notes import Note, describe_problems
-from tars_settings.fleet.snapshot.settings import USAGE_FIELDS, Outliers, Setting
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, classes_of
-from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.fleet.push import PushResult
+from tars_settings.fleet.snapshot import (
+    USAGE_FIELDS,
+    FleetSnapshot,
+    Note,
+    Outliers,
+    Setting,
+    Worker,
+    classes_of,
+    describe_problems,
+    masked_settings,
+)
 from tars_settings.protocol.merge import Assignment, look_up
 from tars_settings.protocol.names import service_of
 from tars_settings.protocol.query import InUse

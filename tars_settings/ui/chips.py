@@ -7,11 +7,17 @@ from typing import Any, Literal, get_args
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
-from tars_settings.fleet.display.values import format_line, mask_secrets
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.queries import MAX_ASKED
-from tars_settings.fleet.snapshot.notes import Note
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, list_overrides, scope_usage, select_settings
+from tars_settings.fleet.snapshot import (
+    FleetSnapshot,
+    Note,
+    format_line,
+    list_overrides,
+    mask_secrets,
+    scope_usage,
+    select_settings,
+)
 from tars_settings.protocol.merge import Assignment, look_up
 from tars_settings.protocol.names import keys_above, overlap, service_of
 from tars_settings.ui.answers import MAX_NAMES, SettingAnswer

@@ -7,10 +7,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.snapshot.diff import is_same
-from tars_settings.fleet.snapshot.masking import masked_keys
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.push import Changes
+from tars_settings.fleet.snapshot import FleetSnapshot, is_same, masked_keys
 from tars_settings.protocol.names import is_at_or_above
 from tars_settings.text import format_exact_duration, to_text
 

@@ -3,10 +3,8 @@
 from collections.abc import Iterable
 from functools import partial
 
-from tars_settings.fleet.display.differences import Difference
-from tars_settings.fleet.display.lines import DiffLine, format_difference
-from tars_settings.fleet.display.values import format_value
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.display import Difference, DiffLine, format_difference
+from tars_settings.fleet.snapshot import FleetSnapshot, format_value
 
 __all__ = ["DiffLine", "describe_differences"]
 

@@ -2,11 +2,17 @@
 
 from msgspec import Struct
 
-from tars_settings.fleet.display.entries import Entry, format_author, format_changes, format_label, format_ttl
-from tars_settings.fleet.display.lines import DiffLine
-from tars_settings.fleet.display.timeline import Timeline
-from tars_settings.fleet.history.rollouts import Rollout, RolloutState, Stage
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.display import (
+    DiffLine,
+    Entry,
+    Timeline,
+    format_author,
+    format_changes,
+    format_label,
+    format_ttl,
+)
+from tars_settings.fleet.history import Rollout, RolloutState, Stage
+from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import promotion_note
 

@@ -7,14 +7,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from tars_settings.errors import ConfigurationError, ObjectionError, PushError
-from tars_settings.fleet.credentials import without_credentials
-from tars_settings.fleet.display.timeline import Timeline
-from tars_settings.fleet.display.values import mask_secrets
+from tars_settings.fleet.admin import without_credentials
+from tars_settings.fleet.display import Timeline
 from tars_settings.fleet.fleet import Fleet, ask_worker
-from tars_settings.fleet.history.rollouts import ACTIVE_STATES
-from tars_settings.fleet.push.edits import parse_edits
-from tars_settings.fleet.snapshot.masking import masked_settings
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.history import ACTIVE_STATES
+from tars_settings.fleet.push import parse_edits
+from tars_settings.fleet.snapshot import FleetSnapshot, mask_secrets, masked_settings
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, service_of

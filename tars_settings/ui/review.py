@@ -9,19 +9,11 @@ from typing import Any
 from msgspec import Struct
 
 from tars_settings.errors import PushError
-from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.display.values import format_value
 from tars_settings.fleet.fleet import Fleet, ask_worker
-from tars_settings.fleet.preview.caveats import describe_caveats, summarize_impact
-from tars_settings.fleet.preview.prediction import KEEPING_KINDS
-from tars_settings.fleet.preview.preview import preview_plan, with_plan
-from tars_settings.fleet.push.edits import parse_edits
-from tars_settings.fleet.push.plan import PlannedPush, draft_push
-from tars_settings.fleet.rollout.exemptions import Exemptions
-from tars_settings.fleet.rollout.plan import parse_groups
-from tars_settings.fleet.snapshot.masking import masked_settings
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.fleet.preview import KEEPING_KINDS, describe_caveats, preview_plan, summarize_impact, with_plan
+from tars_settings.fleet.push import Changes, PlannedPush, draft_push, parse_edits
+from tars_settings.fleet.rollout import Exemptions, parse_groups
+from tars_settings.fleet.snapshot import FleetSnapshot, Worker, format_value, masked_settings
 from tars_settings.mask import MASK
 from tars_settings.protocol.names import service_of
 from tars_settings.protocol.status import is_frozen

@@ -17,9 +17,8 @@ from starlette.exceptions import HTTPException
 
 from tars_settings.errors import PushError, TarsSettingsError
 from tars_settings.fleet.fleet import Fleet
-from tars_settings.fleet.history.rollouts import Rollout
-from tars_settings.fleet.rollout.plan import parse_groups
-from tars_settings.fleet.rollout.runner import RolloutResult
+from tars_settings.fleet.history import Rollout
+from tars_settings.fleet.rollout import RolloutResult, parse_groups
 from tars_settings.schema.encoding import encode_value
 
 MAX_ROLLOUTS = 16

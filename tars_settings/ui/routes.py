@@ -15,12 +15,11 @@ from starlette.exceptions import HTTPException
 from starlette.responses import StreamingResponse
 
 from tars_settings.errors import ConfigurationError, PushError
-from tars_settings.fleet.display.masked_pushes import mask_rollout, masked_history
+from tars_settings.fleet.display import mask_rollout, masked_history
 from tars_settings.fleet.fleet import Fleet, ask_worker, require_snapshot
-from tars_settings.fleet.history.log import PastPush
-from tars_settings.fleet.history.rollouts import Rollout
-from tars_settings.fleet.push.plan import draft_push
-from tars_settings.fleet.rollout.plan import DEFAULT_BAKE_S
+from tars_settings.fleet.history import PastPush, Rollout
+from tars_settings.fleet.push import draft_push
+from tars_settings.fleet.rollout import DEFAULT_BAKE_S
 from tars_settings.limits import MAX_INTEGER
 from tars_settings.protocol.names import ALL
 from tars_settings.protocol.query import InUse

@@ -18,7 +18,7 @@ from starlette.routing import Mount, Route
 from uvicorn import Config, Server
 
 from tars_settings.errors import TarsSettingsError
-from tars_settings.fleet.credentials import login_name
+from tars_settings.fleet.admin import login_name
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.ui.application import create_app
 from tars_settings.ui.rollouts import RolloutThreads

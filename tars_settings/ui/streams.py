@@ -17,9 +17,9 @@ from starlette.concurrency import run_in_threadpool
 from starlette.responses import StreamingResponse
 
 from tars_settings.errors import TarsSettingsError
-from tars_settings.fleet.display.masked_pushes import masked_history
+from tars_settings.fleet.display import masked_history
 from tars_settings.fleet.fleet import Fleet
-from tars_settings.fleet.push.result import PushResult
+from tars_settings.fleet.push import PushResult
 from tars_settings.ui.answers import PushAnswer, describe_error, describe_result, list_workers
 
 JSON_LINES = "application/x-ndjson"

@@ -20,14 +20,9 @@ from tars_settings.cli.terminal.output import EXIT_DIFFERENT, Result
 from tars_settings.cli.views.common import notes_table
 from tars_settings.cli.views.preview import preview, with_differences
 from tars_settings.errors import PushError, StorageError
-from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.fleet import Fleet, require_signable
-from tars_settings.fleet.push.plan import PlannedPush
-from tars_settings.fleet.push.renames import Renames
-from tars_settings.fleet.snapshot.diff import keys_to_prune
-from tars_settings.fleet.snapshot.masking import masked_keys
-from tars_settings.fleet.snapshot.notes import Note
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.push import Changes, PlannedPush, Renames
+from tars_settings.fleet.snapshot import FleetSnapshot, Note, keys_to_prune, masked_keys
 from tars_settings.protocol.names import KeySet, is_scope, overlap, service_of
 from tars_settings.text import plural
 

@@ -10,7 +10,7 @@ from tars_settings.cli.command import argument, command
 from tars_settings.cli.formats.budget import Budget
 from tars_settings.cli.terminal.output import Result, is_standard_output
 from tars_settings.errors import StorageError
-from tars_settings.fleet.admin.backup import ScopeComparison, compare_export
+from tars_settings.fleet.admin import ScopeComparison, compare_export
 from tars_settings.limits import MAX_EXPANDED_BYTES
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.storage.private_files import write_private_file

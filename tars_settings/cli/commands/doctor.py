@@ -21,11 +21,10 @@ from tars_settings.connection.retained import write_retained
 from tars_settings.connection.runtime import Runtime, resolve_runtime
 from tars_settings.connection.servers import has_several_servers, resolve_servers
 from tars_settings.errors import BrokerError, TarsSettingsError
-from tars_settings.fleet.credentials import ROOT_KEY_FILE, load_operator_config
+from tars_settings.fleet.admin import ROOT_KEY_FILE, load_operator_config
 from tars_settings.fleet.fleet import Fleet
-from tars_settings.fleet.history.inversions import MAX_CLOCK_SKEW_S
-from tars_settings.fleet.snapshot.advice import advise
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.history import MAX_CLOCK_SKEW_S
+from tars_settings.fleet.snapshot import FleetSnapshot, advise
 from tars_settings.protocol.names import ALL, Topics
 from tars_settings.storage.private_files import HAS_MODES, private_directory, read_private_file
 from tars_settings.text import plural

@@ -24,12 +24,9 @@ from tars_settings.cli.terminal.style import error_line
 from tars_settings.cli.views.common import format_type
 from tars_settings.cli.views.preview import with_differences
 from tars_settings.errors import PushError, TarsSettingsError
-from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.fleet import ask_worker, require_snapshot
-from tars_settings.fleet.push.edits import parse_edits
-from tars_settings.fleet.push.renames import Renames
-from tars_settings.fleet.snapshot.masking import masked_settings
-from tars_settings.fleet.snapshot.settings import Setting
+from tars_settings.fleet.push import Changes, Renames, parse_edits
+from tars_settings.fleet.snapshot import Setting, masked_settings
 from tars_settings.protocol.names import keys_above
 from tars_settings.storage.text_file import decode_text
 from tars_settings.text import printable

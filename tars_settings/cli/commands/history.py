@@ -26,13 +26,11 @@ from tars_settings.cli.views.common import (
     format_temporary_values,
 )
 from tars_settings.cli.views.history import format_line, format_records
-from tars_settings.fleet.admin.revocation import find_lost, find_replacement
-from tars_settings.fleet.display.masked_pushes import mask_push, masked_history
-from tars_settings.fleet.display.timeline import Timeline, is_by
+from tars_settings.fleet.admin import find_lost, find_replacement
+from tars_settings.fleet.display import Timeline, is_by, mask_push, masked_history
 from tars_settings.fleet.fleet import focused, require_snapshot
-from tars_settings.fleet.history.log import PastPush
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.fleet.history import PastPush
+from tars_settings.fleet.snapshot import FleetSnapshot, Worker
 from tars_settings.protocol.merge import Assignment, Period, effective
 from tars_settings.protocol.names import ALL
 from tars_settings.schema.parsing import parse_duration

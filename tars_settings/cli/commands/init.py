@@ -6,7 +6,7 @@ from tars_settings.cli.command import argument, command, option
 from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.views.common import LOGIN_NOTE
 from tars_settings.config import PREFIX
-from tars_settings.fleet.admin.create import NewFleet, create_fleet
+from tars_settings.fleet.admin import NewFleet, create_fleet
 
 
 @command("init", example="tars-settings init mqtt://localhost")

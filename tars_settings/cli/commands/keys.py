@@ -15,11 +15,9 @@ from tars_settings.cli.terminal.table import Column
 from tars_settings.cli.usage import UsageError
 from tars_settings.cli.views.common import LOGIN_NOTE, describe_loss, describe_push, format_loss
 from tars_settings.errors import PushError
-from tars_settings.fleet.admin.keys import Keys
-from tars_settings.fleet.admin.revocation import Replacement, find_replacement
-from tars_settings.fleet.credentials import load_operator_config, login_name
+from tars_settings.fleet.admin import Keys, Replacement, find_replacement, load_operator_config, login_name
 from tars_settings.fleet.fleet import Fleet
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.crypto import FleetKey
 from tars_settings.protocol.merge import Assignment, split_assignments
 from tars_settings.protocol.names import to_name

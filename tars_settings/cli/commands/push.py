@@ -24,12 +24,9 @@ from tars_settings.cli.options import (
 from tars_settings.cli.pushing import plan_changes, push_and_wait, require_scope, retrying_fleet
 from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, is_interactive, warn
 from tars_settings.cli.usage import UsageError
-from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.fleet import focused, require_signable
-from tars_settings.fleet.push.conflicts import check_expected
-from tars_settings.fleet.push.plan import PlannedPush, with_current_names
-from tars_settings.fleet.push.renames import Renames
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.push import Changes, PlannedPush, Renames, check_expected, with_current_names
+from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.names import ALL, KeySet
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 

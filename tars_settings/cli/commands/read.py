@@ -41,18 +41,21 @@ from tars_settings.cli.views.settings import (
     value_warnings,
 )
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.display.values import format_value, mask_secrets
 from tars_settings.fleet.fleet import ask_worker, focused, require_snapshot
 from tars_settings.fleet.queries import format_source
-from tars_settings.fleet.snapshot.masking import masked_settings
-from tars_settings.fleet.snapshot.notes import Note, local_notes
-from tars_settings.fleet.snapshot.outliers import Override
-from tars_settings.fleet.snapshot.settings import USAGE_FIELDS, Setting
-from tars_settings.fleet.snapshot.snapshot import (
+from tars_settings.fleet.snapshot import (
+    USAGE_FIELDS,
     FleetSnapshot,
+    Note,
+    Override,
+    Setting,
     application_of,
     classes_of,
+    format_value,
     list_overrides,
+    local_notes,
+    mask_secrets,
+    masked_settings,
     worker_views,
 )
 from tars_settings.mask import MASK

@@ -16,7 +16,7 @@ from tars_settings.cli.usage import UsageError
 from tars_settings.cli.views.common import format_type
 from tars_settings.errors import PushError
 from tars_settings.fleet.fleet import require_snapshot
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.mask import MASK
 from tars_settings.protocol.names import ALL
 from tars_settings.schema.model import Schema, SettingInfo

@@ -23,10 +23,9 @@ from tars_settings.cli.views.common import (
     note_style,
 )
 from tars_settings.cli.views.rollout import active_rollouts, describe_rollout, format_rollouts, without_stages
-from tars_settings.fleet.admin.forget import Verdict
+from tars_settings.fleet.admin import Verdict
 from tars_settings.fleet.fleet import Fleet, find_gone_workers, focused, require_snapshot
-from tars_settings.fleet.snapshot.advice import Advice, advise
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot import Advice, FleetSnapshot, advise
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.status import is_frozen
 from tars_settings.text import list_names, plural

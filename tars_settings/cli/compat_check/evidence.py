@@ -9,8 +9,7 @@ from msgspec import UNSET
 from tars_settings.cli.compat_check.dry_run import UNKNOWN_SOURCE
 from tars_settings.fleet.fleet import Fleet, ask_for_release, require_snapshot
 from tars_settings.fleet.queries import Source, parse_source
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, worker_views
-from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.fleet.snapshot import FleetSnapshot, Worker, worker_views
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.query import Answer, LocalInput

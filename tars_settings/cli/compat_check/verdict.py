@@ -13,7 +13,7 @@ from pydantic_settings import SettingsError
 from tars_settings.cli.compat_check.changes import Changes
 from tars_settings.cli.compat_check.dry_run import UNKNOWN_SOURCE, DryRun, Release, dry_run, keys_set_by
 from tars_settings.cli.compat_check.evidence import Evidence
-from tars_settings.fleet.snapshot.notes import Note
+from tars_settings.fleet.snapshot import Note
 from tars_settings.protocol.merge import effective
 from tars_settings.protocol.names import KeySet, overlap
 from tars_settings.protocol.query import LocalInput

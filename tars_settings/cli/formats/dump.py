@@ -9,9 +9,7 @@ from typing import Any
 from tars_settings.cli.formats.load import SUFFIXES, parse_dotenv, parse_object
 from tars_settings.cli.terminal.output import Result, is_standard_output
 from tars_settings.errors import StorageError
-from tars_settings.fleet.snapshot.diff import keys_to_prune
-from tars_settings.fleet.snapshot.masking import masked_keys
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot import FleetSnapshot, keys_to_prune, masked_keys
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment, look_up, merge
 from tars_settings.protocol.names import is_at_or_above, keys_above

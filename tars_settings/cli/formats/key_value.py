@@ -9,7 +9,7 @@ from typing import Any
 
 from tars_settings.cli.terminal.output import is_interactive, prompt_hidden, warn
 from tars_settings.cli.usage import UsageError
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_FILE_BYTES
 from tars_settings.protocol.names import is_at_or_above
 from tars_settings.schema.choices import match_choices

@@ -17,7 +17,7 @@ from dotenv.parser import parse_stream
 from tars_settings.cli.formats.budget import Budget, YamlBudget
 from tars_settings.cli.terminal.output import warn
 from tars_settings.errors import PushError, StorageError
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_CONTENT_BYTES, MAX_FILE_BYTES
 from tars_settings.protocol.lines import is_nested_too_deeply
 from tars_settings.protocol.names import ALL, keys_above, service_of

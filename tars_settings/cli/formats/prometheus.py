@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from tars_settings.cli.terminal.output import Result
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot import FleetSnapshot
 
 METRICS = {
     "fleet_problems": "Number of problems with the broker or the fleet's messages",

@@ -8,13 +8,10 @@ from typing import Any
 from tars_settings.cli.terminal.output import Table, format_duration, format_time
 from tars_settings.cli.terminal.style import Span, Style
 from tars_settings.cli.terminal.table import Column
-from tars_settings.fleet.admin.revocation import Replacement
-from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.display.values import format_value
-from tars_settings.fleet.history.log import PastPush, for_all_at
-from tars_settings.fleet.history.unfinished import find_open
-from tars_settings.fleet.snapshot.notes import Note
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.admin import Replacement
+from tars_settings.fleet.history import PastPush, find_open, for_all_at
+from tars_settings.fleet.push import Changes
+from tars_settings.fleet.snapshot import FleetSnapshot, Note, format_value
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import KeySet

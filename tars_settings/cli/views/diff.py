@@ -3,8 +3,7 @@
 from collections.abc import Sequence
 
 from tars_settings.cli.terminal.style import Line, Span, Style
-from tars_settings.fleet.display.differences import Difference
-from tars_settings.fleet.display.lines import DiffLine, Formatter, Piece, Role, format_difference
+from tars_settings.fleet.display import Difference, DiffLine, Formatter, Piece, Role, format_difference
 
 MAX_LABEL_WIDTH = 32
 """Values are aligned after labels up to this length."""

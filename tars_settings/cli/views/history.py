@@ -8,9 +8,9 @@ from tars_settings.cli.terminal.output import format_time
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.terminal.wrapping import escape, measure
 from tars_settings.cli.views.diff import style_lines
-from tars_settings.fleet.display.entries import Entry, format_author, format_changes, format_label, format_ttl
-from tars_settings.fleet.history.rollouts import Rollout, Stage
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.display import Entry, format_author, format_changes, format_label, format_ttl
+from tars_settings.fleet.history import Rollout, Stage
+from tars_settings.fleet.snapshot import FleetSnapshot
 
 MARGIN = len("12:00  ")
 MAX_WIDTH = 100

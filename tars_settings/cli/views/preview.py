@@ -11,13 +11,10 @@ from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.terminal.style import Line, Span
 from tars_settings.cli.views.common import describe_rollout_conflicts
 from tars_settings.cli.views.diff import diff_lines
-from tars_settings.fleet.display.values import format_value
 from tars_settings.fleet.fleet import Fleet, ask_worker
-from tars_settings.fleet.preview.caveats import CaveatText, describe_caveats, summarize_impact
-from tars_settings.fleet.preview.preview import preview_plan, with_plan
-from tars_settings.fleet.push.plan import PlannedPush, with_current_names
-from tars_settings.fleet.snapshot.masking import masked_settings
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.preview import CaveatText, describe_caveats, preview_plan, summarize_impact, with_plan
+from tars_settings.fleet.push import PlannedPush, with_current_names
+from tars_settings.fleet.snapshot import FleetSnapshot, format_value, masked_settings
 from tars_settings.protocol.names import overlap
 from tars_settings.text import list_names, plural
 

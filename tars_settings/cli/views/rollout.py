@@ -10,10 +10,9 @@ from msgspec import to_builtins
 
 from tars_settings.cli.terminal.output import format_duration
 from tars_settings.cli.terminal.style import Line, Span, Style
-from tars_settings.fleet.display.masked_pushes import mask_rollout
-from tars_settings.fleet.display.values import format_value
-from tars_settings.fleet.history.rollouts import Rollout, Stage, StageState
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.display import mask_rollout
+from tars_settings.fleet.history import Rollout, Stage, StageState
+from tars_settings.fleet.snapshot import FleetSnapshot, format_value
 from tars_settings.limits import LATEST_UNIX_S
 from tars_settings.protocol.reasons import is_canary
 from tars_settings.text import author, plural

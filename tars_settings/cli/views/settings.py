@@ -6,12 +6,20 @@ from collections.abc import Iterator, Sequence
 from tars_settings.cli.terminal.output import format_duration
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.views.common import format_origin
-from tars_settings.fleet.display.values import format_value, mask_secrets
 from tars_settings.fleet.queries import format_source
-from tars_settings.fleet.snapshot.outliers import Override
-from tars_settings.fleet.snapshot.settings import OutlierReason, Outliers, Setting
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, classes_of, list_overrides, workers_by_view
-from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.fleet.snapshot import (
+    FleetSnapshot,
+    OutlierReason,
+    Outliers,
+    Override,
+    Setting,
+    Worker,
+    classes_of,
+    format_value,
+    list_overrides,
+    mask_secrets,
+    workers_by_view,
+)
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, KeySet, overlap, service_of

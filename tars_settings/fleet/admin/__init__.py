@@ -1,1 +1,31 @@
-"""Administration of a fleet: creating it, managing its keys, backing it up, and forgetting workers."""
+"""Administration of a fleet: creating it, managing its keys and credentials, backing it up, and forgetting workers."""
+
+from tars_settings.fleet.admin.backup import ScopeComparison, compare_export
+from tars_settings.fleet.admin.create import NewFleet, create_fleet
+from tars_settings.fleet.admin.forget import Verdict
+from tars_settings.fleet.admin.keys import Keys
+from tars_settings.fleet.admin.revocation import Replacement, find_lost, find_replacement
+from tars_settings.fleet.credentials import (
+    MESSAGES_FILE,
+    ROOT_KEY_FILE,
+    load_operator_config,
+    login_name,
+    without_credentials,
+)
+
+__all__ = [
+    "MESSAGES_FILE",
+    "ROOT_KEY_FILE",
+    "Keys",
+    "NewFleet",
+    "Replacement",
+    "ScopeComparison",
+    "Verdict",
+    "compare_export",
+    "create_fleet",
+    "find_lost",
+    "find_replacement",
+    "load_operator_config",
+    "login_name",
+    "without_credentials",
+]

@@ -1,1 +1,26 @@
-"""How values, differences and past pushes are shown. The CLI and the web UI share it, and so show the same facts."""
+"""How differences and past pushes are shown. The CLI and the web UI share it, and so show the same facts."""
+
+from tars_settings.fleet.display.differences import Difference
+from tars_settings.fleet.display.entries import Entry, format_author, format_changes, format_label, format_ttl
+from tars_settings.fleet.display.lines import DiffLine, Formatter, Piece, Role, format_difference
+from tars_settings.fleet.display.masked_pushes import mask_push, mask_rollout, masked_history
+from tars_settings.fleet.display.timeline import Timeline, is_by
+
+__all__ = [
+    "DiffLine",
+    "Difference",
+    "Entry",
+    "Formatter",
+    "Piece",
+    "Role",
+    "Timeline",
+    "format_author",
+    "format_changes",
+    "format_difference",
+    "format_label",
+    "format_ttl",
+    "is_by",
+    "mask_push",
+    "mask_rollout",
+    "masked_history",
+]

@@ -8,8 +8,8 @@ from msgspec import Struct
 
 from tars_settings.fleet.display.differences import Difference
 from tars_settings.fleet.display.lines import DiffLine, Piece, format_difference, value_text
-from tars_settings.fleet.display.values import format_value
 from tars_settings.fleet.history.rollouts import Rollout
+from tars_settings.fleet.snapshot.formatting import format_value
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import Rollback

@@ -5,9 +5,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from tars_settings.fleet.display.values import mask_secrets
 from tars_settings.fleet.history.log import PastPush
 from tars_settings.fleet.history.rollouts import Rollout
+from tars_settings.fleet.snapshot.formatting import mask_secrets
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 
 

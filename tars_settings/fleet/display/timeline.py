@@ -16,10 +16,10 @@ from msgspec.structs import replace
 from tars_settings.fleet.display.differences import DEFAULT, Difference, find_differences
 from tars_settings.fleet.display.entries import Entry, list_texts
 from tars_settings.fleet.display.past_differences import DEFAULT_OR_INHERITED, UNKNOWN, PastView, compare_views
-from tars_settings.fleet.display.values import mask_secrets
 from tars_settings.fleet.history.log import PastPush
 from tars_settings.fleet.history.past_values import PastValues, Position, assignments_of, push_keys
 from tars_settings.fleet.history.rollouts import Rollout
+from tars_settings.fleet.snapshot.formatting import mask_secrets
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, keys_above, overlap, service_of

@@ -8,9 +8,9 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from tars_settings.fleet.display.differences import DEFAULT, TEMPORARY, Difference, find_differences, key_of_part
-from tars_settings.fleet.display.values import mask_secrets
 from tars_settings.fleet.snapshot.application import Application
 from tars_settings.fleet.snapshot.diff import is_same
+from tars_settings.fleet.snapshot.formatting import mask_secrets
 from tars_settings.fleet.snapshot.holdings import WorkerView
 from tars_settings.fleet.snapshot.settings import build_settings
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, application_of

@@ -1,5 +1,22 @@
-"""The stages of a push: preparing the delta, signing and publishing it, and collecting acknowledgements."""
+"""The stages of a push: planning it, signing and publishing it, and collecting acknowledgements."""
 
-# Released import paths.
-from tars_settings.fleet.push.result import PushResult as PushResult
-from tars_settings.fleet.push.result import WorkerKey as WorkerKey
+from tars_settings.fleet.changes import Changes
+from tars_settings.fleet.push.conflicts import check_expected
+from tars_settings.fleet.push.edits import parse_edits
+from tars_settings.fleet.push.plan import PlannedPush, Validation, draft_push, with_current_names
+from tars_settings.fleet.push.renames import Renames
+from tars_settings.fleet.push.result import PushResult, WorkerKey, describe_unvalidated
+
+__all__ = [
+    "Changes",
+    "PlannedPush",
+    "PushResult",
+    "Renames",
+    "Validation",
+    "WorkerKey",
+    "check_expected",
+    "describe_unvalidated",
+    "draft_push",
+    "parse_edits",
+    "with_current_names",
+]

@@ -8,9 +8,9 @@ from typing import NamedTuple
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from tars_settings.fleet.display.values import format_value, mask_secrets
 from tars_settings.fleet.observer import Departure
 from tars_settings.fleet.push.result import PushResult, WorkerKey
+from tars_settings.fleet.snapshot.formatting import format_value, mask_secrets
 from tars_settings.fleet.snapshot.holdings import PushObstacle, WorkerView
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, worker_views
 from tars_settings.fleet.snapshot.workers import Worker, has_received

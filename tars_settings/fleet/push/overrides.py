@@ -5,8 +5,8 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from msgspec.structs import replace
 
 from tars_settings.errors import TarsSettingsError
-from tars_settings.fleet.display.values import format_value
 from tars_settings.fleet.push.result import PushResult, WorkerKey
+from tars_settings.fleet.snapshot.formatting import format_value
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, worker_views, workers_by_view
 from tars_settings.protocol.query import Answer
 from tars_settings.protocol.shadowing import shadowed_values

@@ -1,5 +1,12 @@
 """Running canary rollouts: applying new values to some groups before the whole service receives them.
 
-`methods` has the public API, `runner` the sequence of stages, and `canaries` pushes and monitors them. Reading the
-state of a rollout belongs to `history.rollouts`.
+`runner` has the sequence of stages, and `canaries` pushes and monitors them. Reading the state of a rollout belongs to
+`history.rollouts`.
 """
+
+from tars_settings.fleet.rollout.ending import find_rollout, plan_abort
+from tars_settings.fleet.rollout.exemptions import Exemptions
+from tars_settings.fleet.rollout.plan import DEFAULT_BAKE_S, parse_groups
+from tars_settings.fleet.rollout.runner import RolloutResult
+
+__all__ = ["DEFAULT_BAKE_S", "Exemptions", "RolloutResult", "find_rollout", "parse_groups", "plan_abort"]

@@ -1,4 +1,57 @@
-"""An operator's immutable view of a fleet: values, workers, notes, schemas, masking and diffs.
+"""An operator's immutable view of a fleet: values, workers, what each worker holds, schemas and masking.
 
 Nothing in this package blocks, sends messages or writes files.
 """
+
+from tars_settings.fleet.snapshot.advice import Advice, advise
+from tars_settings.fleet.snapshot.diff import is_same, keys_to_prune
+from tars_settings.fleet.snapshot.formatting import format_line, format_value, mask_secrets
+from tars_settings.fleet.snapshot.holdings import Holding, Obstacle, WorkerView
+from tars_settings.fleet.snapshot.masking import masked_keys, masked_settings
+from tars_settings.fleet.snapshot.notes import Note, describe_problems, local_notes
+from tars_settings.fleet.snapshot.outliers import Override
+from tars_settings.fleet.snapshot.settings import USAGE_FIELDS, OutlierReason, Outliers, Setting
+from tars_settings.fleet.snapshot.snapshot import (
+    FleetSnapshot,
+    application_of,
+    classes_of,
+    list_overrides,
+    scope_usage,
+    select_settings,
+    worker_views,
+    workers_by_view,
+)
+from tars_settings.fleet.snapshot.workers import Worker, has_reported_exit
+
+__all__ = [
+    "USAGE_FIELDS",
+    "Advice",
+    "FleetSnapshot",
+    "Holding",
+    "Note",
+    "Obstacle",
+    "OutlierReason",
+    "Outliers",
+    "Override",
+    "Setting",
+    "Worker",
+    "WorkerView",
+    "advise",
+    "application_of",
+    "classes_of",
+    "describe_problems",
+    "format_line",
+    "format_value",
+    "has_reported_exit",
+    "is_same",
+    "keys_to_prune",
+    "list_overrides",
+    "local_notes",
+    "mask_secrets",
+    "masked_keys",
+    "masked_settings",
+    "scope_usage",
+    "select_settings",
+    "worker_views",
+    "workers_by_view",
+]

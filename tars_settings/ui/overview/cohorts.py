@@ -6,10 +6,15 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Literal
 
-from tars_settings.fleet.snapshot.advice import Advice, advise
-from tars_settings.fleet.snapshot.holdings import WorkerView
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, workers_by_view
-from tars_settings.fleet.snapshot.workers import Worker, has_reported_exit
+from tars_settings.fleet.snapshot import (
+    Advice,
+    FleetSnapshot,
+    Worker,
+    WorkerView,
+    advise,
+    has_reported_exit,
+    workers_by_view,
+)
 from tars_settings.protocol.names import ALL
 from tars_settings.protocol.status import is_frozen
 from tars_settings.ui.answers import ServiceAnswer

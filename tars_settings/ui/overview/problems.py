@@ -6,8 +6,7 @@ from functools import cache
 
 from msgspec import Struct
 
-from tars_settings.fleet.snapshot.holdings import WorkerView
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot import FleetSnapshot, WorkerView
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.status import is_frozen
 from tars_settings.ui.answers import MAX_NAMES

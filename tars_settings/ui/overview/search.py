@@ -5,7 +5,7 @@ from typing import Literal
 
 from msgspec import Struct
 
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.text import has_words
 from tars_settings.ui.overview.cohorts import Cohort

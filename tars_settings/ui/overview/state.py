@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.ui.overview.cohorts import Cohort
 from tars_settings.ui.overview.search import Matches, search_fleet
 from tars_settings.ui.overview.tables import Table, build_table

@@ -8,9 +8,7 @@ from typing import Literal, get_args
 
 from msgspec import Struct
 
-from tars_settings.fleet.snapshot.holdings import Obstacle, WorkerView
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.fleet.snapshot import FleetSnapshot, Obstacle, Worker, WorkerView
 from tars_settings.protocol.names import is_name
 from tars_settings.ui.overview.cohorts import Cohort, Health, count_workers
 from tars_settings.ui.overview.values import Held, Source, find_differing

@@ -8,9 +8,7 @@ from typing import Any, Literal
 
 from msgspec import Struct
 
-from tars_settings.fleet.display.values import format_line, mask_secrets
-from tars_settings.fleet.snapshot.holdings import Holding, Obstacle, WorkerView
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot import FleetSnapshot, Holding, Obstacle, WorkerView, format_line, mask_secrets
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL
 from tars_settings.ui.overview.cohorts import Cohort

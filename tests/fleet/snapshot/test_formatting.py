@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 
 from tars_settings import Settings
-from tars_settings.fleet.display.values import format_line, format_value, mask_secrets
+from tars_settings.fleet.snapshot.formatting import format_line, format_value, mask_secrets
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import MASK
 from tars_settings.testing import InMemoryFleet
