@@ -79,6 +79,8 @@ def format_set_by(scope: str, setting: Setting, overrides: Sequence[Span] = (), 
         origin, local = "", ", ".join(setting.local_sources) or "local configuration"
     rejected = f"rejected by {_share(setting.refused, setting)}" if setting.refused else ""
     others = [Span(_summarize(it), "warning") for it in setting.outliers if it.reason in _SUMMARIES]
+    if not overrides and (indirect := _find_outliers(setting, "override")):
+        others.append(Span(f"changed by {list_names(indirect.sources, MAX_OVERRIDES)}", "warning"))
     spans = [Span(origin, "dim"), Span(local, "warning"), *overrides, *others, Span(rejected, "bad")]
     spans = [span for span in spans if span.text]
     return Line(*(Line(Span("; " if index else "", "dim"), span) for index, span in enumerate(spans)))
@@ -228,8 +230,11 @@ def override_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Se
     found = list_overrides(snapshot, scope, [setting.info.key for setting in printed]) if printed else []
     overrides = [override.assignment for override in found if override.is_accepted]
     for subject, is_pushed in (("default", False), ("pushed value", True)):
-        keys = KeySet(setting.info.key for setting in printed if bool(setting.assignment) is is_pushed)
+        some = [setting for setting in printed if bool(setting.assignment) is is_pushed]
+        keys = KeySet(setting.info.key for setting in some)
         scopes = dict.fromkeys(it.scope for it in overrides if keys.overlaps(it.key))
+        for outliers in filter(None, (_find_outliers(setting, "override") for setting in some)):
+            scopes.update(dict.fromkeys(outliers.sources))  # These include a scope that sets a neighbouring field.
         if scopes:
             yield f"The {subject} is overridden for {list_names(list(scopes), MAX_NAMES)}."
 

@@ -180,13 +180,15 @@ class WorkerView:
         return self.application.defines(key)
 
     def find_overridden_settings(self, shared_scopes: Collection[str]) -> set[str]:
-        """Return the settings that the worker's other scopes have pushes for."""
-        keys = set[str]()
+        """Return the settings in each field that the worker's other scopes have pushes for.
+
+        A push to one field of an optional model creates the model, and so changes its other fields too.
+        """
+        settings = set[str]()
         for scope in self.scopes:
-            if scope not in shared_scopes:
-                for assignments in self.application.assignments_by_field(scope).values():
-                    keys.update(it.key for it in assignments)
-        return {setting for key in keys for setting in self.application.find_settings(key)}
+            for field in () if scope in shared_scopes else self.application.assignments_by_field(scope):
+                settings.update(self.application.settings_in(field))
+        return settings
 
     def find_reported_settings(self) -> set[str]:
         """Return the settings for which the worker's status can show an obstacle that others do not have."""

@@ -141,14 +141,24 @@ class ScopeUsage:
                 return OutlierCause("undefined", view.application.own_names(key)) if shown.services else None
             if obstacle != "rejected" or self._is_rejection_relevant(holding):
                 return OutlierCause(obstacle)
-        if scopes := sorted({origin.scope for origin in holding.origins if origin.scope not in self._inherited}):
-            return OutlierCause("override", tuple(scopes))
+        if scopes := self._other_scopes(holding.origins):
+            return OutlierCause("override", scopes)
+        if self._has_shown_value(holding, shown):
+            return None
+        # Another scope can change a default too, by creating or replacing the model around the setting.
+        scopes = self._other_scopes(without_removed(effective(view.accepted(key)))) if "." in key else ()
+        return OutlierCause("override", scopes) if scopes else OutlierCause("default")
+
+    def _other_scopes(self, assignments: Iterable[Assignment]) -> tuple[str, ...]:
+        return tuple(sorted({it.scope for it in assignments if it.scope not in self._inherited}))
+
+    def _has_shown_value(self, holding: Holding, shown: Setting) -> bool:
         if shown.info.differs and not shown.assignment:
-            return None  # No default is shown.
+            return True  # No default is shown.
         is_computed = not holding.origins and holding.is_default_unknown
-        if is_computed and not self._classes.omits_default(key, merge(view.accepted(key))):
-            return OutlierCause("default")
-        return None if is_same(holding.setting.value, shown.value) else OutlierCause("default")
+        if is_computed and not self._classes.omits_default(holding.key, merge(holding.view.accepted(holding.key))):
+            return False
+        return is_same(holding.setting.value, shown.value)
 
     def _is_rejection_relevant(self, holding: Holding) -> bool:
         """Return whether a rejection keeps a worker from the shown value. That of an override usually does not."""

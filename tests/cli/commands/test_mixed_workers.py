@@ -54,6 +54,15 @@ class Web(Settings, service="web"):
     colour: str = "red"
 
 
+class Tls(BaseModel):
+    host: str = "localhost"
+    verify: bool = True
+
+
+class Proxy(Settings, service="proxy"):
+    tls: Tls | None = None
+
+
 @pytest.fixture
 def ann(tars_fleet: InMemoryFleet, tmp_path: Path) -> Person:
     return Person("ann", tmp_path)
@@ -90,6 +99,15 @@ def test_a_group_names_a_weaker_group_only_while_its_value_applies(ann, start, t
     tars_fleet.push("api@canary", {"rate": 70})
     assert ann.type("get", "api@canary", "rate") == f"{worker.current.rate}\n"
     assert "berlin" not in ann.type("list", "api@canary")
+
+
+def test_an_override_that_creates_a_model_is_named_for_its_other_fields(ann, start, tars_fleet) -> None:
+    plain, overridden = start(Proxy, "a"), start(Proxy, "b", ["berlin"])
+    tars_fleet.push("proxy@berlin", {"tls.host": "proxy.example"})
+    assert (plain.current.tls, overridden.current.tls.verify) == (None, True)
+    assert outliers(ann, "proxy", "tls.verify") == [("override", ["proxy@b"], ["proxy@berlin"])]
+    assert "overridden for proxy@berlin" in ann.type("get", "proxy", "tls.verify")
+    assert "changed by proxy@berlin" in ann.type("list", "proxy", "verify")
 
 
 def test_a_scope_has_the_default_of_most_of_its_workers_and_names_the_rest(ann, start, tars_fleet) -> None:
