@@ -1,0 +1,42 @@
+"""Every exception that the model grants to its rule. The reference lists each one as a limit.
+
+The rule: an answer is true of every worker in its scope, or names the workers of which it is not.
+"""
+
+from tests.model.answers.releases import DICT, RESTART_ONLY, VALIDATED
+from tests.model.answers.values import canonical, overlap
+
+
+def preview_ignores_validators(key, rejected_keys):
+    """A dry run queries no worker. It can be wrong for a worker that rejects a value before or after the change."""
+    return any(overlap(key, rejected) for rejected in rejected_keys)
+
+
+def preflight_refuses_after_dry_run(world, edits):
+    """For the same reason, pre-flight validation can refuse a change whose dry run has passed."""
+    for edit in edits:
+        has_strict_host = any(application.is_strict for application in world.running(edit.scope))
+        if has_strict_host and any(canonical(key) in VALIDATED for key in edit.keys):
+            return True
+    return False
+
+
+def local_entries_are_unknown(application, key):
+    """Workers do not report which entries of a dict they set locally, so a warning covers all entries."""
+    return overlap(key, DICT) and any(overlap(local, DICT) for local in application.local_keys)
+
+
+def startup_values_are_unknown(application, object_before):
+    """Workers do not report what they started with, so a preview also asks for a restart to return to that value."""
+    return object_before[RESTART_ONLY] != application.started_with
+
+
+def applied_although_named(result, application, key):
+    """`applied` includes a worker that the same result lists in `stronger` or `restart`."""
+    kinds = ("stronger", "restart") if key == RESTART_ONLY else ("stronger",)
+    return any(it["worker"] == application.name and overlap(it["key"], key) for kind in kinds for it in result[kind])
+
+
+def history_ignores_temporary_values(had_temporary_values):
+    """The history compares permanent values, so its diff can differ from a preview that saw a temporary value."""
+    return had_temporary_values
