@@ -44,7 +44,7 @@ def check_overview(world, scope, key):
             (share,) = cell["shares"]
             _check_cell(world, world.find(row["scope"]), column, share)
     shown = set(map(canonical, table["keys"] + table["other_keys"]))
-    for other in {*SHARED_KEYS, NEW_NAME} - shown:
+    for other in sorted({*SHARED_KEYS, NEW_NAME} - shown):
         held = [application.uses(other) for application in world.running("app")]
         assert all(value == held[0] for value in held), f"the overview omits {other}, which differs: {held}"
 
@@ -56,7 +56,7 @@ def _check_cell(world, application, key, share):
         stated, held = _parse_cell(share["text"]), application.uses(key)
         assert matches(stated, held), f"the overview has {key}={stated} for {application}, which holds {held}"
     else:
-        reasons = find_reasons(world, application, application.name, key, sorted(world.under_one_name))
+        reasons = find_reasons(world, application, application.name, key, stated=None)
         assert share["kind"] in reasons, f"the overview says {share['kind']!r} of {key} on {application}"
 
 

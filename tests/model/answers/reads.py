@@ -3,7 +3,7 @@
 import re
 
 from tests.model.answers.reasons import find_overrides, find_reasons, must_reject
-from tests.model.answers.releases import RESTART_ONLY, Release
+from tests.model.answers.releases import RESTART_ONLY
 from tests.model.answers.values import MASK, canonical, matches, overlap, pushed_numbers
 
 NAME = re.compile(r"app@[a-z]+")
@@ -70,13 +70,13 @@ def _check_warning(world, scope, key, stated, warning):
 
 
 def _check_keys(world, scope, keys):
-    """A scope lists the settings of its own workers. Those of an offline worker may be known or not."""
-    listed = set(map(canonical, keys))
-    required = {canonical(key) for application in world.running(scope) for key in application.release.keys}
-    is_known = len(world.running(scope)) == len(world.members(scope))
-    possible = required if is_known else {canonical(key) for release in Release for key in release.keys}
-    assert required <= listed, f"{sorted(required - listed)} is not listed"
-    assert listed <= possible, f"{sorted(listed - possible)} is listed, but no worker of {scope} has it"
+    """A scope lists the settings of its own workers, and pushed keys. An offline worker's may be known or not."""
+    required = {key for application in world.running(scope) for key in application.release.keys}
+    assert required <= set(keys), f"{sorted(required - set(keys))} is not listed"
+    if world.running(scope) == world.members(scope):
+        for key in set(keys) - required:
+            is_pushed = any(world.stored(other, key) for other in world.inherited(scope))
+            assert is_pushed, f"{key} is listed, but no worker of {scope} has it"
 
 
 def _check_row(world, scope, key, stated, outliers):

@@ -15,7 +15,7 @@ def find_reasons(world, application, scope, key, stated):
     if not application.defines(key):
         return {"undefined"}
     is_true = {
-        "undefined": misses_new_name(world, application, key, stated),
+        "undefined": key not in application.release.keys,  # Its class has the other name of a renamed setting.
         "local": is_local(application, key),
         "rejected": may_reject(world, application, key),
         "restart": key == RESTART_ONLY and application.needs_restart,
