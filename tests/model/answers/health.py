@@ -92,6 +92,8 @@ def _check_temporary_values(world, scope, listed):
     shown = pushed_numbers([value["value"] for value in listed])
     for application in world.running(scope):
         for key in set(application.release.keys) - {SECRET}:
+            if may_reject(world, application, key):
+                continue  # It can keep a temporary value that a rejected push has ended, and is listed as rejecting.
             held = pushed_numbers(look_up(application.read_object(), key)) & world.temporary
             own = {number for number in held if scope in ("app", world.pushed_to[number])}
             assert own <= shown, f"status omits the temporary value of {key} on {application}"

@@ -169,12 +169,12 @@ class History:
     def _choose_key(self, scope, *, is_read=False, prefers_pushed=False):
         """Return a setting of the scope's online workers. A change can use another online release's name for it."""
         world = self._world
-        keys = {key for it in world.running(scope) for key in it.release.keys} or {*SHARED_KEYS, OLD_NAME}
+        keys = {key for it in world.running(scope) for key in it.release.keys} or set(SHARED_KEYS)
         if not is_read and world.knows_both_names:
             keys |= {OLD_NAME, NEW_NAME}
         pushed = [key for key in keys if prefers_pushed and world.stored(scope, key)]
         focused = [key for key in keys if canonical(key).partition(".")[0] in self._focus]
-        return self._random.choice(sorted(pushed or focused))
+        return self._random.choice(sorted(pushed or focused or keys))
 
     def _choose_pushed_scope(self):
         return self._random.choice(list(self._world.pushed_to.values()))

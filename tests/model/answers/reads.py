@@ -54,18 +54,27 @@ def check_get(world, scope, key):
 def _check_warning(world, scope, key, stated, warning):
     """Return the applications that a warning of `get` names, directly or by the scope that overrides their value."""
     names = set(NAME.findall(HINT.sub("", warning)))
-    named, shared_reasons = set(), None
+    if world.find(scope) and "environment" in warning:
+        names.add(scope)  # The question was about this worker, so the source says enough.
+    reasons = {it: find_reasons(world, it, scope, key, stated) for it in world.members(scope)}
+    named = set()
     for application in world.members(scope):
-        reasons = find_reasons(world, application, scope, key, stated)
-        sources = find_overrides(world, application, scope, key) if "override" in reasons else set()
-        if sources & names or (reasons and application.name in names):
+        own_names = {application.name}
+        if "override" in reasons[application]:
+            own_names |= find_overrides(world, application, scope, key)
+        if reasons[application] and names & own_names:
             named.add(application)
-            shared_reasons = reasons if shared_reasons is None else shared_reasons & reasons
-    real = {scope}
-    for application in named:
-        real |= {application.name, *(find_overrides(world, application, scope, key) if application.is_running else ())}
-    assert names <= real, f"get warns of {sorted(names - real)} without a reason"
-    assert not named or shared_reasons, f"get names {named} in one warning, but their reasons differ"
+
+    workers = []
+    for name in sorted(names - {scope}):
+        members = [application for application in world.members(name) if application in reasons]
+        is_real = any(reasons[application] or not application.is_running for application in members)
+        if not world.stored(name, key):  # Otherwise the name can stand for an overriding scope.
+            workers.append(world.find(name))
+            is_real = bool(reasons.get(world.find(name)))
+        assert is_real, f"get warns of {name} without a reason"
+    if workers:
+        assert set.intersection(*(reasons[it] for it in workers)), f"one warning names {workers} for different reasons"
     return named
 
 

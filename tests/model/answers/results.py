@@ -22,6 +22,10 @@ def check_result(world, edit, result):
             assert entry["worker"] in running, f"{kind} lists {entry['worker']}, which is not running in the scope"
             is_real = _is_real(world, edit, kind, world.find(entry["worker"]), entry["key"])
             assert is_real, f"{kind} is not true of {entry['key']} on {entry['worker']}"
+    for entry in result["stronger"]:
+        held = look_up(world.find(entry["worker"]).read_object(), entry["key"])
+        is_held = pushed_numbers(entry["message"]) <= pushed_numbers(held)
+        assert is_held or is_local(world.find(entry["worker"]), entry["key"]), f"{entry}, but the worker holds {held}"
     for application in world.running(edit.scope):
         _check_application(world, edit, result, application)
     _check_overrides(world, edit, result)
@@ -108,10 +112,12 @@ def _find_stronger(world, edit, application, key):
     found = set()
     for scope in application.scopes[application.scopes.index(edit.scope) + 1 :]:
         for assignment in world.stored(scope, key):
-            if assignment.is_unset:
+            if not assignment.is_unset:
+                set_keys = leaves(assignment.key, assignment.value) or [assignment.key]
+                if any(overlap(key, other) for other in set_keys):
+                    found.add(scope)
+            elif len(assignment.key.split(".")) <= len(key.split(".")):
                 found.discard(scope)
-            elif any(overlap(key, leaf) for leaf in leaves(assignment.key, assignment.value)):
-                found.add(scope)
     return found
 
 
