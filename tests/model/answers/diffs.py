@@ -2,6 +2,7 @@
 
 import re
 
+from tests.model.answers import granted
 from tests.model.answers.previews import OTHER_NEW_VALUE, parse_lines
 from tests.model.answers.values import canonical, numbers, pushed_numbers
 
@@ -19,15 +20,20 @@ def check_http_history(world, preview, result):
     entries = world.surfaces.get("state", scope=result["scope"])["history"]
     (entry,) = (it for it in entries if (it["scope"], it["epoch"]) == (result["scope"], result["epoch"]))
     shown = _parse_diff(entry["diff"])
-    for key, values in _to_numbers(preview).items():
-        assert shown.get(key) == values, f"the history has {shown.get(key)} for {key}, but the preview had {values}"
+    for key, sides in _to_numbers(preview).items():
+        assert key in shown, f"the history has no line for {key}"
+        for stated, expected in zip(shown[key], sides, strict=True):
+            is_omitted = not stated and granted.history_omits_default(key, expected)
+            assert stated == expected or is_omitted, f"the history has {stated} for {key}, the preview had {expected}"
 
 
 def check_history(world, preview, result):
     text = world.surfaces.run_for_text("history", result["scope"]).stdout
     (line,) = re.findall(rf" {result['scope']}: revision {result['epoch']}\b(.*)", text)
-    for key, (old, new) in _to_numbers(preview).items():
-        assert old | new <= numbers(line), f"the history lacks the values that the preview had for {key}"
+    for key, sides in _to_numbers(preview).items():
+        for expected in sides:
+            is_shown = expected <= numbers(line)
+            assert is_shown or granted.history_omits_default(key, expected), f"the history lacks {expected} for {key}"
 
 
 def check_history_record(world, edit, result):

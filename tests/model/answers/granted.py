@@ -3,8 +3,8 @@
 The rule: an answer is true of every worker in its scope, or names the workers of which it is not.
 """
 
-from tests.model.answers.releases import DICT, RESTART_ONLY, VALIDATED
-from tests.model.answers.values import canonical, overlap
+from tests.model.answers.releases import CHANGED_DEFAULT, DICT, OPTIONAL_MODEL, RESTART_ONLY, VALIDATED
+from tests.model.answers.values import canonical, look_up, overlap, pushed_numbers
 
 
 def preview_ignores_validators(key, rejected_keys):
@@ -19,6 +19,15 @@ def preflight_refuses_after_dry_run(world, edits):
         if has_strict_host and any(canonical(key) in VALIDATED for key in edit.keys):
             return True
     return False
+
+
+def preview_omits_other_fields(key, old_object, new_object, keys_in_diff):
+    """If a change to one field creates or removes an optional model, the diff omits its other fields."""
+    old, new = old_object[OPTIONAL_MODEL], new_object[OPTIONAL_MODEL]
+    if not overlap(key, OPTIONAL_MODEL) or (old is None) == (new is None):
+        return False
+    is_default = key == OPTIONAL_MODEL or not pushed_numbers([look_up(old_object, key), look_up(new_object, key)])
+    return is_default and any(overlap(other, OPTIONAL_MODEL) for other in keys_in_diff)
 
 
 def local_entries_are_unknown(application, key):
@@ -37,6 +46,12 @@ def applied_although_named(result, application, key):
     return any(it["worker"] == application.name and overlap(it["key"], key) for kind in kinds for it in result[kind])
 
 
-def history_ignores_temporary_values(had_temporary_values):
+def history_omits_default(key, numbers):
+    """Where releases have different defaults, the history says "default" without the value."""
+    return key == CHANGED_DEFAULT and not pushed_numbers(numbers)
+
+
+def history_ignores_temporary_values(keys, temporary_keys):
     """The history compares permanent values, so its diff can differ from a preview that saw a temporary value."""
-    return had_temporary_values
+    fields = [key.partition(".")[0] for key in keys]
+    return any(overlap(field, temporary) for field in fields for temporary in temporary_keys)

@@ -5,7 +5,16 @@ from random import Random
 from tests.model.answers import health, reads
 from tests.model.answers.applications import LOCAL_VALUES, Application
 from tests.model.answers.changes import TTL_S, Apply, Edit, Push, Rollback
-from tests.model.answers.releases import DICT, NEW_NAME, OLD_NAME, SECRET, SHARED_KEYS, VALIDATED, Release
+from tests.model.answers.releases import (
+    DICT,
+    NEW_NAME,
+    OLD_NAME,
+    OPTIONAL_MODEL,
+    SECRET,
+    SHARED_KEYS,
+    VALIDATED,
+    Release,
+)
 from tests.model.answers.trial import Trial
 from tests.model.answers.values import SECRET_PREFIX, canonical, overlap, pushed_numbers
 from tests.model.answers.world import World
@@ -160,7 +169,7 @@ class History:
             entry = random.choice(["read", "burst"])
             return random.choice([(f"{DICT}.{entry}", number), (DICT, {entry: number})])
         model, _, name = key.partition(".")
-        if model == "tls" and random.random() < 0.2:
+        if model == OPTIONAL_MODEL and random.random() < 0.2:
             return model, None
         if name and random.random() < 0.25:
             return model, {name: number}

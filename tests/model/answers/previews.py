@@ -102,8 +102,10 @@ class Prediction:
         return self._is_excepted(RESTART_ONLY, ["restart"])
 
     def mentions(self, key):
-        is_in_diff = any(overlap(line.key, key) for line in self._lines)
-        return is_in_diff or self._is_excepted(key, OTHER_OLD_VALUE)
+        keys_in_diff = [line.key for line in self._lines]
+        if granted.preview_omits_other_fields(key, self._old, self._new, keys_in_diff):
+            return True
+        return any(overlap(other, key) for other in keys_in_diff) or self._is_excepted(key, OTHER_OLD_VALUE)
 
     def check_lines(self):
         for line in self._lines:

@@ -2,7 +2,18 @@
 
 from tests.model.answers import granted
 from tests.model.answers.applications import State
-from tests.model.answers.releases import DEFAULT_THREADS, DICT, NEW_NAME, RESTART_ONLY, TOO_HIGH, VALIDATED, Db, Release
+from tests.model.answers.releases import (
+    CHANGED_DEFAULT,
+    DEFAULT_THREADS,
+    DICT,
+    NEW_NAME,
+    OPTIONAL_MODEL,
+    RESTART_ONLY,
+    TOO_HIGH,
+    VALIDATED,
+    Db,
+    Release,
+)
 from tests.model.answers.values import canonical, look_up, numbers, overlap, pushed_numbers
 
 
@@ -45,23 +56,23 @@ def is_local(application, key):
 def has_other_default(application, key, stated):
     own = DEFAULT_THREADS[application.release]
     is_other_default = stated != own and not pushed_numbers(stated)
-    return key == "threads" and application.uses(key) == own and is_other_default
+    return key == CHANGED_DEFAULT and application.uses(key) == own and is_other_default
 
 
 def find_overrides(world, application, scope, key):
     """Return the scopes that *scope* does not inherit from, and that give an application its value or parts of it."""
     held = look_up(application.read_object(), key)
     found = world.origins(held)
-    if not found or isinstance(held, dict):  # A push of None, or one that removes default entries, leaves no number.
+    if not found or isinstance(held, dict):  # A push can decide a value without leaving a number in it.
         for other in application.scopes:
-            if any(_replaces_defaults(it, key) for it in world.stored(other, key)):
+            if any(_decides_defaults(it) for it in world.stored(other, key.partition(".")[0])):
                 found.add(other)
     return found - world.inherited(scope)
 
 
-def _replaces_defaults(assignment, key):
-    is_whole = assignment.key == key.partition(".")[0] and assignment.key in (DICT, "tls")
-    return is_whole and not assignment.is_unset
+def _decides_defaults(assignment):
+    """Return whether a push replaces the default entries of the dict, or creates or removes the optional model."""
+    return not assignment.is_unset and (assignment.key == DICT or overlap(assignment.key, OPTIONAL_MODEL))
 
 
 def may_reject(world, application, key):

@@ -13,6 +13,8 @@ OLD_NAME, NEW_NAME = "threshold", "gate"
 RESTART_ONLY = "port"
 SECRET = "token"
 DICT = "limits"
+OPTIONAL_MODEL = "tls"
+CHANGED_DEFAULT = "threads"
 VALIDATED = ("rate", NEW_NAME)
 TOO_HIGH = 9000
 """A strict host rejects this number and higher ones for the settings in `VALIDATED`."""

@@ -8,7 +8,7 @@ from tests.model.answers.previews import Moment, check_previews
 from tests.model.answers.reasons import may_reject, must_reject
 from tests.model.answers.releases import VALIDATED
 from tests.model.answers.results import check_result
-from tests.model.answers.values import look_up, overlap
+from tests.model.answers.values import look_up
 
 EXIT_DRIFT = 4
 
@@ -114,10 +114,10 @@ class Trial:
         self._check_history(edits[0], previews[0], results[0])
 
     def _check_history(self, edit, preview, result):
-        had_temporary_values = any(overlap(key, other) for key in edit.keys for other in self._temporary_keys)
+        may_differ = granted.history_ignores_temporary_values(edit.keys, self._temporary_keys)
         if result["is_unchanged"]:
             self._check_unchanged("a repeated push")
-        elif granted.history_ignores_temporary_values(had_temporary_values) or self._random.random() < 0.2:
+        elif may_differ or self._random.random() < 0.2:
             diffs.check_history_record(self._world, edit, result)
         else:
             self._random.choice([diffs.check_history, diffs.check_http_history])(self._world, preview, result)
