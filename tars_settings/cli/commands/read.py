@@ -59,7 +59,7 @@ from tars_settings.fleet.snapshot import (
     worker_views,
 )
 from tars_settings.mask import MASK
-from tars_settings.protocol.merge import Assignment, effective, look_up, without_removed
+from tars_settings.protocol.merge import Assignment, effective, look_up, sets_value_at, without_removed
 from tars_settings.protocol.names import ALL, is_at_or_above, overlap, quote_name
 from tars_settings.protocol.query import InUse
 from tars_settings.protocol.reasons import format_reason
@@ -296,7 +296,7 @@ def _list_layers(snapshot: FleetSnapshot, scope: str, key: str, *, reveal: bool)
     application, layers = application_of(snapshot, scope), []
     for other in snapshot.scopes(scope):
         for push in without_removed(effective(application.rename(snapshot.pushes.assignments([other])))):
-            if overlap(push.key, key):
+            if sets_value_at(push, key):
                 masked = mask_secrets(snapshot, scope, push.key, push.value, is_secret=push.is_secret)
                 layers.append(push if reveal else replace(push, value=masked))
     return layers[::-1]

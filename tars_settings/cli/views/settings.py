@@ -21,8 +21,8 @@ from tars_settings.fleet.snapshot import (
     workers_by_view,
 )
 from tars_settings.mask import MASK
-from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.names import ALL, KeySet, overlap, service_of
+from tars_settings.protocol.merge import Assignment, sets_value_at
+from tars_settings.protocol.names import ALL, service_of
 from tars_settings.text import author, list_names, plural
 
 MAX_NAMES = 5
@@ -108,7 +108,7 @@ def format_overrides(
     key = setting.info.key
     # A later value of a scope replaces an earlier one, unless its workers reject it.
     latest = {(it.assignment.scope, it.assignment.key, it.is_accepted): it for it in overrides}
-    pushes = [it for it in latest.values() if overlap(it.assignment.key, key)]
+    pushes = [it for it in latest.values() if sets_value_at(it.assignment, key)]
     names = {push.scope: push.scope.removeprefix(f"{service_of(scope)}@") for push, *_ in pushes}
     spans = []
     for push, is_accepted, is_rejected in pushes[:MAX_OVERRIDES]:
@@ -231,8 +231,7 @@ def override_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Se
     overrides = [override.assignment for override in found if override.is_accepted]
     for subject, is_pushed in (("default", False), ("pushed value", True)):
         some = [setting for setting in printed if bool(setting.assignment) is is_pushed]
-        keys = KeySet(setting.info.key for setting in some)
-        scopes = dict.fromkeys(it.scope for it in overrides if keys.overlaps(it.key))
+        scopes = dict.fromkeys(it.scope for it in overrides if any(sets_value_at(it, s.info.key) for s in some))
         for outliers in filter(None, (_find_outliers(setting, "override") for setting in some)):
             scopes.update(dict.fromkeys(outliers.sources))  # These include a scope that sets a neighbouring field.
         if scopes:

@@ -7,7 +7,7 @@ membership and the service's settings are today's, because workers do not report
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, partial
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from typing import Any
 
 from msgspec import UNSET, Struct
@@ -19,12 +19,14 @@ from tars_settings.fleet.display.past_differences import DEFAULT_OR_INHERITED, U
 from tars_settings.fleet.history.log import PastPush
 from tars_settings.fleet.history.past_values import PastValues, Position, assignments_of, push_keys
 from tars_settings.fleet.history.rollouts import Rollout
+from tars_settings.fleet.snapshot.application import Application
 from tars_settings.fleet.snapshot.formatting import mask_secrets
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, application_of
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, keys_above, overlap, service_of
 from tars_settings.protocol.reasons import format_reason, is_canary, rollback_of, without_marker
 from tars_settings.protocol.temporary import CANCEL_TTL_S
+from tars_settings.schema.aliases import find_names
 from tars_settings.text import has_words, to_text
 
 
@@ -54,6 +56,8 @@ class Timeline:
     def __init__(self, snapshot: FleetSnapshot, scope: str, *, reveal: bool = False, count_ended: bool = True) -> None:
         self._snapshot, self._scope, self._reveal, self._count_ended = snapshot, scope, reveal, count_ended
         self._histories: dict[str, PastValues] = {}
+        self._applications: dict[str, Application] = {}
+        self._names: dict[tuple[str, str], list[str]] = {}
 
     @cached_property
     def scopes(self) -> list[str]:
@@ -208,7 +212,12 @@ class Timeline:
         is_secret = self._is_marked_secret(action, scope, key)
         old, new = push.former.get(key, UNSET), push.values.get(key, UNSET)
         is_old_known = push.scope == scope and self._history(scope).is_complete_at(push.epoch - 1)
-        if is_old_known and not any(value is UNSET or isinstance(value, dict) for value in (old, new)):
+        is_single_name = len(self._names_of(scope, key)) == 1
+        if (
+            is_old_known
+            and is_single_name
+            and not any(value is UNSET or isinstance(value, dict) for value in (old, new))
+        ):
             # Only a missing value or a dict lets defaults and inherited values show through.
             mask = partial(self._mask, [scope], key, is_secret=is_secret)
             return find_differences(key, old, new, mask, report.find(key))
@@ -229,15 +238,29 @@ class Timeline:
         """Return the known assignments that overlap a key before an action, and the source of any other value."""
         assignments: list[Assignment] = []
         for other in reversed(self._snapshot.scopes_above(scope)):
-            history = self._history(other)
-            if other == action.push.scope == scope:
-                found = history.assignments_before_push(action.push, key)
-            else:
-                found = history.assignments_before(action.position, key)
-            if found is None:
-                return assignments, UNKNOWN if other == scope else DEFAULT_OR_INHERITED
-            assignments = [*found, *assignments]
+            history, own = self._history(other), []
+            for name in self._names_of(scope, key):
+                if other == action.push.scope == scope:
+                    found = history.assignments_before_push(action.push, name)
+                else:
+                    found = history.assignments_before(action.position, name)
+                if found is None:
+                    return assignments, UNKNOWN if other == scope else DEFAULT_OR_INHERITED
+                own += [replace(it, key=key + it.key[len(name) :]) if it.key.startswith(name) else it for it in found]
+            assignments = [*sorted(own, key=attrgetter("epoch")), *assignments]
         return assignments, DEFAULT
+
+    def _names_of(self, scope: str, key: str) -> list[str]:
+        """Return *key*, and the other names under which pushes reach that setting of the scope's workers."""
+        if (scope, key) not in self._names:
+            if scope not in self._applications:
+                self._applications[scope] = application_of(self._snapshot, scope)
+            application = self._applications[scope]
+            own_name = application.own_name(key)
+            names = (name for schema in application.classes.schemas for name in find_names(schema, own_name))
+            others = [name for name in names if own_name in application.own_names(name)]
+            self._names[scope, key] = list(dict.fromkeys([key, *others]))
+        return self._names[scope, key]
 
     def _is_marked_secret(self, action: _Action, scope: str, key: str) -> bool:
         """Return whether a push has marked the new value of a key, or the scope's own old value, as secret."""

@@ -66,7 +66,10 @@ class Prediction:
         if view.local is None:
             causes.append(Cause("unreported" if view.is_online else "offline"))
         known = [key for key in self._keys if not self._schemas or view.application.own_names(key)]
-        causes += [Cause("unknown", key) for key in self._values if key not in known]
+        for key in self._keys:
+            # Unsetting a key that no worker defines only tidies up.
+            if key not in known and (key in self._values or self._outcome.application.own_names(key)):
+                causes.append(Cause("unknown", key))
         for key in known:
             causes += self._find_override(key)
         for key in known:
@@ -126,6 +129,9 @@ class Prediction:
         causes += self._find_uncovered(name, KeySet(leaves))
         causes += self._find_replaced(leaves)
         hidden = KeySet(cause.key for cause in causes if cause.kind == "hidden")
+        for cause in causes:
+            if cause.kind == "local" and self._before.overriding_source(cause.key):  # It applied before, too.
+                hidden.add(cause.key)
         for setting in _restart_only(self._schemas, name):
             if not hidden.overlaps(setting) and self._needs_restart(setting):
                 causes.append(Cause("restart", setting))

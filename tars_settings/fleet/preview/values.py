@@ -15,7 +15,7 @@ from tars_settings.fleet.snapshot.holdings import WorkerView
 from tars_settings.fleet.snapshot.settings import build_settings
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, application_of
 from tars_settings.protocol.merge import Assignment, build_origins, effective, look_up, merge, origins_at, overlay, put
-from tars_settings.protocol.names import ALL, KeySet, keys_above, overlap, quote_name, service_of
+from tars_settings.protocol.names import ALL, KeySet, keys_above, quote_name, service_of
 from tars_settings.schema.model import SettingInfo
 
 
@@ -40,16 +40,22 @@ class ScopeValues:
         self._unpublished = {
             key for key, it in self._settings.items() if it.info.differs or classes.omits_default(key, tree)
         }
+        self._absent = set[str]()
+        """The settings whose enclosing model is None. They are shown as null."""
         known: dict[str, Any] = {}
         for key, setting in sorted(self._settings.items()):
-            if setting.assignment or not (classes.is_required(key) or key in self._unpublished):
+            if missing_model := classes.find_missing_model(key, tree):
+                put(known, missing_model, None)
+                self._absent.add(key)
+            elif setting.assignment or not (classes.is_required(key) or key in self._unpublished):
                 put(known, key, setting.value)
         # Pushed values that fit no setting, such as null in place of a nested model, are changes too.
         self._values = overlay(known, tree)
 
     def get(self, key: str) -> Any:
         """Return the value at a key, or UNSET if there is none or the workers do not publish it."""
-        return look_up(self._values, self._own_name(key))
+        key = self._own_name(key)
+        return None if key in self._absent else look_up(self._values, key)
 
     def is_nested_model(self, key: str) -> bool:
         """Return whether a key stands for several settings."""
@@ -86,12 +92,12 @@ class Outcome:
     def __init__(self, before: FleetSnapshot, after: FleetSnapshot, scope: str, keys: Sequence[str]) -> None:
         self.before, self.after, self.scope = before, after, scope
         self._inherited = before.scopes_above(scope)
-        self._application = application_of(before, scope)
+        self.application = application_of(before, scope)
         self.old, self.new = self._scope_values(before, keys), self._scope_values(after, keys)
         self.differences = {key: list(self._compare(key, self.old, self.new)) for key in keys}
 
     def _scope_values(self, snapshot: FleetSnapshot, keys: Sequence[str]) -> ScopeValues:
-        application = self._application
+        application = self.application
         fields = set(map(application.field_of, keys))
         pushed = application.rename(snapshot.pushes.assignments(self._inherited))
         return ScopeValues(
@@ -113,7 +119,7 @@ class Outcome:
                 yield from self._compare(f"{key}.{quote_name(name)}", old, new)
             return
         mask = partial(self.mask, key)
-        found = find_differences(key, before, after, mask, self._application.classes.find(key))
+        found = find_differences(key, before, after, mask, self.application.classes.find(key))
         if not found and old.source(key) != new.source(key) and before is not UNSET:
             found = [Difference(key, key, "changed", old=mask(before), new=mask(after))]
         for difference in found:
@@ -143,16 +149,16 @@ class Outcome:
                     yield self._describe(part, new if part in in_new else old, is_new=part in in_new)
 
     def _can_deviate(self, view: WorkerView, key: str) -> bool:
-        """Return whether a worker has other classes than the diff assumes, or a value from a further scope."""
+        """Return whether a worker has other classes than the diff assumes, or a further scope that sets the field."""
         application = view.application
-        has_other_classes = application.is_known and not application.classes.has_same_classes(self._application.classes)
+        has_other_classes = application.is_known and not application.classes.has_same_classes(self.application.classes)
         if has_other_classes and self.scope != ALL:
             return view.defines(key)
-        return any(it.scope not in self._inherited and overlap(it.key, key) for it in view.assignments(key))
+        return any(it.scope not in self._inherited for it in view.assignments(key))
 
     def _worker_values(self, view: WorkerView, key: str) -> ScopeValues:
         is_own = view.application.is_known and self.scope != ALL
-        return ScopeValues(self.scope, view.application if is_own else self._application, view.accepted(key), [key])
+        return ScopeValues(self.scope, view.application if is_own else self.application, view.accepted(key), [key])
 
     def _describe(self, key: str, values: ScopeValues, *, is_new: bool) -> Deviation:
         value, source = values.get(key), values.source(key)

@@ -53,6 +53,8 @@ class Renames:
         self._snapshot = snapshot
         self._scope = scope
         self._releases = _find_releases(snapshot, scope)
+        self._service_releases = _find_releases(snapshot, service_of(scope)) if "@" in scope else self._releases
+        """A group may run only the old release, and only the new one knows both names."""
         self._names: dict[str, list[str]] = {}
 
     def names_of(self, key: str) -> list[str]:
@@ -64,7 +66,7 @@ class Renames:
     def _collect_names(self, key: str) -> list[str]:
         names = [key]
         for name in names:  # The list grows, because a setting can be renamed more than once.
-            for release in self._releases:
+            for release in self._service_releases:
                 names += [other for other in release.names_of(name) if other not in names]
             if len(names) > MAX_OPTIONS:
                 return [key]
@@ -73,7 +75,7 @@ class Renames:
     def _is_one_setting(self, names: Sequence[str]) -> bool:
         """Return False if a release has two of the names as fields, or if only some services treat them as one."""
         using, linking = set[str](), set[str]()
-        for release in self._releases:
+        for release in self._service_releases:
             if release.count_fields(names) > 1:
                 return False
             read = [name for name in names if release.names_of(name)]

@@ -129,7 +129,7 @@ class Holding:
             return
         if not view.is_synced or any(map(view.has_expired, self.origins)):
             yield "pending"
-        if view.application.is_known and not view.defines(self.key):
+        if view.lacks(self.key):
             yield "undefined"
             return
         if self.local_source is not None:
@@ -179,6 +179,13 @@ class WorkerView:
         """Return whether the worker is known to have a setting with exactly this name."""
         return self.application.defines(key)
 
+    def lacks(self, key: str) -> bool:
+        """Return whether the worker is known to have no setting of this name. A class can allow extra fields."""
+        if not self.application.is_known or self.defines(key):
+            return False
+        is_pushed = any(overlap(it.key, key) and not it.is_unset for it in effective(self.assignments(key)))
+        return not is_pushed or any(overlap(key, other) for other in self._status.unknown)
+
     def find_overridden_settings(self, shared_scopes: Collection[str]) -> set[str]:
         """Return the settings in each field that the worker's other scopes have pushes for.
 
@@ -204,7 +211,7 @@ class WorkerView:
     def report_id(self) -> Hashable:
         """Equal for views that hold the same for every setting that their scopes give the same pushes."""
         status = self._status
-        reported = status.local, status.hidden, status.assigned, status.restart, status.refused
+        reported = status.local, status.hidden, status.assigned, status.restart, status.refused, status.unknown
         clock = status.at if self._has_expired_early else 0
         return self.application, self.is_online, self.is_synced, reported, tuple(self.outdated_fields), clock
 
@@ -409,8 +416,9 @@ class WorkerView:
             # If the worker rejects the key, its pending restart belongs to an earlier push.
             if not any(not it.key or overlap(self.own_name(it.key), key) for it in rejections):
                 obstacles.append(PushObstacle("restart", key))
-        local = KeySet(hidden.values())  # A local source takes precedence over the overriding scope too.
-        return obstacles + [it for it in self.find_overrides(scope, keys) if not local.overlaps(it.key)]
+        # The worker does not use the overriding scope's value of these keys either.
+        unused = KeySet(it.key for it in obstacles if it.kind in ("local", "undefined"))
+        return obstacles + [it for it in self.find_overrides(scope, keys) if not unused.overlaps(it.key)]
 
     def _find_outdated(self, pushed: KeySet) -> list[PushObstacle]:
         fields = {self.own_name(key).partition(".")[0] for key in pushed.overlapping(self._outdated_keys)}
@@ -453,8 +461,10 @@ class WorkerView:
 
     def _describe(self, shadow: Shadow) -> PushObstacle:
         name = self.own_name(shadow.key)
-        push = [it for it in self.accepted(name) if (it.scope, it.epoch) == (shadow.by, shadow.epoch)]
-        return PushObstacle("override", shadow.key, source=shadow.by, value=look_up(merge(push), name))
+        in_scope = [it for it in self.accepted(name) if it.scope == shadow.by]
+        # The worker names the push that it uses. A later one may have removed entries of its value.
+        changes = [it for it in in_scope if it.epoch == shadow.epoch or (it.epoch > shadow.epoch and it.is_unset)]
+        return PushObstacle("override", shadow.key, source=shadow.by, value=look_up(merge(changes), name))
 
     def _scopes_over(self, scope: str) -> tuple[str, ...]:
         # Any other scope is that of a worker which shares this view, and so has the highest precedence.

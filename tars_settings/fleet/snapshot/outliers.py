@@ -48,11 +48,12 @@ class ScopeUsage:
                 alike[view.report_id].append(view)
                 for key in view.find_overridden_settings(inherited):
                     self._overridden[key][view] = None
+        self._alike = list(alike.values())
         self._reporting = defaultdict[str, list[list[WorkerView]]](list)
         """By key, the similar views whose status concerns that setting."""
         self._with_other_classes: list[list[WorkerView]] = []
         self._by_application = defaultdict[tuple[Application, bool], list[WorkerView]](list)
-        for similar in alike.values():
+        for similar in self._alike:
             first = similar[0]
             self._by_application[first.application, first.local is None] += similar
             if self._has_shown_classes(first):
@@ -67,7 +68,8 @@ class ScopeUsage:
         """Return what online workers hold for a setting. Omits those that plainly hold the scope's value."""
         overridden = self._overridden.get(key, {})
         shares = [Share(view.holding(key), [view]) for view in overridden]
-        for similar in (*self._reporting.get(key, ()), *self._with_other_classes):
+        is_described = key in self._classes.settings
+        for similar in (*self._reporting.get(key, ()), *self._with_other_classes) if is_described else self._alike:
             rest = [view for view in similar if view not in overridden] if overridden else similar
             if rest:
                 shares.append(Share(rest[0].holding(key), rest))
@@ -138,16 +140,19 @@ class ScopeUsage:
             if obstacle == "local":
                 return OutlierCause("local", tuple(filter(None, [holding.local_source])))
             if obstacle == "undefined":
-                return OutlierCause("undefined", view.application.own_names(key)) if shown.services else None
+                return OutlierCause("undefined", view.application.own_names(key))
             if obstacle != "rejected" or self._is_rejection_relevant(holding):
                 return OutlierCause(obstacle)
         if scopes := self._other_scopes(holding.origins):
             return OutlierCause("override", scopes)
         if self._has_shown_value(holding, shown):
             return None
-        # Another scope can change a default too, by creating or replacing the model around the setting.
-        scopes = self._other_scopes(without_removed(effective(view.accepted(key)))) if "." in key else ()
-        return OutlierCause("override", scopes) if scopes else OutlierCause("default")
+        own, usual = (classes.settings.get(key) for classes in (view.application.classes, self._classes))
+        # Another scope can also change a default, by creating the model around the setting or by emptying a dict.
+        scopes = self._other_scopes(without_removed(effective(view.accepted(key))))
+        if scopes and own and usual and own.default == usual.default:
+            return OutlierCause("override", scopes)
+        return OutlierCause("default")
 
     def _other_scopes(self, assignments: Iterable[Assignment]) -> tuple[str, ...]:
         return tuple(sorted({it.scope for it in assignments if it.scope not in self._inherited}))

@@ -14,6 +14,7 @@ from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.mask import MASK, has_secret_name, mask_value
 from tars_settings.protocol.names import ALL, KeySet, keys_above, service_of
 from tars_settings.protocol.status import hash_schema
+from tars_settings.schema.aliases import find_names
 from tars_settings.schema.defaults import Default, find_default
 from tars_settings.schema.lookup import find_keys, suggest
 from tars_settings.schema.model import Schema, SettingInfo, mask_defaults, parse_schema, parse_setting_infos
@@ -83,12 +84,26 @@ class ScopeSchema:
     def secret_keys(self, keys: Iterable[str]) -> set[str]:
         """Return the keys to mask, of those given: they are secret, contain a secret, or are unknown."""
         secret = KeySet(self._get_secret_keys(self._service))
-        return {key for key in keys if secret.overlaps(key) or not self._known_keys.overlaps(key)}
+        masked = set()
+        for key in keys:
+            name = self._resolve_alias(key)
+            if secret.overlaps(key) or secret.overlaps(name) or not self._known_keys.overlaps(name):
+                masked.add(key)
+        return masked
 
     def mask(self, values: Mapping[str, Any]) -> dict[str, Any]:
         """Return the values with secrets masked."""
-        secret = self.secret_keys(values)
-        return {key: mask_value(value, key in secret, self.schema.secret_name(key)) for key, value in values.items()}
+        secret, masked = self.secret_keys(values), {}
+        for key, value in values.items():
+            masked[key] = mask_value(value, key in secret, self.schema.secret_name(self._resolve_alias(key)))
+        return masked
+
+    def _resolve_alias(self, key: str) -> str:
+        """Return the setting that an old name stands for. A name that sounds secret stays unknown, and so masked."""
+        if self._known_keys.overlaps(key) or has_secret_name(key):
+            return key
+        names = {name for schema in self.schemas for name in find_names(schema, key)[:1]}
+        return names.pop() if len(names) == 1 else key
 
     def undeclared_secrets(self, values: Mapping[str, Any]) -> tuple[str, ...]:
         """Return the keys that are masked only because of their name. Their class should declare them explicitly."""

@@ -31,6 +31,7 @@ from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment, effective, merge, without_removed
 from tars_settings.protocol.names import ALL, KeySet, scopes_above, service_of
 from tars_settings.protocol.writing.revisions import epoch_of
+from tars_settings.schema.aliases import find_names
 from tars_settings.schema.encoding import encode_value
 from tars_settings.schema.lookup import find_keys, suggest
 from tars_settings.schema.model import Schema, parse_setting_infos
@@ -327,9 +328,16 @@ class FleetSnapshot:
     def find_keys(self, scope: str, names: Iterable[str]) -> dict[str, str]:
         """Map user-supplied names, in any common spelling such as `VAD_THRESHOLD`, to setting keys.
 
-        An unknown or ambiguous name maps to itself.
+        An unknown or ambiguous name maps to itself. A renamed setting maps to the name that the scope's workers have.
         """
-        return find_keys(self.report(scope).schemas, names)
+        report = self.report(scope)
+        keys = find_keys(report.schemas, names)
+        unknown = [name for name, key in keys.items() if "@" in scope and not report.find(key)]
+        schemas = self.report(service_of(scope)).schemas if unknown else []
+        for name, key in find_keys(schemas, unknown).items():
+            aliases = (alias for schema in schemas for alias in find_names(schema, key))
+            keys[name] = next(filter(report.find, aliases), name)
+        return keys
 
     def find_ambiguous(self, scope: str, keys: Iterable[str]) -> list[str]:
         """Return a warning for each key that refers to different settings in two classes of one application."""
