@@ -1,7 +1,7 @@
 """What is known about each worker, from its status, its schemas and its response to a query."""
 
 import json
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from msgspec import UNSET
@@ -34,6 +34,8 @@ class Evidence(NamedTuple):
     """Why the worker's variables are unknown. Empty if it has reported them."""
     is_frozen: bool = False
     """Whether the worker starts with its pinned values, which are unknown, instead of *assignments*."""
+    aliases: frozenset[str] = frozenset()
+    """The old names of renamed settings under which the worker gets a value."""
 
 
 def collect_evidence(fleet: Fleet, service: str, variables: Iterable[str]) -> dict[str, Evidence]:
@@ -43,25 +45,18 @@ def collect_evidence(fleet: Fleet, service: str, variables: Iterable[str]) -> di
     workers = snapshot.workers(service) or [Worker(service, "new", Status("offline"))]
     answers = ask_for_release(fleet, workers, variables)
     has_key = bool(fleet.config.writer_key)
-    assignments: dict[str, list[Assignment]] = {
-        scope: snapshot.assignments(scope, with_replaced=True) for worker in workers for scope in worker.scopes
-    }
-    return {w.name: _evidence(snapshot, assignments, w, answers.get(w.name), has_key) for w in workers}
+    return {worker.name: _evidence(snapshot, worker, answers.get(worker.name), has_key) for worker in workers}
 
 
-def _evidence(
-    snapshot: FleetSnapshot,
-    assignments: Mapping[str, Sequence[Assignment]],
-    worker: Worker,
-    answer: Answer | None,
-    has_key: bool,
-) -> Evidence:
+def _evidence(snapshot: FleetSnapshot, worker: Worker, answer: Answer | None, has_key: bool) -> Evidence:
     status, view = worker.status, worker_views(snapshot).of(worker)
     # An offline status has no schemas, so the worker is assumed to run the same classes as the rest of its service.
     schemas = view.application.classes.schemas
-    pushed = [assignment for scope in worker.scopes for assignment in assignments[scope]]
+    # Under the names that were pushed, because the release may have dropped an alias that its workers still read.
+    pushed = snapshot.pushes.assignments(worker.scopes)
+    aliases = frozenset(view.find_aliases_in_use())
     if answer and answer.local is not None:
-        return Evidence(schemas, pushed, status.refused, answer.local, True, frozenset(), "")
+        return Evidence(schemas, pushed, status.refused, answer.local, True, frozenset(), "", aliases=aliases)
     inputs = {key: LocalInput(UNKNOWN_SOURCE, key) for key in sorted(view.find_startup_keys())}
     inputs |= {it.key: it for it in _from_effective_values(answer, schemas)} if answer else {}
     described = {setting.key.partition(".")[0] for setting in answer.settings} if answer else set()
@@ -72,7 +67,9 @@ def _evidence(
     from_fleet = frozenset(view.find_pushed_keys() if knows_overrides else ())
     obstacle = _find_obstacle(worker, answer, has_key)
     local = list(inputs.values())
-    return Evidence(schemas, pushed, status.refused, local, has_all_keys, from_fleet, obstacle, is_frozen(status))
+    return Evidence(
+        schemas, pushed, status.refused, local, has_all_keys, from_fleet, obstacle, is_frozen(status), aliases
+    )
 
 
 def _from_effective_values(answer: Answer, schemas: Sequence[Schema]) -> Iterator[LocalInput]:

@@ -39,7 +39,9 @@ def judge(releases: Sequence[Release], evidence: Evidence) -> list[Finding]:
     if all(startup.run for startup in startups):
         unused = set.intersection(*(startup.unused_pushes() for startup in startups))
         # A value in `_all` may be meant for another service.
-        findings += [Finding("lost", key, str(Note("", "unknown", key))) for key in sorted(unused) if known(key)]
+        for key in sorted(unused):
+            if known(key) or key in evidence.aliases:
+                findings.append(Finding("lost", key, str(Note("", "unknown", key))))
     for it, *keys in zip(evidence.inputs, *([key for key, _ in s.keyed] for s in startups), strict=False):
         if it.key and not any(keys) and not any(startup.has_replacement(it.key) for startup in startups):
             text = f"no longer reads {it.variable}, which sets {it.key}" if it.variable else f"has no setting {it.key}"

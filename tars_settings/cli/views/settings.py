@@ -168,9 +168,19 @@ def disconnected_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequenc
     if pending:
         verb = "has" if len(pending) == 1 else "have"
         yield f"{_list_names(pending)} {verb} not acknowledged the latest push, and may hold other values."
+    yield from _other_process_warnings(snapshot, scope, settings)
     has_stopped = _is_worker(snapshot, scope) and not any(view.may_be_running for view in views)
     if has_stopped and any(setting.assignment for setting in settings):
         yield f"{scope} is offline, and may hold other values than those pushed to it."
+
+
+def _other_process_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:
+    """Yield a warning if further processes share the name of a queried worker, and may not hold its values."""
+    others = [it for it in snapshot.workers(scope) if it.is_online and it.name != scope]
+    if others and _is_worker(snapshot, scope):
+        keys = [setting.info.key for setting in settings if setting.outliers]
+        if keys:
+            yield f"Only {scope} was queried. {_list_names(others)} may hold another {list_names(keys, MAX_NAMES)}."
 
 
 def value_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:

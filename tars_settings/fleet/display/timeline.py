@@ -213,11 +213,8 @@ class Timeline:
         old, new = push.former.get(key, UNSET), push.values.get(key, UNSET)
         is_old_known = push.scope == scope and self._history(scope).is_complete_at(push.epoch - 1)
         is_single_name = len(self._names_of(scope, key)) == 1
-        if (
-            is_old_known
-            and is_single_name
-            and not any(value is UNSET or isinstance(value, dict) for value in (old, new))
-        ):
+        is_scalar = not any(value is UNSET or isinstance(value, dict) for value in (old, new))
+        if is_old_known and is_single_name and is_scalar:
             # Only a missing value or a dict lets defaults and inherited values show through.
             mask = partial(self._mask, [scope], key, is_secret=is_secret)
             return find_differences(key, old, new, mask, report.find(key))

@@ -32,7 +32,7 @@ class ScopeValues:
         for key in keys:
             infos.update(application.settings_in(application.field_of(application.own_name(key))))
         current = effective(pushed)
-        settings = build_settings(service, infos, current, {service: classes.schemas})
+        settings = build_settings(service, infos, current, {service: classes.ranked_schemas})
         self._settings = {setting.info.key: setting for setting in settings}
         self._keys = KeySet(self._settings)
         self._origins = build_origins(current)

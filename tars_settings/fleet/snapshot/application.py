@@ -58,6 +58,12 @@ class Application:
         name = key.partition(".")[0]
         return self._shared_names.get(name, name)
 
+    def find_class_keys(self, key: str) -> list[str]:
+        """Return *key*, and each class's own key for it if it starts with a name that classes share."""
+        name, dot, rest = key.partition(".")
+        own = [other for other, shared in self._shared_names.items() if shared == name != other]
+        return [key, *(other + dot + rest for other in own)]
+
     def assignments_by_field(self, scope: str) -> Mapping[str, Sequence[Assignment]]:
         """Return the renamed assignments of a scope, oldest first, including superseded and expired ones."""
         if scope not in self._by_field:

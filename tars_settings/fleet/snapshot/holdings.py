@@ -230,10 +230,24 @@ class WorkerView:
         whole = {key for key, value in self._pushed_values.items() if not isinstance(value, dict)}
         return whole.difference(self.hidden_keys)
 
+    def find_aliases_in_use(self) -> set[str]:
+        """Return the old names of renamed settings whose values no push to the new name has replaced."""
+        in_effect = {(it.push, it.key) for it in self._latest_changes if not it.is_unset}
+        aliases = set()
+        for assignment in self._pushes.assignments(self.scopes):
+            name = self.own_name(assignment.key)
+            if name != assignment.key and (assignment.push, name) in in_effect:
+                aliases.add(assignment.key)
+        return aliases
+
     @cached_property
     def _pushed_values(self) -> dict[str, Any]:
-        current = effective(self.application.rename(self._pushes.assignments(self.scopes)))
-        return {assignment.key: assignment.value for assignment in without_removed(current)}
+        return {assignment.key: assignment.value for assignment in without_removed(self._latest_changes)}
+
+    @cached_property
+    def _latest_changes(self) -> list[Assignment]:
+        """The effective assignments of all the worker's scopes, including those that it rejects."""
+        return effective(self.application.rename(self._pushes.assignments(self.scopes)))
 
     # The pushes that it accepts and rejects
 
@@ -254,7 +268,7 @@ class WorkerView:
 
     def find_changes_in_effect(self) -> list[Assignment]:
         """Return the latest changes that reach the worker: those that no other scope overrides, rejected or not."""
-        current = effective(self.application.rename(self._pushes.assignments(self.scopes)))
+        current = self._latest_changes
         shadowed = {id(assignment) for assignment, _ in shadowed_values(current)}
         return [it for it in current if id(it) not in shadowed and (it.scope != ALL or self.defines(it.key))]
 
@@ -262,7 +276,7 @@ class WorkerView:
         """Return the settings in the field of a key, with the accepted values or else the worker's own defaults."""
         application, field = self.application, self.application.field_of(key)
         if field not in self._settings:
-            schemas = {self.service: application.classes.schemas}
+            schemas = {self.service: application.classes.ranked_schemas}
             built = build_settings(self.service, application.settings_in(field), effective(self.accepted(key)), schemas)
             self._settings[field] = {setting.info.key: setting for setting in built}
         return self._settings[field]
@@ -455,16 +469,24 @@ class WorkerView:
 
     def infer_shadows(self, scope: str, key: str, assignments: Iterable[Assignment]) -> list[Shadow]:
         """Return whether another scope overrides the value that *scope* has at a key, given the *assignments*."""
-        scopes, name = (scope, *self._scopes_over(scope)), self.own_name(key)
-        pairs = shadowed_values(effective(it for it in assignments if it.scope in scopes))
-        return [Shadow(scope, key, by.scope, by.epoch) for it, by in pairs if (it.scope, it.key) == (scope, name)]
+        scopes = (scope, *self._scopes_over(scope))
+        contested = [it for it in assignments if it.scope in scopes]
+        for name in self.application.find_class_keys(self.own_name(key)):
+            pairs = shadowed_values(effective(self._under_name_of(name, contested)))
+            if found := [
+                Shadow(scope, key, by.scope, by.epoch) for it, by in pairs if (it.scope, it.key) == (scope, name)
+            ]:
+                return found
+        return []
 
     def _describe(self, shadow: Shadow) -> PushObstacle:
         name = self.own_name(shadow.key)
         in_scope = [it for it in self.accepted(name) if it.scope == shadow.by]
         # The worker names the push that it uses. A later one may have removed entries of its value.
         changes = [it for it in in_scope if it.epoch == shadow.epoch or (it.epoch > shadow.epoch and it.is_unset)]
-        return PushObstacle("override", shadow.key, source=shadow.by, value=look_up(merge(changes), name))
+        values = (look_up(merge(self._under_name_of(it, changes)), it) for it in self.application.find_class_keys(name))
+        value = next((value for value in values if value is not UNSET), UNSET)
+        return PushObstacle("override", shadow.key, source=shadow.by, value=value)
 
     def _scopes_over(self, scope: str) -> tuple[str, ...]:
         # Any other scope is that of a worker which shares this view, and so has the highest precedence.

@@ -14,7 +14,7 @@ from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.mask import MASK, has_secret_name, mask_value
 from tars_settings.protocol.names import ALL, KeySet, keys_above, service_of
 from tars_settings.protocol.status import hash_schema
-from tars_settings.schema.aliases import find_names
+from tars_settings.schema.aliases import find_names, find_own_name
 from tars_settings.schema.defaults import Default, find_default
 from tars_settings.schema.lookup import find_keys, suggest
 from tars_settings.schema.model import Schema, SettingInfo, mask_defaults, parse_schema, parse_setting_infos
@@ -67,11 +67,17 @@ class ScopeSchema:
                 versions[info.key][message] = info
         if self._service == ALL:
             return {key: merge_infos(list(infos.values())) for key, infos in versions.items()}
-        ranks = self._rank_messages()
+        ranks = self._ranks
         return {key: infos[max(infos, key=ranks.__getitem__)] for key, infos in versions.items()}
 
-    def _rank_messages(self) -> dict[bytes, int]:
-        """Rank the schemas by their number of online workers. Ties do not depend on the order of arrival."""
+    @cached_property
+    def ranked_schemas(self) -> list[Schema]:
+        """The schemas, starting with the one that most online workers use."""
+        return [parse_schema(message) for message in reversed(self._ranks)]
+
+    @cached_property
+    def _ranks(self) -> dict[bytes, int]:
+        """The schemas in ascending order of their number of online workers, whatever their order of arrival."""
         workers = self.workers if len(self._messages) > 1 else ()
         counts = Counter(hash_ for worker in workers if worker.is_online for hash_ in worker.status.schemas)
         ranked = sorted(self._messages, key=lambda message: (counts[hash_schema(message)], len(message), message))
@@ -95,15 +101,27 @@ class ScopeSchema:
         """Return the values with secrets masked."""
         secret, masked = self.secret_keys(values), {}
         for key, value in values.items():
-            masked[key] = mask_value(value, key in secret, self.schema.secret_name(self._resolve_alias(key)))
+            masked[key] = mask_value(value, key in secret, self._secret_name(key))
         return masked
 
     def _resolve_alias(self, key: str) -> str:
-        """Return the setting that an old name stands for. A name that sounds secret stays unknown, and so masked."""
-        if self._known_keys.overlaps(key) or has_secret_name(key):
+        """Return the setting that an old name stands for. Any other key stays as it is."""
+        if self._known_keys.overlaps(key):
             return key
-        names = {name for schema in self.schemas for name in find_names(schema, key)[:1]}
-        return names.pop() if len(names) == 1 else key
+        return self.current_names([key]).get(key, key)
+
+    def _secret_name(self, key: str) -> str:
+        """Return the name to test for a secret. A value stays masked if only its old name sounds secret."""
+        own_name = self._resolve_alias(key)
+        name = self.schema.secret_name(own_name)
+        if name != own_name or not self._has_aliases:
+            return name
+        aliases = (alias for schema in self.schemas for alias in find_names(schema, own_name))
+        return next(filter(has_secret_name, aliases), name)
+
+    @cached_property
+    def _has_aliases(self) -> bool:
+        return any(part.names for schema in self.schemas for _, part in schema.settings())
 
     def undeclared_secrets(self, values: Mapping[str, Any]) -> tuple[str, ...]:
         """Return the keys that are masked only because of their name. Their class should declare them explicitly."""
@@ -113,7 +131,7 @@ class ScopeSchema:
 
     def is_secret_by_name(self, key: str) -> bool:
         """Return whether strings at a key are masked because the key sounds like a secret."""
-        return has_secret_name(self.schema.secret_name(key))
+        return has_secret_name(self._secret_name(key))
 
     def secrets_to_sign(self, keys: Collection[str]) -> tuple[str, ...]:
         """Return the keys that a push must sign as secret, given the keys that have values in the scope.
@@ -145,21 +163,28 @@ class ScopeSchema:
 
     def current_names(self, keys: Iterable[str]) -> dict[str, str]:
         """Return the current name of each of *keys* that the workers have renamed."""
-        unknown = [key for key in keys if key not in self.settings]
-        return {old: new for old, new in find_keys(self.schemas, unknown).items() if old != new} if unknown else {}
+        renamed = {}
+        for key in keys:
+            names = set() if key in self.settings else self._find_own_names(key)
+            if len(names) == 1 and key not in names:
+                renamed[key] = names.pop()
+        return renamed
 
     def find_aliases(self, keys: Iterable[str]) -> dict[str, str]:
         """Like `current_names`, but include settings that only some workers have renamed so far."""
-        keys, found = list(keys), defaultdict[str, set[str]](set)
-        for schema in self.schemas:
-            for old, new in find_keys([schema], keys).items():
-                found[old] |= {new} - {old}
-        return {
-            old: new
-            for old, names in found.items()
-            for new in (names if len(names) == 1 else ())
-            if not any(old in schema.properties and new in schema.properties for schema in self.schemas)
-        }
+        renamed = {}
+        for old in keys:
+            names = self._find_own_names(old) - {old}
+            if len(names) != 1:
+                continue
+            new = names.pop()
+            if not any(schema.find(old) and schema.find(new) for schema in self.schemas):
+                renamed[old] = new
+        return renamed
+
+    def _find_own_names(self, key: str) -> set[str]:
+        """Return what each class that reads a key calls it."""
+        return {find_own_name(schema, key) for schema in self.schemas} - {""}
 
     def find_workers(self, keys: Collection[str]) -> list[Worker]:
         """Return the workers that define at least one of these settings."""
@@ -201,7 +226,11 @@ class ScopeSchema:
 
     def _list_defaults(self, key: str, pushed: Mapping[str, Any]) -> list[Default]:
         setting = next((upper for upper in keys_above(key) if upper in self.settings), key)  # A dict has entries.
-        return [find_default([schema], setting, pushed) for schema in self.schemas if schema.find(setting)]
+        schemas = [schema for schema in self.ranked_schemas if schema.find(setting)]
+        # As in `settings`, the class of most workers counts, and in `_all` that of every service.
+        return [
+            find_default([schema], setting, pushed) for schema in (schemas if self._service == ALL else schemas[:1])
+        ]
 
     def _find_parts(self, hashes: Iterable[str], key: str) -> Iterator[Schema]:
         """Yield a setting's schema from each of one application's classes that defines it."""

@@ -100,7 +100,8 @@ def build_settings(
 ) -> list[Setting]:
     """Return the settings that a service's classes define, plus any unknown keys that have a value.
 
-    *current* are the effective assignments of all applicable scopes. *schemas* maps service names to their schemas.
+    *current* are the effective assignments of all applicable scopes. *schemas* maps service names to their schemas,
+    starting with the one whose defaults count.
     """
     current = without_hidden(current)
     parts = [(key, part) for some in schemas.values() for schema in some for key, part in schema.properties.items()]
@@ -140,11 +141,8 @@ def _with_default_in_effect(info: SettingInfo, schemas: Sequence[Schema], pushed
     """Return a nested field with the default that its enclosing models give it. That is None if absent or unknown."""
     if "." not in info.key or info.differs or info.secret:
         return info
-    defaults = [find_default([schema], info.key, pushed) for schema in schemas if schema.find(info.key)]
-    known = [default.value for default in defaults if default.kind == "known"]
-    if not defaults or info.default in known:  # Where versions disagree, *info* has the default of most workers.
-        return info
-    return replace(info, default=known[0] if len(known) == len(defaults) else None)
+    schema = next((schema for schema in schemas if schema.find(info.key)), None)
+    return replace(info, default=find_default([schema], info.key, pushed).value) if schema else info
 
 
 def expand_shared_names(current: Sequence[Assignment], common: Mapping[str, str]) -> Sequence[Assignment]:

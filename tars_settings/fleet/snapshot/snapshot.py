@@ -7,7 +7,7 @@ other, and none of them sends a message, waits for the network or writes a file.
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from copy import deepcopy
 from functools import partial
-from itertools import islice
+from itertools import chain, islice
 from typing import Any
 
 from tars_settings.errors import ObjectionError
@@ -34,7 +34,7 @@ from tars_settings.protocol.writing.revisions import epoch_of
 from tars_settings.schema.aliases import find_names
 from tars_settings.schema.encoding import encode_value
 from tars_settings.schema.lookup import find_keys, suggest
-from tars_settings.schema.model import Schema, parse_setting_infos
+from tars_settings.schema.model import Schema, parse_schema, parse_setting_infos
 from tars_settings.schema.parsing import parse_texts
 from tars_settings.text import list_names
 
@@ -134,13 +134,16 @@ class FleetSnapshot:
         """Return all settings of a scope, or those that overlap *keys*."""
         service, classes, inherited = service_of(scope), classes_of(self, scope), self.scopes_above(scope)
         names = self.services() if service == ALL else [service]
-        schemas = {name: (self.report(name) if service == ALL else classes).schemas for name in names}
+        schemas = {name: (self.report(name) if service == ALL else classes).ranked_schemas for name in names}
         pushed = self.pushes.assignments(inherited)
         if classes is not self.report(service):  # Omit what is pushed to other scopes for the classes of other workers.
             own, others = (Application(it, self.pushes) for it in (classes, self.report(service)))
             pushed = [it for it in pushed if it.scope == scope or own.own_names(it.key) or not others.own_names(it.key)]
         current = effective(Application(classes, self.pushes).rename(pushed))
         settings, wanted = build_settings(service, classes.settings, current, schemas), KeySet(keys)
+        if keys and not any(wanted.overlaps(setting.info.key) for setting in settings):
+            # A name that several classes share stands for their own settings.
+            wanted = KeySet(chain.from_iterable(map(application_of(self, scope).find_settings, keys)))
         usage = scope_usage(self, scope)
         return [usage.add_to(setting) for setting in settings if not keys or wanted.overlaps(setting.info.key)]
 
@@ -307,6 +310,8 @@ class FleetSnapshot:
             shared = [a.key for a in effective(self.pushes.assignments([ALL])) if not a.is_unset]
             if shared and service != ALL:
                 secret.update(KeySet(shared).overlapping(self._get_secret_keys(ALL)))
+            for schema in map(parse_schema, schemas if secret else ()):  # A shared name sets each class's own setting.
+                secret.update([name for name, part in schema.properties.items() if part.common in secret])
             if secret and service != ALL:  # A renamed setting still gets the value that was pushed to its old name.
                 report = self.report(service)
                 secret.update(report.current_names(secret).values(), report.find_aliases(secret).values())

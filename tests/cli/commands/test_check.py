@@ -166,6 +166,23 @@ def test_what_cannot_be_loaded_is_a_sentence(
     assert message in " ".join(ann.type("check", path, exit_code=2).replace("│", " ").split())
 
 
+class Renamed(Settings, service="stt-worker"):
+    gate: float = Field(0.5, validation_alias=AliasChoices("gate", "vad_threshold"))
+
+
+@pytest.mark.in_memory
+def test_an_alias_can_go_only_after_its_value_has_moved(
+    ann: Person, tars_fleet: InMemoryFleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    tars_fleet.push("stt-worker", {"vad_threshold": 0.9}, force=True)
+    assert tars_fleet.join(Renamed).current.gate == 0.9
+    monkeypatch.syspath_prepend(tmp_path)
+    rewrite_module(tmp_path / "next_app.py", HEAD + "    gate: float = 0.5\n")
+    assert "has no setting vad_threshold" in ann.type("check", "next_app:Next", exit_code=4)
+    tars_fleet.push("stt-worker", {"gate": 0.9})
+    assert "accepts the values" in ann.type("check", "next_app:Next")
+
+
 class Present(Settings, service="app"):
     a: int = 1
     b: int = 1

@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pydantic import AliasChoices, BaseModel, Field, field_validator
+from pydantic import AliasChoices, BaseModel, Field, SecretStr, field_validator
 
-from tars_settings import Live, Settings, Status
+from tars_settings import Live, LocalKeys, Settings, Status
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui.answers import describe_result
 from tars_settings.ui.page_state import describe_page
@@ -244,3 +244,65 @@ def test_only_a_worker_that_may_still_run_is_an_offline_outlier(ann, start, tars
     report(tars_fleet, "lost", Status("offline"))
     assert outliers(ann, "api", "rate") == [("offline", ["api@lost"], [])]
     assert ann.type("get", "api", "rate") == "100\napi@lost is offline, and may hold other values.\n"
+
+
+def test_a_rollback_restores_an_entry_that_was_pushed_under_an_old_name(start, tars_fleet) -> None:
+    old = start(Old, "a")
+    tars_fleet.push("api", {"limits.read": 2})
+    old.close()
+    worker = start(New, "a")
+    tars_fleet.push("api", {"quotas.read": 5})
+    tars_fleet.roll_back("api")
+    assert worker.current.quotas == {"read": 2}
+
+
+def test_a_value_stays_masked_if_only_its_old_name_sounds_secret(ann, start, tars_fleet) -> None:
+    class Before(Settings, service="api"):
+        api_token: str = ""
+
+    class After(Settings, service="api"):
+        ident: str = Field("", validation_alias=AliasChoices("ident", "api_token"))
+
+    old = start(Before, "a")
+    tars_fleet.push("api", {"api_token": "sesame"})
+    old.close()
+    assert start(After, "a").current.ident == "sesame"
+    for command in (["get", "api", "ident"], ["explain", "api@a"], ["history", "api"], ["list", "--save", "-"]):
+        assert "sesame" not in ann.type(*command), command
+
+
+class Redis(Settings, service="api", env_prefix="REDIS_"):
+    port: int = 1
+    pin: str = ""
+
+
+class Mail(Settings, service="api", env_prefix="MAIL_"):
+    port: int = 2
+    pin: SecretStr = SecretStr("")
+
+
+def test_a_shared_name_is_masked_for_all_classes_if_one_declares_it_secret(ann, start, tars_fleet) -> None:
+    redis, _ = start(Redis, "a"), start(Mail, "a")
+    tars_fleet.push("api", {"pin": "sesame"})
+    assert redis.current.pin == "sesame"
+    assert "sesame" not in ann.type("list", "api") + ann.type("explain", "api@a")
+
+
+def test_an_override_of_a_shared_name_is_named_for_each_class(ann, start, tars_fleet) -> None:
+    _, mail = start(Redis, "a", ["berlin"]), start(Mail, "a", ["berlin"])
+    tars_fleet.settle()
+    assert ann.read("get", "api", "port") == {"REDIS_PORT": 1, "MAIL_PORT": 2}
+    tars_fleet.push("api@berlin", {"port": 9})
+    (caveat,) = ann.read("push", "api", "MAIL_PORT=31", "--dry-run")["impact"]["caveats"]
+    assert (caveat["kind"], caveat["source"]) == ("stronger", "api@berlin")
+    assert [it.message for it in tars_fleet.push("api", {"MAIL_PORT": 31}).stronger] == ["9, the value of api@berlin"]
+    assert mail.current.port == 9
+    assert "overridden for api@berlin" in ann.type("get", "api", "MAIL_PORT")
+
+
+def test_a_queried_worker_does_not_stand_for_other_processes_of_its_name(ann, start, tars_fleet) -> None:
+    start(Old, "a")
+    status = tars_fleet.workers()[0].status
+    report(tars_fleet, "a~2", status, local=(LocalKeys("environment", ("rate",)),))
+    assert "api@a~2 may hold another rate" in ann.type("get", "api@a", "rate")
+    assert ann.type("get", "api@a", "burst") == "5\n"

@@ -69,7 +69,8 @@ def _check_warning(world, scope, key, stated, warning):
     for name in sorted(names - {scope}):
         members = [application for application in world.members(name) if application in reasons]
         is_real = any(reasons[application] or not application.is_running for application in members)
-        if not world.stored(name, key):  # Otherwise the name can stand for an overriding scope.
+        is_overriding = any(name in find_overrides(world, it, scope, key) for it in members if it.is_running)
+        if not (is_overriding or world.stored(name, key)):  # Otherwise the name can stand for an overriding scope.
             workers.append(world.find(name))
             is_real = bool(reasons.get(world.find(name)))
         assert is_real, f"get warns of {name} without a reason"
