@@ -109,8 +109,13 @@ class PastView:
                 put(tree, setting, self.get(setting))
         fields = look_up(tree, key)
         if fields is UNSET:
-            return pushed
+            return self._shown_default_of_model(key) if pushed is UNSET else pushed
         return fields if pushed is UNSET else overlay(fields, pushed)
+
+    def _shown_default_of_model(self, key: str) -> Any:
+        """Return None if that is the default of an optional model, and otherwise UNSET."""
+        parts = self.report.find(key) if self._fallback == DEFAULT else []
+        return None if parts and all(part.default is None for part in parts) else UNSET
 
     def _default_of(self, setting: str) -> Default:
         return find_default(self.report.schemas, setting, self._pushed)

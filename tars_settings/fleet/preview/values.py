@@ -36,7 +36,7 @@ class ScopeValues:
         self._settings = {setting.info.key: setting for setting in settings}
         self._keys = KeySet(self._settings)
         self._origins = build_origins(current)
-        tree = merge(current)
+        tree = self._pushed = merge(current)
         self._unpublished = {
             key for key, it in self._settings.items() if it.info.differs or classes.omits_default(key, tree)
         }
@@ -57,10 +57,14 @@ class ScopeValues:
         key = self._own_name(key)
         return None if key in self._absent else look_up(self._values, key)
 
-    def is_nested_model(self, key: str) -> bool:
-        """Return whether a key stands for several settings."""
-        key = self._own_name(key)
-        return key not in self._settings and self._keys.has_below(key)
+    def field_names(self, key: str) -> list[str] | None:
+        """Return the fields that the nested model at a key has, or None if the value must be compared as a whole."""
+        name, value = self._own_name(key), self.get(key)
+        if name in self._settings or not self._keys.has_below(name):
+            return None
+        if isinstance(value, dict):
+            return list(value)
+        return [] if look_up(self._pushed, name) is UNSET else None
 
     def source(self, key: str) -> str:
         """Return the source of the value at a key, as in `Difference.old_source`."""
@@ -113,9 +117,9 @@ class Outcome:
     def _compare(self, key: str, old: ScopeValues, new: ScopeValues) -> Iterator[Difference]:
         """Yield the differences at a key, including a value that changes only its source."""
         before, after = old.get(key), new.get(key)
-        fields: list[Any] = [{} if value is UNSET else value for value in (before, after)]
-        if old.is_nested_model(key) and all(isinstance(it, dict) for it in fields) and any(fields):
-            for name in fields[0] | fields[1]:  # One secret field would otherwise mask the whole model.
+        old_names, new_names = old.field_names(key), new.field_names(key)
+        if old_names is not None and new_names is not None and (old_names or new_names):
+            for name in dict.fromkeys([*old_names, *new_names]):  # One secret field would mask the whole model.
                 yield from self._compare(f"{key}.{quote_name(name)}", old, new)
             return
         mask = partial(self.mask, key)

@@ -183,7 +183,7 @@ class WorkerView:
         """Return whether the worker is known to have no setting of this name. A class can allow extra fields."""
         if not self.application.is_known or self.defines(key):
             return False
-        is_pushed = any(overlap(it.key, key) and not it.is_unset for it in effective(self.assignments(key)))
+        is_pushed = any(overlap(it.key, key) for it in without_removed(effective(self.assignments(key))))
         return not is_pushed or any(overlap(key, other) for other in self._status.unknown)
 
     def find_overridden_settings(self, shared_scopes: Collection[str]) -> set[str]:

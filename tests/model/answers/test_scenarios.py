@@ -75,6 +75,7 @@ def test_a_missing_model_is_previewed_as_null():
         check_push(world, "app@a", {"tls": None})
         prepare(world, "app", {"tls.depth": 1000})
         check_push(world, "app", unset=("tls.depth",))
+        check_push(world, "app@b", {"tls": {"depth": 1001}})
 
 
 def test_an_emptied_dict_is_an_override():
@@ -90,6 +91,9 @@ def test_workers_that_lack_a_pushed_setting_are_named():
         reads.check_list(world, "app@site", "")
         check_push(world, "app", {"legacy": 1001})
         check_push(world, "app", unset=("legacy",))
+        prepare(world, "_all", {"legacy": 1002})
+        prepare(world, "_all", unset=["legacy"], for_s=600)
+        reads.check_list(world, "app", "")
 
 
 def test_a_result_omits_an_entry_that_was_removed_from_an_override():
