@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from tars_settings.cli.command import argument, command, is_json, option
 from tars_settings.cli.formats.key_value import parse_duration_option
-from tars_settings.cli.formats.load import SUFFIXES, list_names_in, read_object_file, read_values
+from tars_settings.cli.formats.load import SUFFIXES, find_repeated_keys, list_names_in, read_object_file, read_values
 from tars_settings.cli.options import (
     force_option,
     reason_option,
@@ -144,7 +144,9 @@ def _compare(
             )
     surplus = keys_to_prune(snapshot.assignments(scope), renames.with_all_names(desired)) if prune else {}
     kept = masked_keys(snapshot, scope, surplus)
-    return Changes(renames.diff(desired), [key for key in surplus if key not in kept]), kept
+    different = renames.diff(desired)
+    renames.require_one_value(desired, changed=different)
+    return Changes(different, [key for key in surplus if key not in kept]), kept
 
 
 def _read_scopes(snapshot: FleetSnapshot, path: str) -> dict[str, dict[str, Any]]:
@@ -165,6 +167,8 @@ def _read_scopes(snapshot: FleetSnapshot, path: str) -> dict[str, dict[str, Any]
                 raise StorageError(
                     f"{file}: {scope!r} is not a service with values. Expected `SERVICE:` followed by `KEY: VALUE`"
                 )
+            if repeated := find_repeated_keys(snapshot, scope, content or {}):
+                raise StorageError(f"{file} sets {repeated[0]} of {scope} under two names: remove one of the two")
             for key, value in read_values(snapshot, scope, content or {}).items():
                 if known[scope].overlaps(key):
                     other = next(files[scope, other] for other in scopes[scope] if overlap(other, key))

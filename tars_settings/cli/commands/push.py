@@ -1,7 +1,7 @@
 """`push`, `unset` and `rollback`: the commands that change individual settings."""
 
 from collections.abc import Iterator, Sequence
-from itertools import pairwise
+from itertools import chain, pairwise
 from typing import Any
 
 import tars_settings
@@ -26,7 +26,7 @@ from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, is_int
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.fleet import focused, require_signable
 from tars_settings.fleet.push import Changes, PlannedPush, Renames, check_expected, with_current_names
-from tars_settings.fleet.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot import FleetSnapshot, application_of
 from tars_settings.protocol.names import ALL, KeySet
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 
@@ -134,7 +134,9 @@ def _read_values(
         values, names = read_value_files(snapshot, service, files, has_other_values=bool(parts))
         typed |= names
     values |= parse_changes(snapshot, service, parts)
-    return Renames(snapshot, service).keep_aliases(values, typed)
+    renames = Renames(snapshot, service)
+    renames.require_one_value(values, changed=values)
+    return renames.keep_aliases(values, typed)
 
 
 def _check_rollout(
@@ -210,7 +212,7 @@ def unset(
             yield Result(None, [f"Nothing to do: {service} does not set anything."])
             return
         plan = plan_changes(fleet, service, Changes({}, keys, reason, for_s), force=force)
-        if not any(map(KeySet(current).overlaps, with_current_names(snapshot, plan).unset)):
+        if not _removes_any(snapshot, plan, current):
             require_signable(fleet, plan)
             yield Result(None, [f"Nothing to do: {service} does not set {', '.join(keys)}."])
             return
@@ -223,6 +225,13 @@ def unset(
                 yield Result(None, [UNCHANGED])
                 return
         yield from push_and_wait(fleet, plan)
+
+
+def _removes_any(snapshot: FleetSnapshot, plan: PlannedPush, current: Sequence[str]) -> bool:
+    """Return whether a plan unsets one of the *current* keys, under any name that the workers read it by."""
+    application, unset = application_of(snapshot, plan.scope), with_current_names(snapshot, plan).unset
+    present = KeySet([*current, *chain.from_iterable(map(application.own_names, current))])
+    return any(map(present.overlaps, [*unset, *chain.from_iterable(map(application.own_names, unset))]))
 
 
 @command("rollback", example="tars-settings rollback stt-worker")

@@ -9,10 +9,10 @@ from typing import Any
 from tars_settings.cli.formats.load import SUFFIXES, parse_dotenv, parse_object
 from tars_settings.cli.terminal.output import Result, is_standard_output
 from tars_settings.errors import StorageError
-from tars_settings.fleet.snapshot import FleetSnapshot, keys_to_prune, masked_keys
+from tars_settings.fleet.snapshot import FleetSnapshot, masked_keys, values_to_save
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment, look_up, merge
-from tars_settings.protocol.names import is_at_or_above, keys_above
+from tars_settings.protocol.names import is_at_or_above, keys_above, service_of
 from tars_settings.schema.parsing import parse_value
 from tars_settings.storage.private_files import write_private_file
 from tars_settings.text import plural
@@ -41,7 +41,8 @@ def save_values(
     content, notes = {}, []
     # Sorted, because the snapshot's order depends on the current workers.
     for saved in [scope] if scope else sorted(snapshot.scopes()):
-        values = dict(sorted(select(keys_to_prune(snapshot.assignments(saved), ())).items()))
+        pushed = values_to_save(snapshot.assignments(saved), snapshot.report(service_of(saved)).schemas)
+        values = dict(sorted(select(pushed).items()))
         secret = set() if reveal else masked_keys(snapshot, saved, values)
         notes += [f"{saved} {key} was omitted, because it is secret or no worker defines it." for key in sorted(secret)]
         if scope or len(values) > len(secret):  # Skip groups and workers that no longer have values.

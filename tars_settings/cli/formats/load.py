@@ -105,6 +105,7 @@ def read_value_file(snapshot: FleetSnapshot, scope: str, name: str) -> ValueFile
     if suffix:
         duplicates: list[str] = []
         content = _parse(name, partial(_PARSERS[suffix], duplicates), text)
+        duplicates += find_repeated_keys(snapshot, scope, content)
         for key in duplicates:  # Only a warning, for backward compatibility.
             warn(f"{name} has {key} twice: using the last value")
         values = read_values(snapshot, scope, content)
@@ -146,6 +147,11 @@ def read_values(snapshot: FleetSnapshot, scope: str, content: Mapping[str, Any])
     if schema.properties:  # Strings are parsed by the field's type: "10m" may be a duration.
         return snapshot.parse(scope, values)
     return {key: parse_value([], value) for key, value in values.items()}
+
+
+def find_repeated_keys(snapshot: FleetSnapshot, scope: str, content: Mapping[str, Any]) -> list[str]:
+    """Return the keys that a parsed object sets under more than one name. `read_values` keeps the last value."""
+    return _find_duplicates(key for key, _ in _flatten(snapshot, scope, snapshot.schema(scope), content))
 
 
 def _require_pushable_size(scope: str, values: Mapping[str, Any]) -> None:

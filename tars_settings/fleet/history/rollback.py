@@ -14,8 +14,9 @@ from msgspec import UNSET
 from tars_settings.errors import PushError
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.history.log import PastPush, rename
+from tars_settings.fleet.history.shared_names import SharedNames, list_permanent_values
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge, split_assignments
-from tars_settings.protocol.names import keys_above
+from tars_settings.protocol.names import KeySet, keys_above
 from tars_settings.protocol.reasons import restore_marker, undo_marker
 from tars_settings.protocol.temporary import CANCEL_TTL_S, ends_at
 
@@ -34,6 +35,7 @@ class RollbackPlanner:
     is_complete_at: Callable[[int], bool]
     """Returns whether `assignments` contains every value that was in effect at a revision."""
     now_unix_s: float
+    shared_names: SharedNames
 
     def plan(self, epoch: int | None = None, to: int | None = None) -> Changes:
         """Return the changes that undo one push, by default the latest, or that restore the state after push *to*.
@@ -78,7 +80,7 @@ class RollbackPlanner:
             return self._as_pushed(Changes(*split_assignments(current), undo_marker(epoch), CANCEL_TTL_S), epoch)
         self._require_complete(epoch - 1, f"before revision {epoch}")
         others = [assignment for assignment in assignments if assignment.push not in undone]
-        changes = changes_to_restore(others, {assignment.key for assignment in current}, undo_marker(epoch))
+        changes = self._changes_to_restore(others, {assignment.key for assignment in current}, undo_marker(epoch))
         return self._as_pushed(changes, epoch)
 
     def _restore(self, epoch: int) -> Changes:
@@ -89,7 +91,32 @@ class RollbackPlanner:
         renamed = rename(self.assignments, self.aliases)
         earlier = [assignment for assignment in renamed if assignment.epoch <= epoch]
         later_keys = {assignment.key for assignment in renamed if assignment.epoch > epoch}
-        return self._as_pushed(changes_to_restore(earlier, later_keys, restore_marker(epoch)), epoch + 1)
+        return self._as_pushed(self._changes_to_restore(earlier, later_keys, restore_marker(epoch)), epoch + 1)
+
+    def _changes_to_restore(self, target: Sequence[Assignment], keys: set[str], reason: str) -> Changes:
+        """Like `changes_to_restore`, but keep the precedence between a name that classes share and their own names.
+
+        A restored value becomes the latest push, and would win over values that were pushed after the original.
+        """
+        changes, names = changes_to_restore(target, keys, reason), self.shared_names
+        values, unset = dict(changes.values), list(changes.unset)
+        restored, wanted = KeySet(changes.values), list_permanent_values(target)
+        for own in wanted:
+            shared_key = names.shared_key(own.key)
+            if not shared_key or not (restored.overlaps(own.key) or restored.overlaps(shared_key)):
+                continue
+            if names.is_replaced(own.key, wanted):
+                for key in filter(KeySet([own.key]).overlaps, list(values)):
+                    del values[key]
+                    unset.append(key)
+            elif later := names.find_later(own.key, wanted):
+                raise PushError(
+                    f"one push cannot restore both {own.key} and {later[0].key} of {self.scope}, which overlap",
+                    "push the values that you want",
+                )
+            elif not KeySet(changes.keys).overlaps(own.key) or restored.has_below(own.key):
+                values.setdefault(own.key, own.value)
+        return Changes(values, tuple(unset), reason)
 
     def _as_pushed(self, changes: Changes, since: int) -> Changes:
         """Rename the keys to those that the undone pushes used, so that the rollback reaches the same workers."""

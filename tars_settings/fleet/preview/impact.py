@@ -10,8 +10,9 @@ from msgspec.structs import replace
 
 from tars_settings.fleet.preview.prediction import KEEPING_KINDS, Cause, Kind, Prediction, Views
 from tars_settings.fleet.preview.values import Outcome
+from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.snapshot.holdings import WorkerView
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, worker_views, workers_by_view
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, application_of, worker_views, workers_by_view
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL
 
@@ -83,21 +84,31 @@ def _predict(outcome: Outcome, push: Sequence[Assignment]) -> dict[WorkerView, l
     before, after = outcome.before, outcome.after
     unsets = [replace(it, is_ended=False, is_unset=True) for it in push if it.is_ended]
     contested = FleetSnapshot(after.pushes.with_planned(unsets), after.reports) if unsets else after
+    renames = Renames(before, outcome.scope)
+    changes = {it.key: UNSET if it.is_unset else it.value for it in push}
+    copies = {key: renames.find_copies(key, changes) for key in changes}
     causes = {}
     for view, (worker, *_) in workers_by_view(after, outcome.scope).items():
         views = Views(worker_views(before).of(worker), view, worker_views(contested).of(worker))
-        causes[view] = Prediction(outcome, push, views).find_causes()
+        causes[view] = _without_copies(Prediction(outcome, push, views).find_causes(), view, copies)
     if outcome.scope == ALL:
         keys = {it.key for it in push}
         causes = {view: _without_foreign_keys(own, view, keys, outcome) for view, own in causes.items()}
     return causes
 
 
+def _without_copies(causes: list[Cause], view: WorkerView, copies: Mapping[str, Sequence[str]]) -> list[Cause]:
+    """Omit an unknown key if the worker reads the same change under another name of the setting."""
+    read = {key for key, names in copies.items() if any(map(view.application.own_names, names))}
+    return [cause for cause in causes if not (cause.kind == "unknown" and cause.key in read)]
+
+
 def _without_foreign_keys(causes: list[Cause], view: WorkerView, keys: set[str], outcome: Outcome) -> list[Cause]:
-    """Judge a worker that defines some keys of a push to `_all` only by those, if other services define the rest."""
+    """Judge a worker that defines some keys of a push to `_all` without the keys that only other services define."""
     if not any(map(view.application.own_names, keys)):
         return causes
-    foreign = {key for key in keys if outcome.before.report(ALL).find(key) and not view.application.own_names(key)}
+    service = application_of(outcome.before, view.service)
+    foreign = {key for key in keys if outcome.before.report(ALL).find(key) and not service.own_names(key)}
     return [cause for cause in causes if not (cause.kind == "unknown" and cause.key in foreign)]
 
 

@@ -9,10 +9,11 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from tars_settings.fleet.observer import Departure
+from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.push.result import PushResult, WorkerKey
 from tars_settings.fleet.snapshot.formatting import format_value, mask_secrets
 from tars_settings.fleet.snapshot.holdings import PushObstacle, WorkerView
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, worker_views
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, application_of, worker_views
 from tars_settings.fleet.snapshot.workers import Worker, has_received
 from tars_settings.protocol.journal import Delta, Journal
 from tars_settings.protocol.names import ALL
@@ -138,8 +139,9 @@ def _find_obstacles(
     for view in dict.fromkeys(view for _, view in members):
         obstacles = view.explain_push(push.scope, delta.epoch, delta.keys, uncovering)
         by_view[view] = [_with_message(snapshot, view, obstacle) for obstacle in obstacles]
+    by_view = _without_copies(by_view, snapshot, push)
     if push.scope == ALL:
-        by_view = _without_foreign_keys(by_view, set(delta.keys))
+        by_view = _without_foreign_keys(by_view, snapshot, set(delta.keys))
     found: dict[str, Sequence[PushObstacle]] = {}
     for worker, view in members:
         if view in by_view:
@@ -148,19 +150,38 @@ def _find_obstacles(
     return found
 
 
-def _without_foreign_keys(
-    by_view: Mapping[WorkerView, list[PushObstacle]], keys: set[str]
+def _without_copies(
+    by_view: Mapping[WorkerView, list[PushObstacle]], snapshot: FleetSnapshot, push: SentPush
 ) -> dict[WorkerView, list[PushObstacle]]:
-    """Judge each worker only by the keys that it defines, because a push to `_all` is meant for such workers.
+    """Omit an undefined key if the worker reads the same change under another name of the setting."""
+    result = dict(by_view)
+    undefined = {view: {it.key for it in own if it.kind == "undefined"} for view, own in by_view.items()}
+    if len(push.delta.keys) == 1 or not any(undefined.values()):
+        return result
+    renames = Renames(snapshot, push.scope)
+    changes = {key: push.delta.values.get(key, UNSET) for key in push.delta.keys}
+    for view, keys in undefined.items():
+        for key in keys:
+            if any(name not in keys and view.application.own_names(name) for name in renames.find_copies(key, changes)):
+                result[view] = [it for it in result[view] if (it.kind, it.key) != ("undefined", key)]
+    return result
 
-    A key that no worker defines is still reported, and a worker that defines none of the keys is omitted.
+
+def _without_foreign_keys(
+    by_view: Mapping[WorkerView, list[PushObstacle]], snapshot: FleetSnapshot, keys: set[str]
+) -> dict[WorkerView, list[PushObstacle]]:
+    """Judge each worker only by the keys that its service defines, because a push to `_all` is meant for those.
+
+    A key that no worker defines is still reported, and a worker whose service defines none of the keys is omitted.
     """
     undefined = {view: {it.key for it in own if it.kind == "undefined"} for view, own in by_view.items()}
     defined_nowhere = keys.intersection(*undefined.values())
+    services = {service: application_of(snapshot, service) for service in {view.service for view in by_view}}
     result = {}
     for view, own in by_view.items():
-        relevant = [it for it in own if it.kind != "undefined" or it.key in defined_nowhere]
-        if relevant or not undefined[view] >= keys:
+        foreign = {key for key in undefined[view] - defined_nowhere if not services[view.service].own_names(key)}
+        relevant = [it for it in own if it.kind != "undefined" or it.key not in foreign]
+        if relevant or not foreign >= keys:
             result[view] = relevant
     return result
 

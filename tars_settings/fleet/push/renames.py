@@ -4,7 +4,7 @@ A release renames a setting by keeping the old name as an alias. Its workers rea
 either wins. Older workers read only the old name, and those of a later release may read only the new one.
 
 - A value is published under the requested name if every known worker reads it, and otherwise under one that they do.
-- An unset removes the value under each name under which it was pushed.
+- An unset removes the value under each name under which it was pushed. It is refused if a release would keep one.
 - A request that sets both names is left as it is.
 
 Offline workers count too, because they read the push when they reconnect. Their status names no classes, so they may
@@ -14,16 +14,20 @@ run any class of their service that is still on the broker.
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
+from tars_settings.errors import PushError
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.snapshot.diff import diff_values
+from tars_settings.fleet.history.shared_names import SharedNames, list_permanent_values
+from tars_settings.fleet.snapshot.diff import diff_values, is_same
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_OPTIONS
 from tars_settings.protocol.merge import Assignment, effective
 from tars_settings.protocol.names import KeySet, service_of
 from tars_settings.protocol.trust import Writer
 from tars_settings.schema.aliases import find_names
+from tars_settings.schema.encoding import encode_value
 from tars_settings.schema.model import Schema, parse_schema
 
 
@@ -60,30 +64,8 @@ class Renames:
     def names_of(self, key: str) -> list[str]:
         """Return *key*, followed by the other names of the same setting."""
         if key not in self._names:
-            self._names[key] = self._collect_names(key)
+            self._names[key] = _collect_names(key, self._service_releases)
         return self._names[key]
-
-    def _collect_names(self, key: str) -> list[str]:
-        names = [key]
-        for name in names:  # The list grows, because a setting can be renamed more than once.
-            for release in self._service_releases:
-                names += [other for other in release.names_of(name) if other not in names]
-            if len(names) > MAX_OPTIONS:
-                return [key]
-        return names if len(names) > 1 and self._is_one_setting(names) else [key]
-
-    def _is_one_setting(self, names: Sequence[str]) -> bool:
-        """Return False if a release has two of the names as fields, or if only some services treat them as one."""
-        using, linking = set[str](), set[str]()
-        for release in self._service_releases:
-            if release.count_fields(names) > 1:
-                return False
-            read = [name for name in names if release.names_of(name)]
-            if read:
-                using.add(release.service)
-            if len(read) > 1:
-                linking.add(release.service)
-        return using == linking
 
     def with_all_names(self, keys: Iterable[str]) -> list[str]:
         """Return *keys* and their other names."""
@@ -105,7 +87,7 @@ class Renames:
         return result
 
     def translate(self, changes: Changes, writer: Writer | None) -> Changes:
-        """Return the changes under the names to publish."""
+        """Return the changes under the names to publish. Raises PushError if an unset would miss a release."""
         if not self._releases:
             return changes
         values: dict[str, Any] = {}
@@ -118,7 +100,46 @@ class Renames:
             is_set_under_other_name = any(name in changes.values for name in self.names_of(key)[1:])
             if not is_set_under_other_name:
                 unset += self._names_to_unset(key, pushed, writer)
+        for key in changes.unset:
+            self._require_removed(key, pushed, KeySet([*values, *unset]), writer)
         return replace(changes, values=values, unset=list(dict.fromkeys(unset)))
+
+    def _require_removed(self, key: str, pushed: KeySet, published: KeySet, writer: Writer | None) -> None:
+        """Raise PushError if a release would keep the value of an unset key under another of its names."""
+        for release in self._releases:
+            own_service = [other for other in self._service_releases if other.service == release.service]
+            names = [name for name in _collect_names(key, own_service) if release.names_of(name)]
+            kept = [name for name in names if pushed.overlaps(name) and not self._is_retired(key, name)]
+            if not kept or any(map(published.overlaps, names)):
+                continue
+            problem = f"cannot unset {key}: some workers of {release.service} would keep it under the name {kept[0]}"
+            command = f"`tars-settings unset {self._scope} {key} {kept[0]}`"
+            if not self._may_set(kept[0], writer):
+                hint = f"Ask an operator who may change both to run {command}"
+                raise PushError(f"{problem}, which your writer key may not change", hint, separator=". ")
+            hint = f"To remove both settings from every service, run {command}"
+            raise PushError(f"{problem}, which another service uses too", hint, separator=". ")
+
+    def require_one_value(self, values: Mapping[str, Any], changed: Iterable[str]) -> None:
+        """Raise PushError if *values* give one of the *changed* settings different values under two of its names."""
+        for key in changed:
+            for name in self.names_of(key)[1:]:
+                if name in values and not is_same(encode_value(key, values[key]), encode_value(name, values[name])):
+                    raise PushError(f"{key} and {name} are two names of one setting", "pass only one value")
+
+    def find_copies(self, key: str, changes: Mapping[str, Any]) -> list[str]:
+        """Return the other names under which a push makes the same change as at *key*.
+
+        *changes* are its JSON values, with UNSET for each key that it unsets.
+        """
+        copies = []
+        for name in self.names_of(key)[1:] if key in changes else ():
+            if name not in changes:
+                continue
+            value, other = changes[key], changes[name]
+            if value is other or (other is not UNSET and is_same(value, other)):
+                copies.append(name)
+        return copies
 
     def _is_set_twice(self, key: str, values: Mapping[str, Any]) -> bool:
         return any(name in values for name in self.names_of(key)[1:])
@@ -165,7 +186,49 @@ class Renames:
                 name = _own_name(release, self.names_of(key))
                 if name and diff_values(assignments, {name: wanted[key]}):
                     different.add(key)
+        different |= self._diff_shared_names(wanted, different)
         return {key: value for key, value in wanted.items() if key in different}
+
+    def _diff_shared_names(self, wanted: Mapping[str, Any], different: Collection[str]) -> set[str]:
+        """Return the wanted keys that lose to a later push of a competing name, or would lose to one of *different*."""
+        names = SharedNames(self._snapshot.report(service_of(self._scope)).schemas)
+        values, wanted_keys = list_permanent_values(self._pushed()), KeySet(wanted)
+        losing = set()
+        for key in wanted:
+            for later in names.find_later(key, values):
+                is_wanted_exception = names.shared_key(later.key) and wanted_keys.overlaps(later.key)
+                if not is_wanted_exception:
+                    losing.add(key)
+        changed = KeySet([*different, *losing])
+        for key in wanted:
+            if (shared_key := names.shared_key(key)) and changed.overlaps(shared_key):
+                losing.add(key)
+        return losing
+
+
+def _collect_names(key: str, releases: Sequence[_Release]) -> list[str]:
+    """Return *key*, followed by the other names that the releases have for the same setting."""
+    names = [key]
+    for name in names:  # The list grows, because a setting can be renamed more than once.
+        for release in releases:
+            names += [other for other in release.names_of(name) if other not in names]
+        if len(names) > MAX_OPTIONS:
+            return [key]
+    return names if len(names) > 1 and _is_one_setting(names, releases) else [key]
+
+
+def _is_one_setting(names: Sequence[str], releases: Sequence[_Release]) -> bool:
+    """Return False if a release has two of the names as fields, or if only some services treat them as one."""
+    using, linking = set[str](), set[str]()
+    for release in releases:
+        if release.count_fields(names) > 1:
+            return False
+        read = [name for name in names if release.names_of(name)]
+        if read:
+            using.add(release.service)
+        if len(read) > 1:
+            linking.add(release.service)
+    return using == linking
 
 
 def _own_name(release: _Release, names: Iterable[str]) -> str:

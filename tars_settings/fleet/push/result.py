@@ -54,7 +54,7 @@ class PushResult(Struct, frozen=True):
     unknown: tuple[WorkerKey, ...] = ()
     """Workers whose settings classes do not define a key.
 
-    A push to `_all` is meant for the workers that define its keys, so this lists only keys that none of them defines.
+    A push to `_all` is meant for the services that define its keys, so this omits keys that only others define.
     """
     is_unchanged: bool = False
     """Whether the push repeated the latest one. If so, nothing was published, and this is that push's result."""

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Literal, NoReturn, Self
 
 from tars_settings.errors import BrokerError, ObjectionError, PushError, TarsSettingsError
 from tars_settings.fleet.credentials import require_writer_key
+from tars_settings.fleet.history.shared_names import SharedNames
 from tars_settings.fleet.history.unfinished import find_open, find_retried_keys
 from tars_settings.fleet.push.plan import Validation
 from tars_settings.fleet.push.renames import Renames
@@ -48,7 +49,7 @@ class Canaries:
         self._plan = plan
         self._service = plan.service
         self._keys = KeySet(plan.changes.values)
-        """The keys of the rollout. `check` adds the other names of renamed settings."""
+        """The keys of the rollout. `check` adds the other names of renamed and shared settings."""
         self._stages: dict[str, int] = {}
         """The revision of each stage, by scope."""
         self._known: set[PushId] = set()
@@ -88,8 +89,9 @@ class Canaries:
 
     def check(self) -> None:
         """Raise PushError if a group cannot be a canary: it is unknown or offline, or overrides one of the keys."""
-        renames = Renames(self._fleet.snapshot(), self._service)
-        self._keys = KeySet(renames.with_all_names(self._plan.changes.values))
+        snapshot = self._fleet.snapshot()
+        names = Renames(snapshot, self._service).with_all_names(self._plan.changes.values)
+        self._keys = KeySet(SharedNames(snapshot.report(self._service).schemas).with_competing_keys(names))
         for scope in self._plan.scopes:
             self._check_group(scope)
         snapshot = self._fleet.snapshot(*self._plan.scopes)

@@ -1,14 +1,16 @@
 """Diffs between a scope's current values and a desired state."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 import msgspec
 from msgspec import UNSET
 
+from tars_settings.fleet.history.shared_names import SharedNames, list_permanent_values
 from tars_settings.protocol.merge import Assignment, build_origins, look_up, merge, origins_at
 from tars_settings.protocol.names import KeySet, keys_above
 from tars_settings.schema.encoding import encode_value
+from tars_settings.schema.model import Schema
 
 
 def diff_values(assignments: Iterable[Assignment], wanted: Mapping[str, Any]) -> dict[str, Any]:
@@ -36,6 +38,12 @@ def keys_to_prune(assignments: Iterable[Assignment], wanted: Iterable[str]) -> d
         parts = [key for key, origin in origins_at(origins, assignment.key).items() if origin is assignment]
         keys |= dict.fromkeys(key for key in parts if not wanted_keys.overlaps(key))
     return {key: look_up(current, key) for key in keys if keys.keys().isdisjoint(keys_above(key)[1:])}
+
+
+def values_to_save(assignments: Sequence[Assignment], schemas: Iterable[Schema]) -> dict[str, Any]:
+    """Return the scope's permanent values, without those that a push to a name that classes share has replaced."""
+    names, pushed = SharedNames(schemas), list_permanent_values(assignments)
+    return {key: value for key, value in keys_to_prune(assignments, ()).items() if not names.is_replaced(key, pushed)}
 
 
 def is_same(current: Any, value: Any) -> bool:

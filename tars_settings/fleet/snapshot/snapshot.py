@@ -17,6 +17,7 @@ from tars_settings.fleet.history.journals import Journals
 from tars_settings.fleet.history.log import PastPush, is_complete_at, list_assignments, rename
 from tars_settings.fleet.history.rollback import RollbackPlanner
 from tars_settings.fleet.history.rollouts import Rollout, RolloutReader
+from tars_settings.fleet.history.shared_names import SharedNames
 from tars_settings.fleet.history.unfinished import require_no_rollout_to_undo
 from tars_settings.fleet.snapshot.application import Application
 from tars_settings.fleet.snapshot.index import WorkerIndex
@@ -208,7 +209,8 @@ class FleetSnapshot:
         history, now = self.pushes.history(scope), self.pushes.now()
         listed = {None, *(push.epoch for push in history)}
         epoch, to = (it if it in listed else epoch_of(store.journals(scope), it or 0) for it in (epoch, to))
-        return RollbackPlanner(scope, history, assignments, aliases, is_complete, now).plan(epoch, to)
+        shared_names = SharedNames(self.report(service_of(scope)).schemas)
+        return RollbackPlanner(scope, history, assignments, aliases, is_complete, now, shared_names).plan(epoch, to)
 
     def rollouts(self, service: str = ALL) -> list[Rollout]:
         """Return the canary rollouts in the history of a service, or of all services, newest first.

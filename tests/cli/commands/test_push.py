@@ -229,7 +229,7 @@ def test_a_worker_without_the_setting_is_not_counted(ann: Person, join: Join) ->
     text = ann.type("push", "stt-worker", "language=fr")
     assert "1 of 2 workers applied it" in text
     assert "has no setting language" in text
-    assert ann.read("push", "_all", "language=en", "--yes")["unknown"] == []
+    assert ann.read("push", "_all", "language=en", "--yes")["unknown"] == result["unknown"]
 
 
 def test_a_rollback_that_only_restores_a_default_entry_is_not_called_ineffective(ann, join):

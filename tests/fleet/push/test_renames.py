@@ -8,7 +8,9 @@ import pytest
 from pydantic import AliasChoices, BaseModel, Field, SecretStr, field_validator
 
 from tars_settings import Settings
-from tars_settings.errors import ObjectionError
+from tars_settings.errors import ObjectionError, PushError
+from tars_settings.fleet.push import Changes, draft_push
+from tars_settings.protocol.trust import Writer
 from tars_settings.testing import InMemoryFleet
 from tests.support.command_line import Person
 
@@ -157,3 +159,67 @@ def test_a_secret_is_signed_as_secret_under_its_old_name(tars_fleet: InMemoryFle
     for command in (["push", "api", "digits=sesame", "--dry-run"], ["push", "api", "digits=sesame"], ["list", "api"]):
         assert "sesame" not in ann.type(*command) + ann.type(*command, "--json")
     assert old.current.code == "sesame"
+
+
+class Unrelated(Settings, service="other"):
+    threshold: int = 1
+
+
+def test_unset_is_refused_without_a_grant_for_the_name_that_has_the_value(tars_fleet: InMemoryFleet) -> None:
+    tars_fleet.join(Old, instance="a")
+    tars_fleet.join(Both, instance="b")
+    tars_fleet.push("api", {"threshold": 6})
+    ben = Writer(name="ben", key=bytes(32), grants=("api.gate",))
+    with pytest.raises(PushError, match="your writer key may not change"):
+        draft_push(tars_fleet.snapshot("api"), "api", Changes(unset=["gate"]), ben)
+
+
+def test_unset_in_all_is_refused_if_another_service_has_the_old_name(tars_fleet: InMemoryFleet) -> None:
+    old, new = tars_fleet.join(Old, instance="a"), tars_fleet.join(Both, instance="b")
+    tars_fleet.join(Unrelated)
+    tars_fleet.push("_all", {"threshold": 6})
+    with pytest.raises(PushError, match="unset _all gate threshold"):
+        tars_fleet.push("_all", unset=["gate"])
+    tars_fleet.push("_all", unset=["gate", "threshold"])
+    assert (old.current.threshold, new.current.gate) == (20, 20)
+
+
+def test_unset_in_all_reaches_the_new_release_and_spares_another_service(
+    tars_fleet: InMemoryFleet, ann: Person
+) -> None:
+    new, other = tars_fleet.join(Both), tars_fleet.join(Unrelated)
+    tars_fleet.push("_all", {"threshold": 6})
+    ann.type("unset", "_all", "gate")
+    assert (new.current.gate, other.current.threshold) == (20, 6)
+
+
+def test_a_push_to_all_names_the_release_that_it_misses(tars_fleet: InMemoryFleet, ann: Person) -> None:
+    class Before(Old):
+        size: int = 1
+
+    old = tars_fleet.join(Before, instance="a")
+    tars_fleet.join(Both, instance="b")
+    tars_fleet.join(Unrelated)
+    caveats = ann.read("push", "_all", "gate=60", "size=2", "--dry-run")["impact"]["caveats"]
+    assert any(it["key"] == "gate" and "api@a" in it["workers"] for it in caveats)
+    result = tars_fleet.push("_all", {"gate": 60})
+    assert old.current.threshold == 20
+    assert [(it.worker, it.key) for it in result.unknown] == [("api@a", "gate")]
+
+
+def test_a_worker_that_reads_one_of_the_published_names_counts(tars_fleet: InMemoryFleet, ann: Person) -> None:
+    old, both, final = (tars_fleet.join(model, instance=model.__name__.lower()) for model in (Old, Both, Final))
+    for command, value in ((["push", "api", "gate=60"], 60), (["rollback", "api"], 20)):
+        assert "3 of 3" in ann.type(*command, "--dry-run")
+        assert "3 of 3" in ann.type(*command)
+        assert (old.current.threshold, both.current.gate, final.current.gate) == (value, value, value)
+
+
+@pytest.mark.parametrize("releases", [[Both], [Old, Both]])
+def test_two_values_for_one_setting_are_refused(
+    tars_fleet: InMemoryFleet, ann: Person, tmp_path: Path, releases: list[type[Settings]]
+) -> None:
+    workers = [tars_fleet.join(model, instance=model.__name__.lower()) for model in releases]
+    assert "two names" in ann.run("apply", write(tmp_path, {"api": {"threshold": 1, "gate": 2}})).stderr
+    assert "pass only one value" in ann.run("push", "api", "threshold=1", "gate=2").stderr
+    assert workers[-1].current.gate == 20
