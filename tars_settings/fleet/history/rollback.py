@@ -14,11 +14,11 @@ from msgspec import UNSET
 from tars_settings.errors import PushError
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.history.log import PastPush, rename
-from tars_settings.fleet.history.shared_names import SharedNames, list_permanent_values
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge, split_assignments
 from tars_settings.protocol.names import KeySet, keys_above
 from tars_settings.protocol.reasons import restore_marker, undo_marker
 from tars_settings.protocol.temporary import CANCEL_TTL_S, ends_at
+from tars_settings.schema.shared_names import SharedNames, list_permanent_values
 
 
 @dataclass(frozen=True)

@@ -50,7 +50,9 @@ class ScopeValues:
             elif setting.assignment or not (classes.is_required(key) or key in self._unpublished):
                 put(known, key, setting.value)
         # Pushed values that fit no setting, such as null in place of a nested model, are changes too.
-        self._values = overlay(known, tree)
+        # The setting of one class already has its value, which a push to the shared name may have replaced.
+        plain = {name: value for name, value in tree.items() if application.field_of(name) == name}
+        self._values = overlay(known, plain)
 
     def get(self, key: str) -> Any:
         """Return the value at a key, or UNSET if there is none or the workers do not publish it."""

@@ -19,7 +19,6 @@ from msgspec.structs import replace
 
 from tars_settings.errors import PushError
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.history.shared_names import SharedNames, list_permanent_values
 from tars_settings.fleet.snapshot.diff import diff_values, is_same
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_OPTIONS
@@ -29,6 +28,7 @@ from tars_settings.protocol.trust import Writer
 from tars_settings.schema.aliases import find_names
 from tars_settings.schema.encoding import encode_value
 from tars_settings.schema.model import Schema, parse_schema
+from tars_settings.schema.shared_names import SharedNames, list_permanent_values
 
 
 class _Release:

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Literal, NoReturn, Self
 
 from tars_settings.errors import BrokerError, ObjectionError, PushError, TarsSettingsError
 from tars_settings.fleet.credentials import require_writer_key
-from tars_settings.fleet.history.shared_names import SharedNames
 from tars_settings.fleet.history.unfinished import find_open, find_retried_keys
 from tars_settings.fleet.push.plan import Validation
 from tars_settings.fleet.push.renames import Renames
@@ -33,6 +32,7 @@ from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.merge import Assignment, PushId
 from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import promotion_note
+from tars_settings.schema.shared_names import SharedNames
 from tars_settings.text import author
 
 if TYPE_CHECKING:

@@ -9,9 +9,10 @@ from msgspec.structs import replace
 from tars_settings.fleet.history.journals import Journals
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.names import overlap
+from tars_settings.protocol.names import KeySet
 from tars_settings.schema.aliases import find_own_name, rename_fields
 from tars_settings.schema.model import SettingInfo
+from tars_settings.schema.shared_names import SharedNames
 
 
 class Application:
@@ -56,13 +57,11 @@ class Application:
     def field_of(self, key: str) -> str:
         """Return the top-level field of a key. Settings that share a name across classes have one field."""
         name = key.partition(".")[0]
-        return self._shared_names.get(name, name)
+        return self._shared_names.shared_key(name) or name
 
     def find_class_keys(self, key: str) -> list[str]:
         """Return *key*, and each class's own key for it if it starts with a name that classes share."""
-        name, dot, rest = key.partition(".")
-        own = [other for other, shared in self._shared_names.items() if shared == name != other]
-        return [key, *(other + dot + rest for other in own)]
+        return [key, *self._shared_names.own_keys(key)]
 
     def assignments_by_field(self, scope: str) -> Mapping[str, Sequence[Assignment]]:
         """Return the renamed assignments of a scope, oldest first, including superseded and expired ones."""
@@ -78,14 +77,8 @@ class Application:
 
     def find_settings(self, key: str) -> list[str]:
         """Return the keys of the settings that a value at *key* can change."""
-        name, dot, rest = key.partition(".")
-        found = []
-        for other in self.settings_in(self.field_of(key)):
-            other_name = other.partition(".")[0]
-            is_reached = name in (other_name, self._shared_names.get(other_name))
-            if is_reached and overlap(other, other_name + dot + rest):
-                found.append(other)
-        return found
+        keys = KeySet(self.find_class_keys(key))
+        return list(filter(keys.overlaps, self.settings_in(self.field_of(key))))
 
     @cached_property
     def _settings_by_field(self) -> Mapping[str, Mapping[str, SettingInfo]]:
@@ -95,9 +88,5 @@ class Application:
         return fields
 
     @cached_property
-    def _shared_names(self) -> Mapping[str, str]:
-        """The name that a setting shares with those of other classes, by its own name. See `Schema.common`."""
-        shared = {}
-        for schema in self.classes.schemas:
-            shared.update({name: part.common for name, part in schema.properties.items() if part.common})
-        return shared
+    def _shared_names(self) -> SharedNames:
+        return SharedNames(self.classes.schemas)

@@ -6,11 +6,11 @@ from typing import Any
 import msgspec
 from msgspec import UNSET
 
-from tars_settings.fleet.history.shared_names import SharedNames, list_permanent_values
 from tars_settings.protocol.merge import Assignment, build_origins, look_up, merge, origins_at
 from tars_settings.protocol.names import KeySet, keys_above
 from tars_settings.schema.encoding import encode_value
 from tars_settings.schema.model import Schema
+from tars_settings.schema.shared_names import SharedNames, list_permanent_values
 
 
 def diff_values(assignments: Iterable[Assignment], wanted: Mapping[str, Any]) -> dict[str, Any]:

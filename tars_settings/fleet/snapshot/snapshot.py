@@ -17,7 +17,6 @@ from tars_settings.fleet.history.journals import Journals
 from tars_settings.fleet.history.log import PastPush, is_complete_at, list_assignments, rename
 from tars_settings.fleet.history.rollback import RollbackPlanner
 from tars_settings.fleet.history.rollouts import Rollout, RolloutReader
-from tars_settings.fleet.history.shared_names import SharedNames
 from tars_settings.fleet.history.unfinished import require_no_rollout_to_undo
 from tars_settings.fleet.snapshot.application import Application
 from tars_settings.fleet.snapshot.index import WorkerIndex
@@ -37,6 +36,7 @@ from tars_settings.schema.encoding import encode_value
 from tars_settings.schema.lookup import find_keys, suggest
 from tars_settings.schema.model import Schema, parse_schema, parse_setting_infos
 from tars_settings.schema.parsing import parse_texts
+from tars_settings.schema.shared_names import SharedNames
 from tars_settings.text import list_names
 
 MAX_NAMES = 10

@@ -300,6 +300,14 @@ def test_an_override_of_a_shared_name_is_named_for_each_class(ann, start, tars_f
     assert "overridden for api@berlin" in ann.type("get", "api", "MAIL_PORT")
 
 
+def test_a_preview_starts_from_the_later_of_a_shared_and_an_own_name(ann, start, tars_fleet) -> None:
+    redis, _ = start(Redis, "a"), start(Mail, "a")
+    tars_fleet.push("api", {"REDIS_PORT": 7})
+    tars_fleet.push("api", {"port": 8})
+    (difference,) = ann.read("push", "api", "REDIS_PORT=7", "--dry-run")["differences"]
+    assert (difference["old"], difference["new"]) == (redis.current.port, 7) == (8, 7)
+
+
 def test_a_queried_worker_does_not_stand_for_other_processes_of_its_name(ann, start, tars_fleet) -> None:
     start(Old, "a")
     status = tars_fleet.workers()[0].status

@@ -121,7 +121,7 @@ def test_all_values_of_a_scope_can_be_removed(ann: Person, join: Join) -> None:
 def test_a_value_that_no_worker_knows_can_be_read_and_removed(ann: Person, join: Join) -> None:
     join("kitchen")
     ann.type("push", "stt-worker", "volume=6", "--yes")
-    assert ann.type("get", "stt-worker", "volume", "--reveal") == "6\n"
+    assert ann.type("get", "stt-worker", "volume", "--reveal") == "6\nvolume is not defined on stt-worker@kitchen.\n"
     ann.type("unset", "stt-worker", "volume")
     assert "stt-worker has no setting gain." in ann.type("unset", "stt-worker", "gain", exit_code=1)
 

@@ -27,13 +27,16 @@ class SharedNames:
         name, dot, rest = key.partition(".")
         return self._shared[name] + dot + rest if name in self._shared else ""
 
+    def own_keys(self, key: str) -> list[str]:
+        """Return a key that starts with a shared name under each class's own name. Empty for any other key."""
+        name, dot, rest = key.partition(".")
+        return [own + dot + rest for own, shared in self._shared.items() if shared == name]
+
     def with_competing_keys(self, keys: Iterable[str]) -> list[str]:
         """Return *keys*, and the other keys whose pushes change the same field in some class."""
         found = []
         for key in keys:
-            name, dot, rest = key.partition(".")
-            found.append(key)
-            found += [own + dot + rest for own, shared in self._shared.items() if shared == name]
+            found += [key, *self.own_keys(key)]
             if shared_key := self.shared_key(key):
                 found.append(shared_key)
         return found
