@@ -154,7 +154,9 @@ def _with_worker_values(fleet: Fleet, snapshot: FleetSnapshot, facts: _Facts) ->
 def _override_facts(snapshot: FleetSnapshot, scope: str, keys: Sequence[str]) -> dict[Chip, set[str]]:
     """Return the values that the scope's workers get from other scopes."""
     values = {}  # By scope and key, because a later assignment can replace one field of a nested model.
-    for assignment in (it.assignment for it in list_overrides(snapshot, scope) if it.is_accepted):
+    for assignment in (
+        it.assignment for it in list_overrides(snapshot, scope) if it.is_in_effect or not it.is_rejected
+    ):
         for setting, key, value in _split_by_setting(assignment, keys):
             values[assignment.scope, key] = assignment, setting, value
     workers = snapshot.workers(scope) if values else []

@@ -67,7 +67,7 @@ def test_a_refusal_is_shown_beside_its_setting_and_can_be_undone(page: Page, fle
     with fleet.operator() as operator:
         epoch = operator.push("stt-worker", {"wake_words": ["hey tars", "yo"]}, force=True).epoch
     expect(row(page, "wake_words")).to_contain_text(re.compile("hallway, kitchen, studio reject it: .*so short"))
-    expect(row(page, "wake_words")).to_contain_text("hallway, kitchen, studio keep hey tars")
+    expect(row(page, "wake_words")).to_contain_text('hallway, kitchen, studio keep ["hey tars"]')
     open_history(page)
     undo(page, f"Roll back revision {epoch} ")
     page.go_back()

@@ -107,16 +107,16 @@ def format_overrides(
     """Format the values that groups and workers have for a setting. *overrides* are from `list_overrides`."""
     key = setting.info.key
     # A later value of a scope replaces an earlier one, unless its workers reject it.
-    latest = {(it.assignment.scope, it.assignment.key, it.is_accepted): it for it in overrides}
+    latest = {(it.assignment.scope, it.assignment.key, it.is_rejected): it for it in overrides}
     pushes = [it for it in latest.values() if sets_value_at(it.assignment, key)]
     names = {push.scope: push.scope.removeprefix(f"{service_of(scope)}@") for push, *_ in pushes}
     spans = []
-    for push, is_accepted, is_rejected in pushes[:MAX_OVERRIDES]:
+    for push, is_in_effect, is_rejected in pushes[:MAX_OVERRIDES]:
         value = push.value if reveal else mask_secrets(snapshot, push.scope, key, push.value, is_secret=push.is_secret)
         text = MASK if setting.info.secret and not reveal else format_value(snapshot, push.scope, key, value)
         if push.key == key and 0 < len(text) <= MAX_OVERRIDE_LENGTH:
             text = f"{names[push.scope]}: {text}"
-            remark = "rejected by some" if is_accepted else "rejected"
+            remark = "rejected by some" if is_in_effect else "rejected"
             spans.append(Span(f"{text} ({remark})", "bad") if is_rejected else Span(text, "warning"))
     if len(spans) < len(pushes):
         return [Span(f"other values pushed to {list_names(list(names.values()), MAX_OVERRIDES)}", "warning")]
@@ -238,7 +238,7 @@ def override_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Se
     """Yield warnings that name the groups and workers whose own pushed values apply instead of these settings."""
     printed = [setting for setting in settings if not setting.source]
     found = list_overrides(snapshot, scope, [setting.info.key for setting in printed]) if printed else []
-    overrides = [override.assignment for override in found if override.is_accepted]
+    overrides = [override.assignment for override in found if override.is_in_effect]
     for subject, is_pushed in (("default", False), ("pushed value", True)):
         some = [setting for setting in printed if bool(setting.assignment) is is_pushed]
         scopes = dict.fromkeys(it.scope for it in overrides if any(sets_value_at(it, s.info.key) for s in some))

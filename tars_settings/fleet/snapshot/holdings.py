@@ -448,7 +448,7 @@ class WorkerView:
             for change in self.rejected_at(self.own_name(key)):
                 is_this_push = (change.scope, change.epoch) == (scope, epoch)
                 rejection = self.find_refusal(change)
-                if rejection and not is_this_push and change.scope not in self._scopes_over(scope):
+                if rejection and not is_this_push and change.scope not in self.scopes_over(scope):
                     found.append(PushObstacle("rejected", key, rejection.message))
         return list(dict.fromkeys(found))
 
@@ -456,20 +456,20 @@ class WorkerView:
         """Return those of a scope's *keys* that a scope with higher precedence overrides on this worker."""
         shadows = self._status.shadowed
         if shadows is None:  # The worker is offline, or runs a version before 0.5.0.
-            contested = keys if not set(self.scopes).isdisjoint(self._scopes_over(scope)) else ()
+            contested = keys if not set(self.scopes).isdisjoint(self.scopes_over(scope)) else ()
             found = (self.infer_shadows(scope, key, self.accepted(self.own_name(key))) for key in contested)
             shadows = tuple(chain.from_iterable(found))
         return [self._describe(it) for it in shadows if it.scope == scope and it.key in keys and it.by in self.scopes]
 
     def would_override(self, scope: str, key: str, value: Any) -> bool:
         """Return whether another scope would override a value that has yet to be pushed to *scope*."""
-        stronger = [it for it in self.accepted(self.own_name(key)) if it.scope in self._scopes_over(scope)]
+        stronger = [it for it in self.accepted(self.own_name(key)) if it.scope in self.scopes_over(scope)]
         planned = Assignment(scope, self.own_name(key), value, epoch=0, writer_id="", writer="", at=0)
         return bool(stronger and self.infer_shadows(scope, key, [planned, *stronger]))
 
     def infer_shadows(self, scope: str, key: str, assignments: Iterable[Assignment]) -> list[Shadow]:
         """Return whether another scope overrides the value that *scope* has at a key, given the *assignments*."""
-        scopes = (scope, *self._scopes_over(scope))
+        scopes = (scope, *self.scopes_over(scope))
         contested = [it for it in assignments if it.scope in scopes]
         for name in self.application.find_class_keys(self.own_name(key)):
             pairs = shadowed_values(effective(self._under_name_of(name, contested)))
@@ -488,7 +488,8 @@ class WorkerView:
         value = next((value for value in values if value is not UNSET), UNSET)
         return PushObstacle("override", shadow.key, source=shadow.by, value=value)
 
-    def _scopes_over(self, scope: str) -> tuple[str, ...]:
+    def scopes_over(self, scope: str) -> tuple[str, ...]:
+        """Return the worker's scopes that take precedence over one of its scopes."""
         # Any other scope is that of a worker which shares this view, and so has the highest precedence.
         return self._worker.scopes_over(scope) if self._worker.belongs_to(scope) else ()
 

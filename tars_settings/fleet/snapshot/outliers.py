@@ -197,14 +197,14 @@ class Override(NamedTuple):
 
     assignment: Assignment
     """Under the name that the workers' classes use."""
-    is_accepted: bool = True
-    """Whether any worker that it applies to accepts it, as far as is known."""
+    is_in_effect: bool = True
+    """False if each of its known workers rejects it, or gets a value with higher precedence."""
     is_rejected: bool = False
     """Whether any worker rejects it."""
 
 
-def find_overrides(views: WorkersByView, inherited: Collection[str], keys: Collection[str]) -> list[Override]:
-    """Return the values that apply to some of the workers from scopes other than *inherited*.
+def find_overrides(views: WorkersByView, inherited: Sequence[str], keys: Collection[str]) -> list[Override]:
+    """Return the values of the workers' scopes that take precedence over the *inherited* ones.
 
     This includes a group with lower precedence, wherever the inherited scopes leave its value in effect. With
     *keys*, only their fields are examined.
@@ -212,25 +212,29 @@ def find_overrides(views: WorkersByView, inherited: Collection[str], keys: Colle
     found: dict[object, Override] = {}
     for view in views:
         for scope in view.scopes:
-            for override in () if scope in inherited else _find_overrides_in(view, scope, keys):
+            if scope in inherited:
+                continue
+            is_stronger = scope in view.scopes_over(inherited[-1])
+            for override in _find_overrides_in(view, scope, keys, is_stronger=is_stronger):
                 place = override.assignment.push, override.assignment.key
                 earlier = found.get(place, override)
                 found[place] = Override(
                     override.assignment,
-                    is_accepted=earlier.is_accepted or override.is_accepted,
+                    is_in_effect=earlier.is_in_effect or override.is_in_effect,
                     is_rejected=earlier.is_rejected or override.is_rejected,
                 )
     return list(found.values())
 
 
-def _find_overrides_in(view: WorkerView, scope: str, keys: Collection[str]) -> Iterator[Override]:
+def _find_overrides_in(view: WorkerView, scope: str, keys: Collection[str], *, is_stronger: bool) -> Iterator[Override]:
     by_field = view.application.assignments_by_field(scope)
     for field in by_field.keys() & map(view.application.field_of, keys) if keys else by_field:
         assignments = by_field[field]
         accepted = [it for it in view.accepted(field) if it.scope == scope]
         for assignment in without_removed(effective(accepted)):
-            if any(origin.push == assignment.push for origin in view.origins(assignment.key)):
-                yield Override(assignment)
+            is_in_effect = any(origin.push == assignment.push for origin in view.origins(assignment.key))
+            if is_in_effect or is_stronger:
+                yield Override(assignment, is_in_effect=is_in_effect)
         for assignment in without_removed(effective(assignments)) if len(accepted) < len(assignments) else ():
             if any(change.push == assignment.push for change in view.rejected_at(assignment.key)):
-                yield Override(assignment, is_accepted=False, is_rejected=True)
+                yield Override(assignment, is_in_effect=False, is_rejected=True)
