@@ -125,7 +125,7 @@ class Prediction:
         leaves = dict(_leaves(name, self._values[key])) if key in self._values else {}
         causes: list[Cause] = []
         for leaf, value in leaves.items():
-            causes += self._find_hiding(self._before.own_name(leaf), value)
+            causes += self._find_hiding(self._before.own_name(leaf), value, is_in_object=leaf != name)
         causes += self._find_uncovered(name, KeySet(leaves))
         causes += self._find_replaced(leaves)
         hidden = KeySet(cause.key for cause in causes if cause.kind == "hidden")
@@ -141,8 +141,8 @@ class Prediction:
         """Return the workers' old and new pushed value at a key."""
         return look_up(merge(self._before.assignments(key)), key), look_up(merge(self._after.assignments(key)), key)
 
-    def _find_hiding(self, key: str, value: Any) -> Iterator[Cause]:
-        """Yield the reason, apart from other pushes, why the workers would not use one pushed leaf value."""
+    def _find_hiding(self, key: str, value: Any, *, is_in_object: bool) -> Iterator[Cause]:
+        """Yield the reasons, apart from other pushes, why the workers would not use one pushed leaf value."""
         view, parts = self._before, _find(self._schemas, key)
         if not parts and any(part.has_fields for part in _find(self._schemas, key.rpartition(".")[0])):
             yield Cause("unknown", key)
@@ -155,9 +155,11 @@ class Prediction:
                 break
         is_hidden_now = key in view.hidden_keys and view.overriding_source(key) != ASSIGNMENT
         is_set_locally = local_key and is_at_or_above(key, local_key) and value != {}
-        if is_hidden_now or is_set_locally or any(part.local for part in parts):
+        is_hidden = is_hidden_now or is_set_locally or any(part.local for part in parts)
+        if is_hidden:
             yield Cause("hidden", key, source)
-        elif local_key:
+        # A whole dict also changes the entries that it omits, and the workers may set those too.
+        if local_key and not is_set_locally and (is_in_object or not is_hidden):
             yield Cause("merged", local_key, source)
 
     def _find_uncovered(self, key: str, leaves: KeySet) -> Iterator[Cause]:

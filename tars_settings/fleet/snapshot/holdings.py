@@ -6,7 +6,6 @@ and the web UI count or word its answers. Names and defaults are those of the wo
 
 from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
 from functools import cached_property
-from itertools import chain
 from typing import Any, Literal, NamedTuple
 
 from msgspec import UNSET
@@ -454,11 +453,13 @@ class WorkerView:
 
     def find_overrides(self, scope: str, keys: Collection[str]) -> list[PushObstacle]:
         """Return those of a scope's *keys* that a scope with higher precedence overrides on this worker."""
-        shadows = self._status.shadowed
-        if shadows is None:  # The worker is offline, or runs a version before 0.5.0.
-            contested = keys if not set(self.scopes).isdisjoint(self.scopes_over(scope)) else ()
-            found = (self.infer_shadows(scope, key, self.accepted(self.own_name(key))) for key in contested)
-            shadows = tuple(chain.from_iterable(found))
+        shadows = list(self._status.shadowed or ())
+        # An offline worker does not report them, and neither does a version before 0.5.0.
+        if self._status.shadowed is None and not set(self.scopes).isdisjoint(self.scopes_over(scope)):
+            for key in keys:
+                for name in self.application.own_names(key) or (key,):
+                    shadows += [replace(it, key=key) for it in self.infer_shadows(scope, name, self.accepted(name))]
+            shadows = list(dict.fromkeys(shadows))
         return [self._describe(it) for it in shadows if it.scope == scope and it.key in keys and it.by in self.scopes]
 
     def would_override(self, scope: str, key: str, value: Any) -> bool:

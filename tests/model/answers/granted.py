@@ -4,7 +4,7 @@ The rule: an answer is true of every worker in its scope, or names the workers o
 """
 
 from tests.model.answers.releases import CHANGED_DEFAULT, DICT, OPTIONAL_MODEL, RESTART_ONLY, VALIDATED
-from tests.model.answers.values import canonical, look_up, overlap, pushed_numbers
+from tests.model.answers.values import canonical, overlap, pushed_numbers
 
 
 def preview_ignores_validators(key, rejected_keys):
@@ -26,8 +26,7 @@ def preview_omits_other_fields(key, old_object, new_object, keys_in_diff):
     old, new = old_object[OPTIONAL_MODEL], new_object[OPTIONAL_MODEL]
     if not overlap(key, OPTIONAL_MODEL) or (old is None) == (new is None):
         return False
-    is_default = key == OPTIONAL_MODEL or not pushed_numbers([look_up(old_object, key), look_up(new_object, key)])
-    return is_default and any(overlap(other, OPTIONAL_MODEL) for other in keys_in_diff)
+    return any(overlap(other, OPTIONAL_MODEL) for other in keys_in_diff)
 
 
 def local_entries_are_unknown(application, key):

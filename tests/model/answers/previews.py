@@ -5,7 +5,7 @@ from typing import Any, NamedTuple
 
 from tests.model.answers import granted
 from tests.model.answers.reasons import is_local, may_reject, misses_new_name
-from tests.model.answers.releases import RESTART_ONLY, VALIDATED
+from tests.model.answers.releases import NEW_NAME, RESTART_ONLY, VALIDATED
 from tests.model.answers.values import ABSENT, DEFAULT, leaves, look_up, matches, overlap
 
 OTHER_NEW_VALUE = ("unknown", "stronger", "other_new", "hidden", "local", "model_default", "merged", "retried")
@@ -130,8 +130,11 @@ class Prediction:
             return any(overlap(key, local) for local in self._local_keys)
         match kind:
             case "unknown":
-                stored = [it.value for it in self._world.stored(self._scope, key)]
-                return not application.defines(key) or misses_new_name(self._world, application, key, stored)
+                stored = self._world.stored(self._scope, key)
+                if key == NEW_NAME and key not in application.release.keys and stored and stored[-1].is_unset:
+                    return True  # The removed value was pushed under a name that the old release never read.
+                values = [it.value for it in stored]
+                return not application.defines(key) or misses_new_name(self._world, application, key, values)
             case "restart":
                 is_undone = granted.startup_values_are_unknown(application, self._old)
                 return key == RESTART_ONLY and (application.needs_restart or is_undone)

@@ -113,3 +113,16 @@ def test_an_override_of_one_field_does_not_concern_the_others():
     with start(OLD, OLD) as world:
         prepare(world, "app@site", {"db": {"size": 1000}})
         reads.check_get(world, "app", "db.pool")
+
+
+def test_a_result_names_an_offline_override_under_the_other_name():
+    with start(NEW, OLD) as world:
+        prepare(world, "app@a", {"gate": 1000})
+        world.find("app@a").get_lost(world.fleet)
+        check_push(world, "app", {"threshold": 1001})
+
+
+def test_a_whole_dict_is_previewed_with_a_caveat_if_a_worker_sets_entries():
+    with start(OLD, OLD, local_keys_of_a=("limits.read",)) as world:
+        prepare(world, "app@site", {"limits.read": 1000})
+        check_push(world, "app@a", {"limits": {"read": 1001}})
