@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from msgspec.structs import replace
 
 from tars_settings.errors import TarsSettingsError
+from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.push.result import PushResult, WorkerKey
 from tars_settings.fleet.snapshot.formatting import format_value
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, worker_views, workers_by_view
@@ -26,9 +27,14 @@ def _find_unreported(result: PushResult, snapshot: FleetSnapshot, keys: Collecti
     scope, views = result.scope, workers_by_view(snapshot, result.scope)
     overridden = {it.worker for it in result.stronger}
     reported, found = set[tuple[str, str]](), set[tuple[str, str]]()
+    renames = Renames(snapshot, scope)
+    # An offline worker may run a release that also reads another name of a setting.
+    other_names = [(key, name) for key in keys for name in renames.names_of(key)[1:]]
     for view, workers in views.items():
         if not view.is_online:
             found.update((it.source, it.key) for it in view.find_overrides(scope, keys))
+            for key, name in other_names:
+                found.update((source, key) for source in view.find_stronger_scopes(scope, name))
         elif workers[0].name in overridden:
             reported.update((it.source, it.key) for it in view.find_overrides(scope, keys))
     names = snapshot.current_names(scope, keys)

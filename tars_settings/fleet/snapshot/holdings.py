@@ -457,10 +457,12 @@ class WorkerView:
         # An offline worker does not report them, and neither does a version before 0.5.0.
         if self._status.shadowed is None and not set(self.scopes).isdisjoint(self.scopes_over(scope)):
             for key in keys:
-                for name in self.application.own_names(key) or (key,):
-                    shadows += [replace(it, key=key) for it in self.infer_shadows(scope, name, self.accepted(name))]
-            shadows = list(dict.fromkeys(shadows))
+                shadows += self.infer_shadows(scope, key, self.accepted(self.own_name(key)))
         return [self._describe(it) for it in shadows if it.scope == scope and it.key in keys and it.by in self.scopes]
+
+    def find_stronger_scopes(self, scope: str, key: str) -> set[str]:
+        """Return the scopes over *scope* that give the worker any value at a key."""
+        return {origin.scope for origin in self.origins(self.own_name(key))}.intersection(self.scopes_over(scope))
 
     def would_override(self, scope: str, key: str, value: Any) -> bool:
         """Return whether another scope would override a value that has yet to be pushed to *scope*."""
