@@ -75,7 +75,7 @@ class Connection:
         self._client_id = client_id
         self._will = will
         self._tls: dict[str, Any] = {}
-        self._version: int
+        self._version: int = MQTTv5
         self._client: Client
         self._socket: Any = None  # A socket, or paho's WebSocket wrapper.
         self._selector: selectors.BaseSelector
@@ -102,7 +102,7 @@ class Connection:
             self._open_server(timeout_s, server, is_first_round)
             try:
                 if accept:
-                    accept(server)
+                    accept(self)
             except BrokerError:
                 self._run(self._client.disconnect)
                 self._end("")
@@ -175,6 +175,11 @@ class Connection:
     @property
     def _max_packet_bytes(self) -> int:
         return getattr(self._limits, "MaximumPacketSize", MQTT_MAX_PACKET_BYTES)
+
+    @property
+    def is_mqtt_3(self) -> bool:
+        """Whether the session uses MQTT 3.1.1."""
+        return bool(self._version == MQTTv311)
 
     @property
     def unanswered(self) -> list[str]:

@@ -144,7 +144,11 @@ def describe_unchecked(server: BrokerAddress, topics: Topics) -> str:
 
 
 class FreshnessGuard:
-    """Keeps one client away from stale servers. It does nothing if the broker has only one server."""
+    """Keeps one client away from stale servers.
+
+    It probes only one of several servers, and only on MQTT 3.1.1. A probe doubles the round trips of a command, and
+    the one broker that is known to go stale, NATS, does not support MQTT 5.
+    """
 
     def __init__(self, runtime: Runtime, topics: Topics, scopes: Callable[[], Iterable[str]]) -> None:
         """*scopes* returns the scopes in which the broker's ACLs are likely to allow a probe, best first."""
@@ -159,9 +163,11 @@ class FreshnessGuard:
         self.unchecked: BrokerAddress | None = None
         """The server of the latest check, if it denied every probe."""
 
-    def check(self, server: BrokerAddress, scopes: Iterable[str] = ()) -> None:
-        """Block while probing a server, in *scopes* if given. Raises BrokerError if it is stale or unresponsive."""
-        if not server.is_one_of_several:
+    def check(self, session: Transport, scopes: Iterable[str] = ()) -> None:
+        """Block while probing a session's server, in *scopes* if given. Raises BrokerError if it is stale or silent."""
+        server = session.server
+        if not (server.is_one_of_several and session.is_mqtt_3):
+            self.unchecked = None
             return
         self.has_probed = True
         for scope in dict.fromkeys((*filter(None, [self._allowed]), *(scopes or self._scopes()))):

@@ -6,8 +6,8 @@ from typing import Protocol
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.protocol.events import Event
 
-AcceptServer = Callable[[BrokerAddress], None]
-"""Checks a server that has accepted the session. Raises BrokerError to move on to the next one."""
+AcceptServer = Callable[["Transport"], None]
+"""Checks the server of a session that has just opened. Raises BrokerError to move on to the next server."""
 
 
 class Transport(Protocol):
@@ -17,6 +17,10 @@ class Transport(Protocol):
     """The server of this session, or the one that is being tried."""
     switched_s: float
     """The monotonic time at which `open` last turned to one of several servers that it had not tried, or 0."""
+
+    @property
+    def is_mqtt_3(self) -> bool:
+        """Whether the open session uses MQTT 3.1.1, because the server does not support MQTT 5."""
 
     @property
     def denied(self) -> Mapping[str, str]:

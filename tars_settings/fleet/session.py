@@ -103,18 +103,20 @@ class Session:
     def require_fresh_server(self, *scopes: str) -> None:
         """Block until the server is proven fresh, or replaced by one that is. Call this before changing *scopes*.
 
-        Does nothing if the broker has one server. Raises BrokerError if no server is fresh, or NotOpenError.
+        Does nothing where `FreshnessGuard` does not probe. Raises BrokerError if no server is fresh, or NotOpenError.
         """
         self.observer.require_open()
         self._probe([*filter(is_scope, scopes), *self._probe_scopes()])
         self._guard.warn_if_unchecked()
 
     def _probe(self, scopes: Sequence[str]) -> None:
-        server = self.client.server
+        transport = self.client.transport
+        if transport is None:
+            return  # The next connection probes each server that it tries.
         try:
-            self._guard.check(server, scopes)
+            self._guard.check(transport, scopes)
         except BrokerError as error:
-            if self.client.server == server:
+            if self.client.transport is transport:
                 self.client.fail_over(str(error))
             self.client.catch_up(TIMEOUT_S)  # The new connection probes each server that it tries.
 

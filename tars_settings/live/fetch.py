@@ -1,6 +1,7 @@
 """`fetch()`: creating a settings object from the fleet's latest values."""
 
 import logging
+import math
 import os
 import sys
 import time
@@ -11,6 +12,7 @@ from secrets import token_hex
 from typing import Any, Self, TypeVar
 
 from tars_settings.config import FleetConfig, fleet_variables
+from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.client import Client
 from tars_settings.connection.handler import ClientHandler
 from tars_settings.connection.probe import FreshnessGuard
@@ -19,6 +21,7 @@ from tars_settings.errors import StorageError
 from tars_settings.live.required import FROZEN, explain_unread, may_need_pushed_value, note_unasked_broker
 from tars_settings.live.startup import has_stale_start, set_stale_start, unsaved_messages
 from tars_settings.live.worker import log_no_live_updates, new_client
+from tars_settings.protocol.events import Connected, Disconnected, Event, Received, Subscribed, TimerElapsed
 from tars_settings.protocol.merge import Assignment, effective
 from tars_settings.protocol.temporary import ends_at
 from tars_settings.settings.constructor import Call, capture_arguments
@@ -44,6 +47,9 @@ from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot
 from tars_settings.text import printable
 
 S = TypeVar("S", bound=Settings)
+
+TRUST_DELAY_S = 1.0
+"""How long after acknowledging the subscription a server may take to send the trust document."""
 
 _log = logging.getLogger("tars_settings")
 
@@ -110,6 +116,39 @@ def _is_isolated_test(model: type[Settings], config: FleetConfig) -> bool:
     return ((is_collecting and "pytest" in sys.modules) or is_overridden) and not is_in_memory
 
 
+class _Reader(ClientHandler):
+    """Leaves each of several servers once if it has no trust document, as after a restart without persistence."""
+
+    continues_after_fork = False  # Only the calling thread needs the result, and a forked child does not get it.
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._trust_topic = client.peer.store.topics.trust
+        self._left: set[BrokerAddress] = set()
+        self._has_trust = False
+        self._leave_s = math.inf
+
+    @property
+    def next_timer_s(self) -> float:
+        return self._leave_s
+
+    def observe(self, event: Event) -> None:
+        client = self._client
+        now_s = client.runtime.clock.monotonic()
+        match event:
+            case Connected() | Disconnected():
+                self._has_trust, self._leave_s = False, math.inf
+            case Received(topic, payload) if topic == self._trust_topic and payload:
+                self._has_trust, self._leave_s = True, math.inf
+            case Subscribed(topics) if self._trust_topic in topics and not self._has_trust:
+                if client.server.is_one_of_several and client.server not in self._left:
+                    self._leave_s = now_s + TRUST_DELAY_S
+            case TimerElapsed() if now_s >= self._leave_s:
+                self._left.add(client.server)
+                self._leave_s = math.inf
+                client.send(Disconnected("it does not return the fleet's trust document"))
+
+
 class _FleetRead:
     """One read of a service's values from the broker, which lasts for *timeout_s* at most."""
 
@@ -126,8 +165,7 @@ class _FleetRead:
         """Why the result of `assignments` may be stale. None if the broker has confirmed that it is the latest."""
 
     def __enter__(self) -> Self:
-        reader = ClientHandler()
-        reader.continues_after_fork = False  # Only this thread needs the result, and a forked child does not get it.
+        reader = _Reader(self._client)
         reader.accept_server = self._guard.check
         self._client.hurry_until(self._end_s)
         self._client.start(reader)

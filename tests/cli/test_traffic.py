@@ -9,6 +9,7 @@ import pytest
 from pydantic import SecretStr
 
 from tars_settings import Settings
+from tars_settings.connection import mqtt
 from tars_settings.fleet.push import pending
 from tars_settings.mask import MASK
 from tars_settings.protocol.crypto import Cipher, FleetKey
@@ -41,9 +42,10 @@ def measure(ann: Person, broker: Mosquitto, join: Join, monkeypatch: pytest.Monk
     ann.type("push", "stt-worker", "silence_s=2")
     with count_traffic(broker.port) as traffic:
         far = copy(ann)
-        far.environment = ann.environment | ann.fleet | {"TARS_SETTINGS_BROKER": f"mqtt://127.0.0.1:{traffic.port}"}
 
-        def measure(*arguments: str) -> Traffic:
+        def measure(*arguments: str, has_server_list: bool = False) -> Traffic:
+            url = f"mqtt://127.0.0.1:{traffic.port}" + (f",localhost:{traffic.port}" if has_server_list else "")
+            far.environment = ann.environment | ann.fleet | {"TARS_SETTINGS_BROKER": url}
             traffic.reset()
             far.type(*arguments)
             return copy(traffic)
@@ -64,6 +66,16 @@ def measure(ann: Person, broker: Mosquitto, join: Join, monkeypatch: pytest.Monk
 )
 def test_round_trips_of(command: str, round_trips: int, measure: Measure) -> None:
     assert measure(*command.format(3).split()).round_trips <= round_trips
+
+
+@pytest.mark.parametrize(
+    ("command", "round_trips"), [("get stt-worker silence_s", 4), ("push stt-worker silence_s=3", 7)]
+)
+def test_a_server_list_costs_no_round_trips(
+    command: str, round_trips: int, measure: Measure, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(mqtt, "FIRST_ANSWER_S", 30.0)  # A busy machine must not cause a second attempt.
+    assert measure(*command.split(), has_server_list=True).round_trips <= round_trips
 
 
 def test_workers_of_other_services_cost_no_bytes(ann: Person, broker: Mosquitto, measure: Measure) -> None:

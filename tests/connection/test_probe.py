@@ -14,6 +14,7 @@ from tars_settings.protocol.names import Topics
 
 TOPICS = Topics("system/config")
 SERVER = BrokerAddress.parse("mqtt://one.invalid,two.invalid").hosts[0]
+MQTT_3_SESSION = SimpleNamespace(server=SERVER, is_mqtt_3=True)
 
 
 class Session:
@@ -126,22 +127,23 @@ def test_a_reader_has_no_will_that_would_delete_the_probe(script):
         assert (sessions[0].will, sessions[0].subscriptions) == (None, 1)
 
 
-def test_a_single_server_is_not_probed(script):
+@pytest.mark.parametrize(("server", "is_mqtt_3"), [(BrokerAddress.parse("mqtt://one.invalid"), True), (SERVER, False)])
+def test_a_single_server_and_one_with_mqtt_5_are_not_probed(script, server, is_mqtt_3):
     runtime, sessions = script()
     guard = FreshnessGuard(runtime, TOPICS, lambda: ["stt"])
-    guard.check(BrokerAddress.parse("mqtt://one.invalid"))
+    guard.check(SimpleNamespace(server=server, is_mqtt_3=is_mqtt_3))
     assert (sessions, guard.has_probed, guard.unchecked) == ([], False, None)
 
 
 def test_the_scope_that_allowed_a_probe_is_tried_first(script):
     runtime, sessions = script("denies writes", "fresh", "stale", "silent")
     guard = FreshnessGuard(runtime, TOPICS, lambda: ["stt", "tts", "llm"])
-    guard.check(SERVER)
+    guard.check(MQTT_3_SESSION)
     assert (guard.has_probed, guard.unchecked) == (True, None)
     with pytest.raises(BrokerError, match=r"one\.invalid:1883 is stale"):
-        guard.check(SERVER)
+        guard.check(MQTT_3_SESSION)
     with pytest.raises(BrokerError, match="does not deliver new messages"):
-        guard.check(SERVER)
+        guard.check(MQTT_3_SESSION)
     assert scopes_of(sessions) == ["stt", "tts", "tts", "tts"]
 
 
@@ -150,11 +152,11 @@ def test_a_server_that_denies_every_probe_is_used_with_one_warning(script, caplo
     guard = FreshnessGuard(runtime, TOPICS, lambda: ["stt"])
     guard.warn_if_unchecked()
     assert not caplog.messages
-    guard.check(SERVER, ["llm", "tts", "llm"])
+    guard.check(MQTT_3_SESSION, ["llm", "tts", "llm"])
     assert (scopes_of(sessions), guard.unchecked) == (["llm", "tts"], SERVER)
     guard.warn_if_unchecked()
     guard.warn_if_unchecked()
     [warning] = caplog.messages
     assert TOPICS.probe("+", "+") in warning
-    guard.check(SERVER)
+    guard.check(MQTT_3_SESSION)
     assert guard.unchecked is None
