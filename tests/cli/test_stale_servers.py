@@ -1,10 +1,11 @@
-"""With several servers, commands, `Fleet` and `fetch` do not trust a stale one, and `doctor` compares them."""
+"""Several servers: commands, `Fleet` and `fetch` avoid a stale one on MQTT 3.1.1, and `doctor` compares them."""
 
 import json
 import os
 import socket
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -15,14 +16,15 @@ from unittest.mock import patch
 import pytest
 
 from tars_settings import BrokerError, Fleet, fetch
-from tars_settings.connection import mqtt, probe
-from tars_settings.protocol.crypto import Signer
+from tars_settings.connection import backoff, comparison, mqtt, probe
+from tars_settings.fleet.snapshot import notes
+from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
+from tars_settings.protocol.gossip import catchup
+from tars_settings.protocol.status import Status
 from tests.support.brokers import Mosquitto
 from tests.support.closed_ports import closed_port
-from tests.support.command_line import Person, SttSettings
-from tests.support.limited_broker import limit
+from tests.support.command_line import TOPICS, Person, SttSettings, invent_worker
 from tests.support.runtimes import SetRuntime
-from tests.support.servers import refuse_mqtt_5
 from tests.support.stale_nodes import CONNECT, Node, cluster, url_of
 from tests.support.waiting import wait_until
 
@@ -34,6 +36,7 @@ READ = "topic read system/config/#"
 def _short_probes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(mqtt, "FIRST_ANSWER_S", 10.0)  # A busy machine must not change the order of the servers.
     monkeypatch.setattr(probe, "PAUSES_S", (0.02,) * 5)  # mosquitto delivers in order, so the pauses decide nothing.
+    monkeypatch.setattr(comparison, "REPLICATION_DELAY_S", 0.0)
 
 
 @pytest.fixture
@@ -80,6 +83,11 @@ def diagnose(person: Person) -> list[str]:
     assert [line.partition(": ")[2] for line in lines if line.startswith("PROBLEM")] == problems
     assert "ACL" not in "".join(problems)
     return problems
+
+
+def copy_retained(source: Mosquitto, target: Mosquitto) -> None:
+    for topic, payload in source.retained().items():
+        target.publish(topic, payload)
 
 
 def resolve_to(monkeypatch: pytest.MonkeyPatch, *records: tuple[str, int]) -> str:
@@ -202,20 +210,53 @@ def test_the_documented_acls(tmp_path: Path, rule: str, is_checked: bool) -> Non
             assert result.stderr.count("cannot check whether") == 1
 
 
-def test_a_broker_that_denies_by_disconnecting_gives_a_warning(ben: Person, broker: Mosquitto) -> None:
-    with limit(broker.port, denied="_probe") as one, limit(broker.port, denied="_probe") as two:
-        ben.environment[BROKER] = url_of(one, two)
-        result = ben.run("get", "stt-worker", "silence_s", "--reveal")
+def test_a_broker_that_denies_by_disconnecting_gives_a_warning(ben: Person, nodes: list[Node]) -> None:
+    for node in nodes:
+        node.denied = b"_probe"
+    result = ben.run("get", "stt-worker", "silence_s", "--reveal")
     assert (result.exit_code, result.stdout.strip()) == (0, "2")
     assert "cannot check whether" in result.stderr
 
 
-def test_a_stale_server_is_skipped_with_mqtt_3(ann: Person, ben: Person, nodes: list[Node]) -> None:
-    nodes[0].freeze()
+def test_servers_with_mqtt_5_are_not_probed(ben: Person, nodes: list[Node]) -> None:
+    for node in nodes:
+        node.has_mqtt_5 = True
+    push(ben, "silence_s=3")
+    assert fetch_as(ben).silence_s == 3
+    sent = [*nodes[0].sent, *nodes[1].sent]
+    assert [header for header, _ in sent].count(CONNECT) == 2
+    assert not any(b"_probe" in body for _, body in sent)
+
+
+@pytest.mark.parametrize("has_cache", [False, True])
+def test_fetch_leaves_a_server_without_a_trust_document(
+    ann: Person, broker: Mosquitto, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_cache: bool
+) -> None:
+    monkeypatch.setattr("tars_settings.live.fetch.TRUST_DELAY_S", 0.05)
+    cron = Person("cron", tmp_path, ann.fleet)
+    push(ann, "silence_s=2")
+    if has_cache:
+        assert fetch_as(cron).silence_s == 2
     push(ann, "silence_s=3")
-    with refuse_mqtt_5(nodes[0].port) as one, refuse_mqtt_5(nodes[1].port) as two:
-        ben.environment[BROKER] = url_of(one, two)
-        assert ben.type("get", "stt-worker", "silence_s", "--reveal").strip() == "3"
+    with Mosquitto() as empty:
+        cron.environment[BROKER] = url_of(empty.port, broker.port)
+        assert fetch_as(cron).silence_s == 3
+        assert not empty.retained()
+
+
+def test_fetch_leaves_each_empty_server_only_once(
+    ann: Person, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr("tars_settings.live.fetch.TRUST_DELAY_S", 0.05)
+    monkeypatch.setattr(catchup, "TIMEOUT_S", 1.0)
+    monkeypatch.setattr(backoff, "COMMAND_DELAY_S", 0.01)
+    with Mosquitto() as empty, cluster(empty) as nodes:
+        cron = Person("cron", tmp_path, {**ann.fleet, BROKER: url_of(*(node.port for node in nodes))})
+        for node in nodes:
+            node.has_mqtt_5 = True
+        assert fetch_as(cron).silence_s == SttSettings.model_fields["silence_s"].default
+    assert "the settings of stt-worker may be stale" in caplog.text
+    assert sum(header == CONNECT for node in nodes for header, _ in node.sent) <= 3
 
 
 def test_a_killed_process_leaves_no_probe_behind(broker: Mosquitto) -> None:
@@ -235,6 +276,7 @@ def test_doctor_accepts_a_healthy_cluster(ben: Person, nodes: list[Node], broker
     output = ben.type("doctor")
     assert all(f":{node.port} returns newly retained messages" in output for node in nodes)
     assert "2 servers share retained messages" in output
+    assert "2 servers hold the same pushes" in output
     wait_until(lambda: not broker.retained("system/config/+/_probe/+"))
 
 
@@ -256,13 +298,57 @@ def test_doctor_reports_unreachable_and_stale_servers(ben: Person, nodes: list[N
 
 def test_doctor_reports_independent_brokers(ben: Person, broker: Mosquitto) -> None:
     with Mosquitto() as other:
+        copy_retained(broker, other)
         ben.environment[BROKER] = url_of(broker.port, other.port)
         problems = diagnose(ben)
     assert len(problems) == 2
     assert all("does not receive messages from" in problem for problem in problems)
 
 
-def test_doctor_reports_nodes_that_share_only_live_messages(ben: Person, nodes: list[Node]) -> None:
-    nodes[1].shares_retained = False
+def test_doctor_names_the_scopes_that_each_server_lacks(ann: Person, ben: Person, broker: Mosquitto) -> None:
+    push(ann, "voice=amy", "tts-worker")
+    with Mosquitto() as other:
+        copy_retained(broker, other)
+        push(ann, "silence_s=3")
+        push(ann, "silence_s=4", "stt-worker@kitchen")
+        ann.type("keys", "add", "ci", Signer(os.urandom(32)).public_key)
+        ben.environment[BROKER] = url_of(other.port)
+        push(ben, "rate=1", "api")
+        ben.environment[BROKER] = url_of(broker.port, other.port)
+        findings = map(json.loads, ben.type("doctor", "--json", exit_code=3).splitlines())
+        gaps = [finding["text"].partition(", so")[0] for finding in findings if " lacks " in finding["text"]]
+    assert [gap.partition(" lacks ")[2] for gap in gaps] == [
+        "the latest pushes to api",
+        "the latest trust document and the latest pushes to stt-worker, stt-worker@kitchen",
+    ]
+    assert (f":{broker.port} " in gaps[0], f":{other.port} " in gaps[1]) == (True, True)
+
+
+def test_doctor_finds_an_old_journal_on_a_server_that_passes_the_probe(
+    ann: Person, ben: Person, nodes: list[Node], broker: Mosquitto
+) -> None:
+    nodes[1].outdated = {topic: payload for topic, payload in broker.retained().items() if "/stt-worker/" in topic}
+    push(ann, "silence_s=3")
     (problem,) = diagnose(ben)
-    assert f":{nodes[1].port} does not retain messages from" in problem
+    assert f":{nodes[1].port} lacks the latest pushes to stt-worker," in problem
+
+
+def test_status_suggests_doctor_for_a_missed_push_only_with_several_servers(
+    ann: Person, ben: Person, broker: Mosquitto, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(notes, "GRACE_PERIOD_S", 0)
+    read_key_id = Cipher(FleetKey.parse(ann.fleet["TARS_SETTINGS_FLEET_KEY"]), TOPICS).read_key_id
+    invent_worker(ann.fleet, broker, "hall", Status("ready", at=int(time.time()), read_keys=(read_key_id,)))
+    with_one, with_two = (person.type("status", exit_code=1) for person in (ann, ben))
+    assert "has not received the latest revision" in with_one
+    assert ("doctor" in with_one, "Run `tars-settings doctor`" in with_two) == (False, True)
+
+
+def test_doctor_reports_nodes_that_share_only_live_messages(
+    ben: Person, nodes: list[Node], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    nodes[1].shares_retained = False
+    monkeypatch.setattr(catchup, "TIMEOUT_S", 1.0)
+    unshared, gaps = diagnose(ben)
+    assert f":{nodes[1].port} does not retain messages from" in unshared
+    assert f":{nodes[1].port} lacks the latest trust document and the latest pushes to stt-worker," in gaps

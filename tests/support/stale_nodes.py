@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from tests.support.brokers import Mosquitto
 from tests.support.servers import packet, read_packet, serve
 
-CONNECT, PUBLISH, SUBSCRIBE, SUBACK, RETAIN = 0x10, 0x30, 0x80, 0x90, 1
+CONNECT, CONNACK, PUBLISH, SUBSCRIBE, SUBACK, RETAIN = 0x10, 0x20, 0x30, 0x80, 0x90, 1
 
 
 @dataclass
@@ -18,8 +18,14 @@ class Node:
 
     broker: Mosquitto
     port: int = 0
+    has_mqtt_5: bool = False
+    """If false, the node accepts only MQTT 3.1.1, as NATS does."""
     shares_retained: bool = True
     """If false, the node returns only the retained messages that were published through it, as RabbitMQ does."""
+    denied: bytes = b""
+    """Part of a topic. Reading or writing it closes the connection, without a reason."""
+    outdated: dict[str, bytes] = field(default_factory=dict)
+    """Payloads that the node returns in place of the retained ones, as a bridged broker can after a partition."""
     sent: list[tuple[int, bytes]] = field(default_factory=list)
     """The header and the body of each packet from a client."""
     _frozen: dict[str, bytes] | None = None
@@ -33,11 +39,14 @@ class Node:
         """Serve one client."""
         with socket.create_connection(("127.0.0.1", self.broker.port)) as broker, client.makefile("rb") as stream:
             header, body = read_packet(stream)
+            if body[6] == 5 and not self.has_mqtt_5:
+                client.sendall(packet(CONNACK, b"\0\1"))
+                return
             properties = b"\0" if body[6] == 5 else b""
             thread = threading.Thread(target=self._forward_to_client, args=(broker, client, properties), daemon=True)
             thread.start()
             try:
-                while True:
+                while header == CONNECT or not (self.denied and self.denied in body):
                     self.sent.append((header, body))
                     if header & 0xF0 == PUBLISH:
                         self._own_topics.add(_topic(body))
@@ -55,7 +64,9 @@ class Node:
                     topic = _topic(body)
                     if not (self.shares_retained or topic in self._own_topics):
                         continue
-                    if self._frozen is not None:
+                    if topic in self.outdated:
+                        body = body[: 2 + len(topic)] + properties + self.outdated[topic]
+                    elif self._frozen is not None:
                         if topic not in self._frozen:
                             continue
                         body = body[: 2 + len(topic)] + properties + self._frozen[topic]

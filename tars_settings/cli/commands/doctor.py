@@ -15,6 +15,7 @@ from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.terminal.style import Line, Span
 from tars_settings.config import ENVIRONMENT_FILE, NAMES, PREFIX, CompleteConfig, FleetConfig
 from tars_settings.connection.address import BrokerAddress
+from tars_settings.connection.comparison import compare_servers
 from tars_settings.connection.mqtt import Connection
 from tars_settings.connection.probe import Verdict, describe_stale, describe_unchecked, new_topic, probe, watch
 from tars_settings.connection.retained import write_retained
@@ -27,11 +28,12 @@ from tars_settings.fleet.history import MAX_CLOCK_SKEW_S
 from tars_settings.fleet.snapshot import FleetSnapshot, advise
 from tars_settings.protocol.names import ALL, Topics
 from tars_settings.storage.private_files import HAS_MODES, private_directory, read_private_file
-from tars_settings.text import plural
+from tars_settings.text import list_names, plural
 
 CONNECT_TIMEOUT_S = 5.0
 MAX_WORKER_PROBLEMS = 20
 """Beyond this, the user is referred to `status`, which groups identical problems."""
+MAX_SCOPES = 20
 MOSQUITTO_DIRECTORY = Path("/etc/mosquitto")
 
 
@@ -68,6 +70,8 @@ def _diagnose() -> Iterator[Finding]:
             usable = yield from _check_servers(config, address)
             if not usable:
                 return
+            if len(usable) > 1:  # First, because an open fleet repairs its own server.
+                yield from _check_contents(config, usable)
             address = usable[0]
         yield from _check_broker(config, address)
         subject = "fleet"
@@ -150,6 +154,23 @@ def _check_servers(config: CompleteConfig, address: BrokerAddress) -> Generator[
         if not problems:
             yield Finding("broker", True, f"{len(fresh)} servers share retained messages")
     return fresh or [server for server, verdict in verdicts.items() if verdict is Verdict.ABSENT]
+
+
+def _check_contents(config: CompleteConfig, servers: Sequence[BrokerAddress]) -> Iterator[Finding]:
+    """Compare the pushes that the servers hold. They can differ although new messages reach them all."""
+    try:
+        gaps = compare_servers(servers, resolve_runtime(config.broker), config.fleet_key, Topics(config.prefix))
+    except BrokerError as error:
+        yield Finding("broker", False, f"cannot compare the pushes on the servers: {error}")
+        return
+    if not gaps:
+        yield Finding("broker", True, f"{len(servers)} servers hold the same pushes")
+    for server, (lacks_trust, scopes) in gaps.items():
+        missing = ["the latest trust document"] if lacks_trust else []
+        if scopes:
+            missing.append(f"the latest pushes to {list_names(sorted(scopes), MAX_SCOPES)}")
+        remedy = "Once the servers are linked, start or restart `tars-settings watch`, which republishes them"
+        yield Finding("broker", False, f"{server} lacks {' and '.join(missing)}, so do not push. {remedy}")
 
 
 def _is_ipv6(server: BrokerAddress) -> bool:

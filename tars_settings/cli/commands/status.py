@@ -23,7 +23,9 @@ from tars_settings.cli.views.common import (
     note_style,
 )
 from tars_settings.cli.views.rollout import active_rollouts, describe_rollout, format_rollouts, without_stages
-from tars_settings.fleet.admin import Verdict
+from tars_settings.connection.address import BrokerAddress
+from tars_settings.connection.servers import has_several_servers
+from tars_settings.fleet.admin import Verdict, load_operator_config
 from tars_settings.fleet.fleet import Fleet, find_gone_workers, focused, require_snapshot
 from tars_settings.fleet.snapshot import Advice, FleetSnapshot, advise
 from tars_settings.protocol.names import ALL, service_of
@@ -67,7 +69,7 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
     if prometheus:
         metrics = format_metrics(snapshot, service, problems)
         return replace(metrics, notes=[*metrics.notes, *removal.lines])
-    advice = [advice for advice in advise(snapshot, snapshot.workers(service)) if advice.text]
+    advice = _suggest_doctor([advice for advice in advise(snapshot, snapshot.workers(service)) if advice.text])
     workers, temporary = _describe_workers(snapshot, service, advice), describe_temporary_values(snapshot, service)
     is_ok = not (problems or any(worker["problems"] for worker in workers))
     frozen = {worker.name for worker in snapshot.workers(service) if is_frozen(worker.status)}
@@ -100,6 +102,16 @@ def _read(service: str, focus: str, *, forget: bool = False) -> tuple[FleetSnaps
             return snapshot, list(fleet.problems), Removal()
         removal = _forget(fleet, service)
         return fleet.snapshot(), [*fleet.problems, *removal.problems], removal
+
+
+def _suggest_doctor(advice: list[Advice]) -> list[Advice]:
+    """Add a first step for workers that miss a push, if they may be connected to another of the broker's servers."""
+    if not any(it.note.kind == "late" for it in advice):
+        return advice
+    if not has_several_servers(BrokerAddress.parse(load_operator_config().broker)):
+        return advice
+    step = "Run `tars-settings doctor` to compare the broker's servers"
+    return [Advice(it.note, f"{step}. {it.text}") if it.note.kind == "late" else it for it in advice]
 
 
 def _forget(fleet: Fleet, service: str) -> Removal:

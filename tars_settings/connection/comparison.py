@@ -1,0 +1,120 @@
+"""Compares the trust documents and journals that the servers of a broker retain. It only reads, and repairs nothing."""
+
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack, closing
+from secrets import token_hex
+from typing import NamedTuple
+
+from tars_settings.connection.address import BrokerAddress
+from tars_settings.connection.runtime import Runtime
+from tars_settings.connection.transport import Transport
+from tars_settings.errors import BrokerError
+from tars_settings.protocol.crypto import FleetKey
+from tars_settings.protocol.events import Disconnected, Event, OtherReceived, Received, Subscribed
+from tars_settings.protocol.gossip.catchup import CatchUp, Pass, lacks_lines
+from tars_settings.protocol.names import Topics, scopes_above, service_of
+from tars_settings.protocol.store import JournalStore
+
+CONNECT_TIMEOUT_S = 5.0
+REPLICATION_DELAY_S = 1.0
+"""How long a push may take to reach the other servers before a difference counts."""
+
+Messages = Mapping[str, bytes]
+"""Retained payloads by topic."""
+
+
+class Gaps(NamedTuple):
+    """What one server lacks, although another has it."""
+
+    lacks_trust: bool
+    scopes: frozenset[str]
+
+    def __bool__(self) -> bool:
+        return self.lacks_trust or bool(self.scopes)
+
+
+def compare_servers(
+    servers: Sequence[BrokerAddress], runtime: Runtime, fleet_key: FleetKey, topics: Topics
+) -> dict[BrokerAddress, Gaps]:
+    """Return the gaps of each server that has any, in the scopes that the key can read. Raises BrokerError."""
+    first = _find_gaps(servers, runtime, fleet_key, topics)
+    if not any(first.values()):
+        return {}
+    time.sleep(REPLICATION_DELAY_S)
+    lasting = {}
+    for server, gaps in _find_gaps(servers, runtime, fleet_key, topics).items():
+        both = Gaps(gaps.lacks_trust and first[server].lacks_trust, gaps.scopes & first[server].scopes)
+        if both:
+            lasting[server] = both
+    return lasting
+
+
+def _find_gaps(
+    servers: Sequence[BrokerAddress], runtime: Runtime, fleet_key: FleetKey, topics: Topics
+) -> dict[BrokerAddress, Gaps]:
+    with ExitStack() as stack:
+        connections = []
+        for server in servers:
+            connection = runtime.transport(server, f"doctor-{token_hex(4)}", None)
+            connections.append(stack.enter_context(closing(connection)))
+            connection.open(CONNECT_TIMEOUT_S)
+        # A wildcard finds the scopes. Some brokers truncate its messages, so the journals are then read by topic (N1).
+        held = []
+        for connection in connections:
+            connection.subscribe([topics.journal("+", "+")])
+            held.append(_read(connection, JournalStore(fleet_key, topics, ())))
+        scopes = set(scopes_above(fleet_key.service)).union(*map(topics.scopes_in, held))
+        readable = [scope for scope in scopes if fleet_key.keys_for(service_of(scope))]
+        for connection, messages in zip(connections, held, strict=True):
+            if topics.trust in messages:  # Otherwise the read would have no end marker, and would time out again.
+                store = JournalStore(fleet_key, topics, readable)
+                store.add(topics.trust, messages[topics.trust])
+                messages.update(_read(connection, store))
+    latest = JournalStore(fleet_key, topics, readable)
+    for messages in held:  # The trust documents come first, because they list the keys that verify the journals.
+        latest.add(topics.trust, messages.get(topics.trust, b""))
+    for messages in held:
+        latest.load(messages)
+    return {server: _compare(messages, latest) for server, messages in zip(servers, held, strict=True)}
+
+
+def _read(connection: Transport, store: JournalStore) -> dict[str, bytes]:
+    """Return the latest message on each topic of a store, and of earlier subscriptions. Raises BrokerError."""
+    messages = {}
+    catch_up = CatchUp(Pass.ALL, store, time.monotonic())
+    while not catch_up.has_read_everything and time.monotonic() < catch_up.deadline_s:
+        for subscription in catch_up.next_subscriptions():
+            connection.subscribe(subscription.topics)
+        for event in connection.poll(max(0.0, catch_up.deadline_s - time.monotonic())):
+            if isinstance(event, Disconnected):
+                raise BrokerError(f"{connection.server} closed the connection: {event.reason}")
+            if isinstance(event, Received):
+                messages[event.topic] = event.payload
+            _advance(catch_up, event)
+    if catch_up.is_truncated:
+        raise BrokerError(f"{connection.server} is not responding")
+    if catch_up.denied:
+        raise BrokerError(f"{connection.server} does not let this user read {min(catch_up.denied)}")
+    return messages
+
+
+def _advance(catch_up: CatchUp, event: Event) -> None:
+    match event:
+        case Subscribed():
+            catch_up.on_subscribed(event, time.monotonic())
+        case Received(topic) if catch_up.store.accepts(topic):
+            catch_up.on_received(event, time.monotonic())
+        case Received(retained=retained):
+            catch_up.on_other_received(OtherReceived(retained), time.monotonic())
+
+
+def _compare(messages: Messages, latest: JournalStore) -> Gaps:
+    """Return where a server's messages lack a line that the merged store has."""
+
+    def is_behind(topic: str) -> bool:
+        line_ids = latest.add(topic, messages.get(topic, b""))  # Adding a message again changes nothing.
+        return lacks_lines(latest, topic, {topic: line_ids})
+
+    behind = filter(is_behind, latest.journal_topics())
+    return Gaps(is_behind(latest.topics.trust), frozenset(map(latest.topics.scope, behind)))
