@@ -147,7 +147,7 @@ def unreported_warnings(settings: Sequence[Setting]) -> Iterator[str]:
     found = [it for setting in settings if not setting.source and (it := _find_outliers(setting, "unreported"))]
     if largest := max(found, key=lambda it: it.count, default=None):
         count = plural(largest.count, "worker")
-        yield f"Local values are unknown for {count} (an older version, or too many to report)."
+        yield f"Local or rejected values are unknown for {count} (an older version, or too many to report)."
 
 
 def disconnected_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:

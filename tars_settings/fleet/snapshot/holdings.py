@@ -16,6 +16,7 @@ from tars_settings.fleet.snapshot.application import Application
 from tars_settings.fleet.snapshot.old_versions import OldVersions
 from tars_settings.fleet.snapshot.settings import Setting, build_settings, expand_shared_names
 from tars_settings.fleet.snapshot.workers import Worker, has_received, may_be_running
+from tars_settings.limits import MAX_STATUS_ITEMS
 from tars_settings.protocol.merge import (
     Assignment,
     build_origins,
@@ -44,7 +45,7 @@ Obstacle = Literal["offline", "pending", "undefined", "local", "rejected", "rest
 - `rejected`: it rejects the latest change.
 - `restart`: it reads the setting only at startup, and the value has changed since.
 - `old version`: its version of tars-settings computes other dict entries.
-- `unreported`: it has not reported its classes, or whether it sets the value itself.
+- `unreported`: it has not reported its classes, whether it sets the value itself, or all of its rejections.
 """
 
 
@@ -139,7 +140,8 @@ class Holding:
             yield "restart"
         if any(overlap(self.key, field) for field in view.outdated_fields):
             yield "old version"
-        if not view.application.is_known or (view.local is None and not self.origins):
+        is_unreported = view.may_reject_more if self.origins else view.local is None
+        if is_unreported or not view.application.is_known:
             yield "unreported"
 
 
@@ -203,7 +205,7 @@ class WorkerView:
             keys.update(key.partition(".")[0] for key in group.keys)  # One field can create a whole model.
         if self._refusals or self._has_expired_early:
             pushed = self.application.rename(self._pushes.assignments(self.scopes))
-            keys.update(it.key for it in pushed if self.has_expired(it) or self._is_covered(it))
+            keys.update(it.key for it in pushed if self.may_reject_more or self.has_expired(it) or self._is_covered(it))
         return {setting for key in keys for setting in self.application.find_settings(key)}
 
     @property
@@ -351,6 +353,11 @@ class WorkerView:
     def local(self) -> Sequence[LocalKeys] | None:
         """The settings that the worker sets itself, by source. None if it has not reported them."""
         return self._status.local
+
+    @property
+    def may_reject_more(self) -> bool:
+        """Whether the worker's list of rejections is full, so that it may also reject values that it does not list."""
+        return len(self._status.refused) >= MAX_STATUS_ITEMS
 
     @cached_property
     def hidden_keys(self) -> Sequence[str]:

@@ -53,7 +53,7 @@ class Outliers(Struct, frozen=True):
     - `default`: their version of the class has another default.
     - `undefined`: their version of the class has no setting of this name.
     - `old version`: their version of tars-settings computes other dict entries.
-    - `unreported`: they do not report whether they set the value themselves.
+    - `unreported`: they do not report whether they set the value themselves, or reject too many values to list.
     - `pending`: they have not received every push.
     - `offline`: they are frozen or have lost their connection. A worker that has exited holds no values.
     """

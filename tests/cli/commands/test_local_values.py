@@ -168,7 +168,7 @@ def test_too_many_local_settings_are_unknown_rather_than_absent(ann: Person, joi
 
     fields: dict[str, Any] = dict.fromkeys(names, (int, 0))
     join("one", create_model("Many", __base__=Base, **fields), **dict.fromkeys(names, "1"))
-    assert "Local values are unknown for 1 worker" in ann.run("get", "api", names[0]).stderr
+    assert "Local or rejected values are unknown for 1 worker" in ann.run("get", "api", names[0]).stderr
 
 
 def test_save_keeps_only_the_matching_settings(ann: Person, api: Join, tmp_path: Path) -> None:

@@ -6,9 +6,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pydantic import AliasChoices, BaseModel, Field, SecretStr, field_validator
+from pydantic import AliasChoices, BaseModel, Field, SecretStr, create_model, field_validator
 
 from tars_settings import Live, LocalKeys, Settings, Status
+from tars_settings.limits import MAX_STATUS_ITEMS
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui.answers import describe_result
 from tars_settings.ui.page_state import describe_page
@@ -188,6 +189,16 @@ def test_a_worker_explains_its_rejection(ann, start, tars_fleet) -> None:
     tars_fleet.push("api", {"rate": 400}, force=True)
     assert "too little memory" in ann.type("explain", "api@a", "rate")
     assert "too little memory" in ann.type("explain", "api@a")
+
+
+def test_no_value_counts_as_held_if_a_worker_rejects_more_than_it_can_list(ann, start, tars_fleet) -> None:
+    keys = [f"limit_{number}" for number in range(MAX_STATUS_ITEMS + 2)]
+    worker = start(create_model("Wide", __base__=Web, **{key: (int, Field(1, le=5)) for key in keys}), "a")
+    tars_fleet.push("web", dict.fromkeys(keys, 9), force=True)
+    assert {getattr(worker.current, key) for key in keys} == {1}
+    listed = rows(ann, "web")
+    reasons = [outliers["reason"] for key in keys for outliers in listed[key]["outliers"]]
+    assert sorted(reasons) == ["rejected"] * MAX_STATUS_ITEMS + ["unreported"] * 2
 
 
 def test_a_rejected_override_is_not_said_to_apply(ann, start, tars_fleet) -> None:
