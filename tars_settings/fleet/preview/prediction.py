@@ -66,10 +66,7 @@ class Prediction:
         if view.local is None:
             causes.append(Cause("unreported" if view.is_online else "offline"))
         known = [key for key in self._keys if not self._schemas or view.application.own_names(key)]
-        for key in self._keys:
-            # Unsetting a key that no worker defines only tidies up.
-            if key not in known and (key in self._values or self._outcome.application.own_names(key)):
-                causes.append(Cause("unknown", key))
+        causes += [Cause("unknown", key) for key in self._keys if key not in known]
         for key in known:
             causes += self._find_override(key)
         for key in known:

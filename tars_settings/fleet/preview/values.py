@@ -147,7 +147,7 @@ class Outcome:
             is_explained = explained.overlaps(name) and not explained.has_below(name)
             if is_explained or not (self._can_deviate(before, name) or self._can_deviate(after, name)):
                 continue
-            old, new = self._worker_values(before, name), self._worker_values(after, name)
+            old, new = self._worker_values(before, key), self._worker_values(after, key)
             changed = KeySet([*map(key_of_part, self.differences[key]), *self._differing(key, old, new)])
             in_new = self._differing(key, self.new, new)
             for part in dict.fromkeys([*in_new, *self._differing(key, self.old, old)]):
@@ -163,8 +163,10 @@ class Outcome:
         return any(it.scope not in self._inherited for it in view.assignments(key))
 
     def _worker_values(self, view: WorkerView, key: str) -> ScopeValues:
-        is_own = view.application.is_known and self.scope != ALL
-        return ScopeValues(self.scope, view.application if is_own else self.application, view.accepted(key), [key])
+        name = view.own_name(key)
+        # The diff of `_all` shows no default where services disagree, so no service's own default deviates from it.
+        is_own = name != key or (view.application.is_known and self.scope != ALL)
+        return ScopeValues(self.scope, view.application if is_own else self.application, view.accepted(name), [name])
 
     def _describe(self, key: str, values: ScopeValues, *, is_new: bool) -> Deviation:
         value, source = values.get(key), values.source(key)

@@ -166,8 +166,9 @@ class ScopeUsage:
         return is_same(holding.setting.value, shown.value)
 
     def _is_rejection_relevant(self, holding: Holding) -> bool:
-        """Return whether a rejection keeps a worker from the shown value. That of an override usually does not."""
-        return self._rejects_shown_value(holding) or any(change.is_ended for change in holding.rejected)
+        """Return whether a rejection makes a worker's value unknown. Rejecting its only override does not."""
+        keeps_temporary = any(change.is_ended for change in holding.rejected)
+        return self._rejects_shown_value(holding) or keeps_temporary or bool(self._other_scopes(holding.origins))
 
     def _summarize(self, causes: Mapping[WorkerView, OutlierCause]) -> list[Outliers]:
         by_reason = defaultdict[OutlierReason, list[WorkerView]](list)

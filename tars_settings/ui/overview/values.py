@@ -47,7 +47,7 @@ def find_differing(
     for key in filter(candidates.__contains__, snapshot.report(service).settings):
         column, variants = {}, set[object]()
         for view in views:
-            holding = view.holding(key)
+            holding = view.holding(view.own_name(key))
             obstacle, configured = holding.obstacle, _describe(snapshot, view, holding)
             column[view] = Held(obstacle) if obstacle else configured
             # Workers that are offline or syncing add no column, so that columns do not come and go with each push.
@@ -69,7 +69,8 @@ def _find_candidates(snapshot: FleetSnapshot, service: str, views: Sequence[Work
             yield key
     if len({view.application for view in views if view.application.is_known}) > 1:
         for setting in snapshot.settings(service):
-            if any(outliers.reason == "default" for outliers in setting.outliers):
+            # A setting that some workers have renamed can have a value that only they read.
+            if any(it.reason == "default" or (it.reason == "undefined" and it.sources) for it in setting.outliers):
                 yield setting.info.key
 
 

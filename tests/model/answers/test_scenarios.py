@@ -126,3 +126,20 @@ def test_a_whole_dict_is_previewed_with_a_caveat_if_a_worker_sets_entries():
     with start(OLD, OLD, local_keys_of_a=("limits.read",)) as world:
         prepare(world, "app@site", {"limits.read": 1000})
         check_push(world, "app@a", {"limits": {"read": 1001}})
+
+
+def test_the_overview_shows_a_value_that_only_the_new_release_reads():
+    with start(NEW, NEW) as world:
+        prepare(world, "app", {"gate": 1000})
+        worker = world.find("app@a")
+        worker.exit(world.fleet)
+        worker.release = OLD
+        worker.start(world.fleet)
+        health.check_overview(world, "app", "")
+
+
+def test_a_push_to_all_has_no_caveat_for_a_renamed_setting_that_a_group_has_unset():
+    with start(NEW, OLD) as world:
+        prepare(world, "app@site", {"threshold": 1000})
+        prepare(world, "app@site", unset=["threshold"])
+        check_push(world, "_all", {"gate": 1001})
