@@ -72,22 +72,37 @@ def connect(url: str, will: Publish | None = None) -> Connection:
     return connection
 
 
+def publish_filler(url: str, *, topics: int) -> None:
+    """Publish 2,000 messages that no client wants, on this many topics."""
+    with closing(connect(url)) as connection:
+        for number in range(2000):
+            connection.publish(f"system/config/other/filler/{number % topics}", b"x" * 100)
+            connection.poll(0)
+        write_retained(connection, "system/config/other/filler/last", b"x")
+
+
 def count_clients(cluster: Cluster) -> list[int]:
     return [node.count_clients() for node in cluster.nodes]
 
 
+def read_status(trial: SpreadTrial) -> dict[str, str]:
+    """Return the state of each worker, according to a host without local state."""
+    result = trial.operator(f"ci-{token_hex(4)}").run("status", "--json")
+    workers = json.loads(result.stdout or "{}").get("workers", [])
+    return {worker["worker"]: worker["state"] for worker in workers}
+
+
 def offline_workers(trial: SpreadTrial) -> list[str]:
-    report = json.loads(trial.operator("monitor").run("status", "--json").stdout)
-    return [worker["worker"] for worker in report["workers"] if worker["state"] == "offline"]
+    return [name for name, state in read_status(trial).items() if state == "offline"]
 
 
-def idle_marks(trial: SpreadTrial, host: str) -> list[str]:
+def idle_marks(trial: SpreadTrial) -> list[str]:
     """Return what a host without local state reads for the service that has no workers."""
-    result = trial.operator(host).run("list", IDLE_SERVICE, "--json")
+    result = trial.operator(f"ci-{token_hex(4)}").run("list", IDLE_SERVICE, "--json")
     return [setting["key"] for setting in json.loads(result.stdout)] if result.exit_code == 0 else []
 
 
-def test_each_node_has_only_its_share_of_the_connections(trial: SpreadTrial) -> None:
+def test_rotated_lists_spread_the_workers_over_the_nodes(trial: SpreadTrial) -> None:
     wait_until(lambda: sum(count_clients(trial.cluster)) == WORKERS)
     print("connections:", count_clients(trial.cluster))
     assert 0 not in count_clients(trial.cluster)  # A busy node loses some of its share to the next one.
@@ -97,6 +112,8 @@ def test_each_node_has_only_its_share_of_the_connections(trial: SpreadTrial) -> 
 def test_answers_are_true_while_a_node_fails(trial: SpreadTrial, redis: Redis, fault: str, remedy: str) -> None:
     node = trial.cluster.nodes[0]
     assert node.count_clients()
+    for other in trial.cluster.nodes[1:]:  # Their message numbers must not be mistaken for those of the first node.
+        publish_filler(other.url, topics=1)
     seconds = trial.measure_failover(getattr(node, fault))
     assert seconds is not None
     print(f"{fault}: all workers hold a push after {seconds:.1f} s")
@@ -127,7 +144,7 @@ def test_a_worker_that_dies_with_its_node_goes_offline(trial: SpreadTrial) -> No
         node.kill()
     start_s = time.monotonic()
     start_nodes(nodes[1:])
-    assert offline_workers(trial) == []
+    assert read_status(trial)[f"{SERVICE}@pi-0"] == "ready"
 
     wait_until(lambda: offline_workers(trial) == [f"{SERVICE}@pi-0"], WILL_TIMEOUT_S)
     print(f"offline after {time.monotonic() - start_s:.0f} s")
@@ -135,12 +152,7 @@ def test_a_worker_that_dies_with_its_node_goes_offline(trial: SpreadTrial) -> No
 
 def test_answers_are_complete_among_many_other_messages(trial: SpreadTrial) -> None:
     """Redis then needs many requests for one wildcard, which the end marker must not overtake."""
-    with closing(connect(trial.cluster.url)) as connection:
-        for number in range(2000):
-            connection.publish(f"system/config/other/filler/{number}", b"x" * 100)
-            connection.poll(0)
-        write_retained(connection, "system/config/other/filler/last", b"x")
-
+    publish_filler(trial.cluster.url, topics=2000)
     for first in range(3):
         assert trial.measure_failover(lambda: None) is not None
         trial.use_new_hosts(first)
@@ -181,15 +193,15 @@ def restart_without_data(trial: SpreadTrial, redis: Redis) -> None:
     redis.erase()
     redis.start()
     start_nodes(trial.cluster.nodes)
-    wait_until(lambda: sum(count_clients(trial.cluster)) >= WORKERS)
+    wait_until(lambda: len(read_status(trial)) == WORKERS)  # A worker is unknown until it has reconnected.
     trial.wait_until_settled()
 
 
 def test_workers_restore_only_their_own_settings_to_an_empty_redis(trial: SpreadTrial, redis: Redis) -> None:
-    assert idle_marks(trial, "before")
+    assert idle_marks(trial)
     restart_without_data(trial, redis)
     assert trial.operator("new").read("get", f"{SERVICE}@pi-0", "mark_0") == 1
-    assert idle_marks(trial, "after") == []
+    assert idle_marks(trial) == []
 
 
 def test_watch_restores_all_settings_to_an_empty_redis(trial: SpreadTrial, redis: Redis) -> None:
@@ -198,8 +210,7 @@ def test_watch_restores_all_settings_to_an_empty_redis(trial: SpreadTrial, redis
         try:
             wait_until(lambda: has_cached(monitor, IDLE_SERVICE))
             restart_without_data(trial, redis)
-            hosts = (f"after-{number}" for number in itertools.count())
-            wait_until(lambda: idle_marks(trial, next(hosts)))
+            wait_until(lambda: idle_marks(trial))
             trial.assert_nothing_is_lost()
         finally:
             watch.kill()
