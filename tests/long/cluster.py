@@ -112,8 +112,6 @@ def test_rotated_lists_spread_the_workers_over_the_nodes(trial: SpreadTrial) -> 
 def test_answers_are_true_while_a_node_fails(trial: SpreadTrial, redis: Redis, fault: str, remedy: str) -> None:
     node = trial.cluster.nodes[0]
     assert node.count_clients()
-    for other in trial.cluster.nodes[1:]:  # Their message numbers must not be mistaken for those of the first node.
-        publish_filler(other.url, topics=1)
     seconds = trial.measure_failover(getattr(node, fault))
     assert seconds is not None
     print(f"{fault}: all workers hold a push after {seconds:.1f} s")
@@ -262,3 +260,21 @@ def test_the_script_enforces_passwords_and_acls(cluster: Cluster) -> None:
         write_retained(guest, topic, b"x")
     with closing(connect(guest_url)) as guest, pytest.raises(BrokerError, match="does not let this user read"):
         read_retained(guest, "$SYS/#")
+
+
+def test_a_client_that_got_a_will_of_a_hung_node_gets_its_later_messages(cluster: Cluster) -> None:
+    hung, *others = cluster.nodes
+    will, later = Publish("system/config/robot/will", b"will"), Publish("system/config/robot/later", b"later")
+
+    def receives(connection: Connection, message: Publish) -> bool:
+        return any(isinstance(event, Received) and event.topic == message.topic for event in connection.poll(0.1))
+
+    with closing(connect(hung.url, will)), closing(connect(others[0].url)) as subscriber:
+        subscriber.subscribe([will.topic, later.topic])
+        hung.pause()
+        for node in others:  # Each node numbers its messages, and these now have higher numbers than the hung one.
+            publish_filler(node.url, topics=1)
+        wait_until(lambda: receives(subscriber, will), WILL_TIMEOUT_S)
+        hung.resume()
+        cluster.publish(later.topic, later.payload)
+        wait_until(lambda: receives(subscriber, later))
