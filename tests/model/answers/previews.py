@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 from tests.model.answers import granted
 from tests.model.answers.reasons import is_local, may_reject, misses_new_name
 from tests.model.answers.releases import NEW_NAME, RESTART_ONLY, VALIDATED
-from tests.model.answers.values import ABSENT, DEFAULT, leaves, look_up, matches, overlap
+from tests.model.answers.values import ABSENT, DEFAULT, canonical, leaves, look_up, matches, overlap
 
 OTHER_NEW_VALUE = ("unknown", "stronger", "other_new", "hidden", "local", "model_default", "merged", "retried")
 """The kinds of caveat that say that a worker does not, or may not, get the new value."""
@@ -108,7 +108,10 @@ class Prediction:
         return any(overlap(other, key) for other in keys_in_diff) or self._is_excepted(key, OTHER_OLD_VALUE)
 
     def check_lines(self):
+        own_names = {canonical(line.key) for line in self._lines if line.key in self._application.release.keys}
         for line in self._lines:
+            if line.key not in self._application.release.keys and canonical(line.key) in own_names:
+                continue  # The diff has a line for each name of a renamed setting, and the other one is this worker's.
             if not self._is_excepted(line.key, OTHER_OLD_VALUE):
                 self._compare("old", line.key, line.old, self._old)
             if not self._is_excepted(line.key, OTHER_NEW_VALUE):

@@ -115,13 +115,14 @@ def _find_stronger(world, edit, application, key):
     """Return the scopes of an application that take precedence over the edit, and that set a key."""
     found = set()
     for scope in application.scopes[application.scopes.index(edit.scope) + 1 :]:
+        set_keys = []
         for assignment in world.stored(scope, key):
-            if not assignment.is_unset:
-                set_keys = leaves(assignment.key, assignment.value) or [assignment.key]
-                if any(overlap(key, other) for other in set_keys):
-                    found.add(scope)
-            elif len(assignment.key.split(".")) <= len(key.split(".")):
-                found.discard(scope)
+            if assignment.is_unset:
+                set_keys = [other for other in set_keys if not f"{other}.".startswith(f"{assignment.key}.")]
+            else:
+                set_keys += leaves(assignment.key, assignment.value) or [assignment.key]
+        if any(overlap(key, other) for other in set_keys):
+            found.add(scope)
     return found
 
 
