@@ -1,11 +1,14 @@
 """The recommended setup of docs/run/high-availability.rst. `tox -e brokers` runs the full trial."""
 
+import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from tests.support.clusters import bridged_mosquittos
 from tests.support.failover_trial import Trial
+from tests.support.watch_service import UNIT, read_unit
 
 
 @pytest.mark.timeout(300)
@@ -19,3 +22,12 @@ def test_a_fleet_on_two_bridged_mosquittos_survives_the_loss_of_either(tmp_path:
             trial.use_new_hosts()
             trial.assert_nothing_is_lost()
             node.start()
+
+
+@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd")
+def test_systemd_accepts_every_line_of_the_watch_unit(tmp_path: Path) -> None:
+    unit = tmp_path / UNIT.name
+    unit.write_text(read_unit())
+    verified = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True)
+    assert verified.returncode == 0, verified.stderr
+    assert UNIT.name not in verified.stderr, "systemd only warns of the lines that it ignores"

@@ -5,12 +5,14 @@ It prints the failover times. If TRIAL_LOG names a file, every command and its o
 
 import os
 import time
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
 from tests.support.clusters import bridged_mosquittos, nats_cluster
 from tests.support.failover_trial import Trial
+from tests.support.watch_service import WatchService
 
 FAULTS = {"kill": "start", "pause": "resume", "stop": "start"}
 """The method of a node that causes each fault, and the method that ends it."""
@@ -26,6 +28,7 @@ def test_answers_are_true_and_no_push_is_lost_while_each_node_fails(setup: str, 
     with (
         nats_cluster() if setup == "nats" else bridged_mosquittos(tmp_path) as cluster,
         Trial(cluster, tmp_path, workers=10) as trial,
+        nullcontext() if setup == "nats" else WatchService(cluster, trial.fleet_key, tmp_path),
     ):
         indexes = range(len(cluster.nodes))
 

@@ -1,15 +1,17 @@
 """The setups of docs/run/high-availability.rst, built from the page's own configuration files."""
 
+import socket
+import threading
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
 from tars_settings.connection.retained import write_retained
-from tests.support.brokers import Mosquitto
-from tests.support.certificates import Authority
+from tests.support.brokers import Mosquitto, free_port
+from tests.support.certificates import Authority, Certificate
 from tests.support.other_brokers import Nats, read_example
 
 
@@ -31,19 +33,106 @@ class Cluster(NamedTuple):
             write_retained(connection, topic, payload)
 
 
+class Link:
+    """The network between two brokers: a TCP proxy that a test can cut."""
+
+    def __init__(self) -> None:
+        self.port = free_port()
+        self._sockets: list[socket.socket] = []
+
+    @contextmanager
+    def forward_to(self, port: int) -> Iterator[int]:
+        """Run the proxy, and yield its port."""
+        self._target_port = port
+        self.repair()
+        try:
+            yield self.port
+        finally:
+            self.cut()
+
+    def cut(self) -> None:
+        """Close all connections, and refuse new ones until `repair()`."""
+        # To accept and then close would interrupt TLS handshakes, which can hang mosquitto 2.0.11.
+        _shut_down(self._listener)
+        self._acceptor.join()
+        self._listener.close()
+        while self._sockets:
+            with self._sockets.pop() as end:
+                _shut_down(end)
+
+    def repair(self) -> None:
+        """Accept connections."""
+        self._listener = socket.create_server(("127.0.0.1", self.port))
+        self._acceptor = threading.Thread(target=self._accept, daemon=True)
+        self._acceptor.start()
+
+    def _accept(self) -> None:
+        while True:
+            try:
+                near, _ = self._listener.accept()
+            except OSError:  # The link is cut.
+                return
+            try:
+                far = socket.create_connection(("127.0.0.1", self._target_port))
+            except OSError:  # The broker is down.
+                near.close()
+                continue
+            self._sockets += [near, far]
+            threading.Thread(target=_copy, args=(near, far), daemon=True).start()
+            threading.Thread(target=_copy, args=(far, near), daemon=True).start()
+
+
+def _shut_down(end: socket.socket) -> None:
+    """Unlike `close`, this also affects the copies of a socket that forked workers have inherited."""
+    with suppress(OSError):
+        end.shutdown(socket.SHUT_RDWR)
+
+
+def _copy(source: socket.socket, sink: socket.socket) -> None:
+    with suppress(OSError):
+        while data := source.recv(65536):
+            sink.sendall(data)
+    _shut_down(sink)
+
+
+def secure_mosquitto(certificate: Certificate) -> Mosquitto:
+    """Return a persistent mosquitto with TLS and a password, which is where the page's procedure starts."""
+    return Mosquitto("mqtts", password="secret", certificate=certificate)
+
+
 @contextmanager
-def bridged_mosquittos(directory: Path) -> Iterator[Cluster]:
-    """Run two bridged mosquitto instances with TLS and passwords."""
-    certificate, shared = Authority(directory).issue(), read_example("both.conf")
-    with Mosquitto("mqtts", password="secret", certificate=certificate, options=[shared]) as two:
-        second = {"two.example:8883": f"127.0.0.1:{two.port}"}
-        bridge = replace_all(
-            read_example("one.conf"),
-            second | {"/etc/mosquitto/certs/ca.pem": certificate.ca, "username bridge": "username worker"},
-        )
-        with Mosquitto("mqtts", password="secret", certificate=certificate, options=[shared, bridge]) as one:
-            first = {"one.example:8883": f"127.0.0.1:{one.port}", "/etc/ssl/certs/ca.pem": certificate.ca}
-            yield Cluster([one, two], read_url("mosquitto.env", first | second))
+def bridged_mosquittos(directory: Path, link: Link | None = None) -> Iterator[Cluster]:
+    """Run two bridged mosquitto instances with TLS and passwords. With a *link*, the bridge runs through it."""
+    with secure_mosquitto(Authority(directory).issue()) as one, add_standby(one, link) as cluster:
+        yield cluster
+
+
+@contextmanager
+def add_standby(one: Mosquitto, link: Link | None = None) -> Iterator[Cluster]:
+    """Bridge a running broker to a new one, as the page describes. This restarts the broker."""
+    shared = read_example("both.conf")
+    with (
+        Mosquitto("mqtts", password="secret", certificate=one.certificate, options=[shared]) as two,
+        link.forward_to(two.port) if link else nullcontext(two.port) as bridge_port,
+    ):
+        replacements = {
+            "two.example:8883": f"127.0.0.1:{bridge_port}",
+            "/etc/mosquitto/certs/ca.pem": one.certificate.ca,
+            "username bridge": "username worker",
+        }
+        with (one.directory / "mosquitto.conf").open("a") as config:
+            config.write(shared + replace_all(read_example("one.conf"), replacements))
+        one.restart()
+        yield Cluster([one, two], read_url("mosquitto.env", pair_replacements(one, two)))
+
+
+def pair_replacements(one: Mosquitto, two: Mosquitto) -> dict[str, object]:
+    """Return what turns a URL of the page into one for these brokers, in this order."""
+    return {
+        "one.example:8883": f"127.0.0.1:{one.port}",
+        "two.example:8883": f"127.0.0.1:{two.port}",
+        "/etc/ssl/certs/ca.pem": one.certificate.ca,
+    }
 
 
 @contextmanager

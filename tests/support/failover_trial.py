@@ -32,6 +32,7 @@ SERVICE, IDLE_SERVICE = "robot", "idle"
 GROUPS = 50
 RECOVERY_TIMEOUT_S = 90.0
 POLL_INTERVAL_S = 0.05
+REPAIR_POLL_INTERVAL_S = 1.0
 MAX_REPORTS, REPORT_TIMEOUT_S = 3, 10.0
 UNAVAILABLE = 3
 """The exit code of a command that cannot use the broker."""
@@ -59,12 +60,65 @@ class Trial:
 
     def __enter__(self) -> Self:
         for name in self._groups:
-            self._workers[name] = WorkerProcess(self._fleet, RobotSettings, self._worker_variables(name, name))
+            self.start_worker(name)
         return self
 
     def __exit__(self, *_: object) -> None:
         for worker in self._workers.values():
             worker.kill()
+
+    @property
+    def fleet_key(self) -> str:
+        """The key that reads the whole fleet."""
+        return str(self._fleet.key)
+
+    def start_worker(self, name: str) -> None:
+        """Start a worker, with whatever its host has cached."""
+        self._workers[name] = WorkerProcess(self._fleet, RobotSettings, self._worker_variables(name, name))
+
+    def stop_worker(self, name: str) -> None:
+        """Let a worker leave the fleet. Start it again before the next check of all workers."""
+        self._workers[name].stop()
+
+    def move_to(self, cluster: Cluster) -> None:
+        """Give all hosts the URL of another cluster, and restart the workers."""
+        self.cluster = self._fleet.broker = cluster
+        for name in self._groups:
+            self.stop_worker(name)
+            self.start_worker(name)
+
+    def operator(self, host: str) -> Person:
+        """Return an operator whose host keeps its state directory."""
+        return self._host(host, 0, self.cluster.url)
+
+    def push(self, scope: str, first: int = 0, *, writer: int = 0, host: str = "") -> None:
+        """Push once, starting with the server at this index. It must be confirmed. The default *host* is a new one."""
+        operator = self._host(host or f"ci-{next(self._hosts)}", writer, self.cluster.url_from(first))
+        assert self._push(operator, scope, self._new_mark()), f"the push to {scope} is not confirmed"
+
+    def measure_repair(self, timeout_s: float) -> float:
+        """Return the seconds until every server gives every confirmed push to a host without local state."""
+        start_s = time.monotonic()
+        while True:
+            missing = self._find_missing()
+            elapsed_s = time.monotonic() - start_s
+            # Servers that swap their messages between two reads would each seem to have the newer one.
+            missing = missing or self._find_missing()
+            if not missing:
+                return elapsed_s
+            assert elapsed_s < timeout_s, f"confirmed pushes are lost: {missing}"
+            time.sleep(REPAIR_POLL_INTERVAL_S)
+
+    def _find_missing(self) -> str:
+        """Describe the first scope in which a server lacks confirmed pushes. Empty if there is none."""
+        for scope, marks in self._confirmed.items():
+            for number, node in enumerate(self.cluster.nodes, 1):
+                # With a server list, the next server would answer for one that hangs.
+                reader = self._host(f"ci-{next(self._hosts)}", 0, node.url)
+                settings = self._run(reader, "list", scope) or []
+                if missing := marks - _marks({setting["key"]: setting["value"] for setting in settings}):
+                    return f"server {number} lacks {sorted(missing)} of {scope}"
+        return ""
 
     def measure_failover(self, fault: Callable[[], None], timeout_s: float = RECOVERY_TIMEOUT_S) -> float | None:
         """Cause a fault and push from a workstation. Return the seconds until all workers hold the push, or None."""
@@ -210,7 +264,7 @@ class Trial:
         return f"mark_{next(self._marks)}"
 
     def _scopes(self, name: str) -> list[str]:
-        return [SERVICE, *(f"{SERVICE}@{group}" for group in self._groups[name])]
+        return [SERVICE, f"{SERVICE}@{name}", *(f"{SERVICE}@{group}" for group in self._groups[name])]
 
     def _expected(self, name: str) -> set[str]:
         return {mark for scope in self._scopes(name) for mark in self._confirmed.get(scope, ())}
