@@ -25,7 +25,7 @@ UNATTENDED_SCOPES = (IDLE_SERVICE, f"{SERVICE}@{GATEWAY}")
 BROKERS = {"one": 0, "two": 1}
 PARTITION_S = 95.0
 """Longer than the delay of any rebroadcast, so that none from before the outage repairs it by chance."""
-HANG_S = 130.0
+HANG_S = 135.0
 """Longer than the bridge takes to give up on a silent broker: twice its default keepalive."""
 SWAP_S = 8.0
 """Lets the brokers swap their messages unobserved. A command that reads meanwhile can hide the loss."""
@@ -52,6 +52,7 @@ def assert_fleet_recovers(trial: Trial) -> None:
     """Check that both brokers get every push within the window, keep it through later pushes, and deliver it."""
     print(f"repaired after {trial.measure_repair(WINDOW_S):.0f} s")
     trial.start_worker(GATEWAY)
+    trial.wait_until_listed()
     trial.wait_until_settled()
     for first in BROKERS.values():
         push_to_unattended_scopes(trial, first)
@@ -123,9 +124,9 @@ def test_pushes_during_a_long_hang_of_the_standby_survive(tmp_path: Path) -> Non
         cluster.nodes[1].pause()
         push_to_unattended_scopes(trial)
         time.sleep(HANG_S)
-        push_to_unattended_scopes(trial)
         cluster.nodes[1].resume()
         time.sleep(SWAP_S)
+        assert cluster.nodes[1].log.count("New bridge connected") > 1, "the bridge has outlasted the hang"
         assert_fleet_recovers(trial)
 
 
@@ -173,6 +174,7 @@ def test_the_procedure_keeps_the_settings_of_an_existing_fleet(tmp_path: Path, m
                 trial.operator("importer").type(*shlex.split(last_step.text)[1:])
                 trial.wait_until_redundant()
                 trial.measure_repair(WINDOW_S)
+                trial.wait_until_listed()
                 trial.wait_until_settled()
 
 

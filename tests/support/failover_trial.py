@@ -170,6 +170,15 @@ class Trial:
         assert _poll(lambda: all(self._expected(n) <= self._held(n) for n in self._workers)), "a worker stays behind"
         assert _poll(lambda: self._is_status_ok(first)), self._new_host(first).run("status").output
 
+    def wait_until_listed(self) -> None:
+        """Wait until `status` lists every worker. A wiped broker does not know a worker before its next report."""
+
+        def is_complete() -> bool:
+            report = self._run(self._new_host(0), "status")
+            return report is not None and len(report["workers"]) == len(self._workers)
+
+        assert _poll(is_complete), self._new_host(0).run("status").output
+
     def _make_workers_report(self, first: int) -> None:
         """Push to all workers until `status` passes. Each new status replaces a retained will."""
         for _ in range(MAX_REPORTS):
