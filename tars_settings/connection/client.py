@@ -208,6 +208,20 @@ class Client:
                 raise BrokerError(self._connect_problem or f"{self.server} is not responding: {INCOMPLETE_READ}")
         return time.monotonic() - start_s
 
+    def catch_up_or_fail_over(self, timeout_s: float, *topics: str) -> float:
+        """Like `catch_up`, but if one of several servers does not respond, read from the next one instead.
+
+        A hung server is otherwise noticed only after two keepalive intervals.
+        """
+        transport = self.transport
+        try:
+            return self.catch_up(timeout_s, *topics)
+        except BrokerError:
+            if not (transport and transport is self.transport and transport.server.is_one_of_several):
+                raise
+        self.fail_over("the server is not responding")
+        return self.catch_up(timeout_s)
+
     def add_scopes(self, scopes: Iterable[str]) -> None:
         """Start replicating the journals of additional scopes."""
         self.send(ScopesAdded(tuple(scopes), self._replica.load()))

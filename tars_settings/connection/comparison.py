@@ -1,7 +1,7 @@
 """Compares the trust documents and journals that the servers of a broker retain. It only reads, and repairs nothing."""
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack, closing
 from secrets import token_hex
 from typing import NamedTuple
@@ -38,21 +38,25 @@ def compare_servers(
     servers: Sequence[BrokerAddress], runtime: Runtime, fleet_key: FleetKey, topics: Topics
 ) -> dict[BrokerAddress, Gaps]:
     """Return the gaps of each server that has any, in the scopes that the key can read. Raises BrokerError."""
-    first = _find_gaps(servers, runtime, fleet_key, topics)
-    if not any(first.values()):
+    held = _read_servers(servers, runtime, fleet_key, topics)
+    latest = JournalStore(fleet_key, topics, _readable_scopes(held, fleet_key, topics))
+    for messages in held:  # The trust documents come first, because they list the keys that verify the journals.
+        latest.add(topics.trust, messages.get(topics.trust, b""))
+    for messages in held:
+        latest.load(messages)
+    if not any(_compare(messages, latest) for messages in held):
         return {}
+    # Only what was known before the delay counts, because further pushes may be on their way.
     time.sleep(REPLICATION_DELAY_S)
-    lasting = {}
-    for server, gaps in _find_gaps(servers, runtime, fleet_key, topics).items():
-        both = Gaps(gaps.lacks_trust and first[server].lacks_trust, gaps.scopes & first[server].scopes)
-        if both:
-            lasting[server] = both
-    return lasting
+    held = _read_servers(servers, runtime, fleet_key, topics)
+    gaps = {server: _compare(messages, latest) for server, messages in zip(servers, held, strict=True)}
+    return {server: found for server, found in gaps.items() if found}
 
 
-def _find_gaps(
+def _read_servers(
     servers: Sequence[BrokerAddress], runtime: Runtime, fleet_key: FleetKey, topics: Topics
-) -> dict[BrokerAddress, Gaps]:
+) -> list[dict[str, bytes]]:
+    """Return the trust document and the journals of each server."""
     with ExitStack() as stack:
         connections = []
         for server in servers:
@@ -64,19 +68,18 @@ def _find_gaps(
         for connection in connections:
             connection.subscribe([topics.journal("+", "+")])
             held.append(_read(connection, JournalStore(fleet_key, topics, ())))
-        scopes = set(scopes_above(fleet_key.service)).union(*map(topics.scopes_in, held))
-        readable = [scope for scope in scopes if fleet_key.keys_for(service_of(scope))]
+        readable = _readable_scopes(held, fleet_key, topics)
         for connection, messages in zip(connections, held, strict=True):
             if topics.trust in messages:  # Otherwise the read would have no end marker, and would time out again.
                 store = JournalStore(fleet_key, topics, readable)
                 store.add(topics.trust, messages[topics.trust])
                 messages.update(_read(connection, store))
-    latest = JournalStore(fleet_key, topics, readable)
-    for messages in held:  # The trust documents come first, because they list the keys that verify the journals.
-        latest.add(topics.trust, messages.get(topics.trust, b""))
-    for messages in held:
-        latest.load(messages)
-    return {server: _compare(messages, latest) for server, messages in zip(servers, held, strict=True)}
+    return held
+
+
+def _readable_scopes(held: Iterable[Messages], fleet_key: FleetKey, topics: Topics) -> list[str]:
+    scopes = set(scopes_above(fleet_key.service)).union(*map(topics.scopes_in, held))
+    return [scope for scope in scopes if fleet_key.keys_for(service_of(scope))]
 
 
 def _read(connection: Transport, store: JournalStore) -> dict[str, bytes]:
@@ -110,11 +113,13 @@ def _advance(catch_up: CatchUp, event: Event) -> None:
 
 
 def _compare(messages: Messages, latest: JournalStore) -> Gaps:
-    """Return where a server's messages lack a line that the merged store has."""
+    """Return where a server has neither the lines of the merged store nor newer ones."""
+    store, topics = latest.copy(), latest.topics
+    store.load(messages)
 
     def is_behind(topic: str) -> bool:
-        line_ids = latest.add(topic, messages.get(topic, b""))  # Adding a message again changes nothing.
-        return lacks_lines(latest, topic, {topic: line_ids})
+        line_ids = store.add(topic, messages.get(topic, b""))  # Adding a message again changes nothing.
+        return lacks_lines(store, topic, {topic: line_ids})
 
-    behind = filter(is_behind, latest.journal_topics())
-    return Gaps(is_behind(latest.topics.trust), frozenset(map(latest.topics.scope, behind)))
+    behind = filter(is_behind, store.journal_topics())
+    return Gaps(is_behind(topics.trust), frozenset(map(topics.scope, behind)))

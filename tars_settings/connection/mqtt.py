@@ -243,6 +243,7 @@ class Connection:
             raise not_reached(self.server, error)
         # MQTT 5 brokers respond quickly, while older ones may never respond to an MQTT 5 CONNECT.
         wait_s = timeout_s / 2 if version == MQTTv5 else timeout_s
+        wait_s = min(wait_s, 0.9 * self._keepalive_s)  # paho would give up first, as if the server had hung up.
         is_hurried = is_first_round and self.server.is_one_of_several
         end_s = time.monotonic() + (min(wait_s, FIRST_ANSWER_S) if is_hurried else wait_s)
         while self._is_open and self._answer is None and (left_s := end_s - time.monotonic()) > 0:

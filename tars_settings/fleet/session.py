@@ -67,6 +67,10 @@ class Session:
             self._probe(granted)  # A new host learns its grants only from the catch-up.
         self._guard.warn_if_unchecked()
         if self.observer.store.trust.document is None:
+            if (server := self.client.server).is_one_of_several:
+                raise BrokerError(
+                    f"no fleet on {server} matches your fleet key. Run `tars-settings doctor` to compare the servers"
+                )
             raise BrokerError(
                 "no fleet on this broker matches your fleet key. Check the broker URL. "
                 "If the broker has lost its data, start a worker or import a backup"

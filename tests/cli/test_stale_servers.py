@@ -14,8 +14,9 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
+from pydantic import field_validator
 
-from tars_settings import BrokerError, Fleet, fetch
+from tars_settings import BrokerError, Fleet, PushError, fetch
 from tars_settings.connection import backoff, comparison, mqtt, probe
 from tars_settings.fleet.snapshot import notes
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
@@ -24,12 +25,21 @@ from tars_settings.protocol.status import Status
 from tests.support.brokers import Mosquitto
 from tests.support.closed_ports import closed_port
 from tests.support.command_line import TOPICS, Person, SttSettings, invent_worker
-from tests.support.runtimes import SetRuntime
+from tests.support.runtimes import SetRuntime, change_runtime
 from tests.support.stale_nodes import CONNECT, Node, cluster, url_of
 from tests.support.waiting import wait_until
 
 BROKER = "TARS_SETTINGS_BROKER"
 READ = "topic read system/config/#"
+
+
+class PickySettings(SttSettings, service="stt-worker"):
+    @field_validator("silence_s")
+    @classmethod
+    def is_lucky(cls, value: float) -> float:
+        if value == 7:
+            raise ValueError("unlucky")
+        return value
 
 
 @pytest.fixture(autouse=True)
@@ -81,7 +91,7 @@ def diagnose(person: Person) -> list[str]:
     problems = [finding["text"] for finding in findings if not finding["is_ok"]]
     lines = person.type("doctor", exit_code=3).splitlines()
     assert [line.partition(": ")[2] for line in lines if line.startswith("PROBLEM")] == problems
-    assert "ACL" not in "".join(problems)
+    assert "ACL" not in "".join(problem for problem in problems if " lacks " not in problem)
     return problems
 
 
@@ -316,7 +326,7 @@ def test_doctor_names_the_scopes_that_each_server_lacks(ann: Person, ben: Person
         push(ben, "rate=1", "api")
         ben.environment[BROKER] = url_of(broker.port, other.port)
         findings = map(json.loads, ben.type("doctor", "--json", exit_code=3).splitlines())
-        gaps = [finding["text"].partition(", so")[0] for finding in findings if " lacks " in finding["text"]]
+        gaps = [finding["text"].partition(". Check")[0] for finding in findings if " lacks " in finding["text"]]
     assert [gap.partition(" lacks ")[2] for gap in gaps] == [
         "the latest pushes to api",
         "the latest trust document and the latest pushes to stt-worker, stt-worker@kitchen",
@@ -330,7 +340,43 @@ def test_doctor_finds_an_old_journal_on_a_server_that_passes_the_probe(
     nodes[1].outdated = {topic: payload for topic, payload in broker.retained().items() if "/stt-worker/" in topic}
     push(ann, "silence_s=3")
     (problem,) = diagnose(ben)
-    assert f":{nodes[1].port} lacks the latest pushes to stt-worker," in problem
+    assert f":{nodes[1].port} lacks the latest pushes to stt-worker." in problem
+
+
+def test_doctor_does_not_mistake_pushes_on_their_way_for_a_gap(
+    ann: Person, ben: Person, nodes: list[Node], broker: Mosquitto, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def lag_behind_one_push(value: int) -> None:
+        nodes[1].outdated = {topic: payload for topic, payload in broker.retained().items() if "/stt-worker/" in topic}
+        push(ann, f"silence_s={value}")
+
+    lag_behind_one_push(3)
+    clock = SimpleNamespace(monotonic=time.monotonic, sleep=lambda _: lag_behind_one_push(4))
+    monkeypatch.setattr(comparison, "time", clock)
+    assert "2 servers hold the same pushes" in ben.type("doctor")
+
+
+def test_an_open_fleet_leaves_a_hung_server_and_still_validates(
+    ann: Person, ben: Person, nodes: list[Node], join: Callable[..., Any]
+) -> None:
+    join("kitchen", PickySettings)
+    for node in nodes:
+        node.has_mqtt_5 = True
+    with fleet_of(ben) as fleet:
+        change_runtime(fleet, query_timeout_s=1.0, preflight_timeout_s=1.0)
+        next(node for node in nodes if node.sent).is_hung = True
+        with pytest.raises(PushError, match="unlucky"):
+            fleet.push("stt-worker", {"silence_s": 7})
+
+
+def test_a_command_names_the_server_that_has_no_fleet(
+    ben: Person, broker: Mosquitto, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(catchup, "TIMEOUT_S", 0.5)
+    with Mosquitto() as empty:
+        ben.environment[BROKER] = url_of(empty.port, broker.port)
+        output = ben.type("status", exit_code=3)
+    assert f":{empty.port} matches your fleet key. Run `tars-settings doctor`" in output
 
 
 def test_status_suggests_doctor_for_a_missed_push_only_with_several_servers(
@@ -351,4 +397,4 @@ def test_doctor_reports_nodes_that_share_only_live_messages(
     monkeypatch.setattr(catchup, "TIMEOUT_S", 1.0)
     unshared, gaps = diagnose(ben)
     assert f":{nodes[1].port} does not retain messages from" in unshared
-    assert f":{nodes[1].port} lacks the latest trust document and the latest pushes to stt-worker," in gaps
+    assert f":{nodes[1].port} lacks the latest trust document and the latest pushes to stt-worker." in gaps

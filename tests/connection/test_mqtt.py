@@ -397,12 +397,15 @@ def stay_silent(client: socket.socket) -> None:
         pass
 
 
-def test_open_waits_one_and_a_half_timeouts_for_a_silent_server(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(("keepalive_s", "expected_s"), [(600, 60), (10, 18)])
+def test_open_waits_one_and_a_half_timeouts_for_a_silent_server_unless_the_keepalive_is_shorter(
+    monkeypatch: pytest.MonkeyPatch, keepalive_s: int, expected_s: int
+) -> None:
     clock = skip_waits(monkeypatch, lambda _: True)
     start_s = clock.monotonic()
     with serve(stay_silent) as port, pytest.raises(BrokerError, match="not responding"):
-        Connection(BrokerAddress.parse(f"mqtt://127.0.0.1:{port}"), "test").open(timeout_s=40)
-    assert clock.monotonic() - start_s == 60
+        Connection(BrokerAddress.parse(f"mqtt://127.0.0.1:{port}?keepalive={keepalive_s}"), "test").open(timeout_s=40)
+    assert clock.monotonic() - start_s == expected_s
 
 
 @pytest.mark.parametrize(("scheme", "steps"), [("mqtts", 2), ("ws", 2), ("wss", 3)])

@@ -22,6 +22,8 @@ class Node:
     """If false, the node accepts only MQTT 3.1.1, as NATS does."""
     shares_retained: bool = True
     """If false, the node returns only the retained messages that were published through it, as RabbitMQ does."""
+    is_hung: bool = False
+    """If true, the node drops everything that clients send."""
     denied: bytes = b""
     """Part of a topic. Reading or writing it closes the connection, without a reason."""
     outdated: dict[str, bytes] = field(default_factory=dict)
@@ -50,7 +52,8 @@ class Node:
                     self.sent.append((header, body))
                     if header & 0xF0 == PUBLISH:
                         self._own_topics.add(_topic(body))
-                    broker.sendall(packet(header, body))
+                    if not self.is_hung:
+                        broker.sendall(packet(header, body))
                     header, body = read_packet(stream)
             finally:
                 broker.shutdown(socket.SHUT_WR)

@@ -169,8 +169,8 @@ def _check_contents(config: CompleteConfig, servers: Sequence[BrokerAddress]) ->
         missing = ["the latest trust document"] if lacks_trust else []
         if scopes:
             missing.append(f"the latest pushes to {list_names(sorted(scopes), MAX_SCOPES)}")
-        remedy = "Once the servers are linked, start or restart `tars-settings watch`, which republishes them"
-        yield Finding("broker", False, f"{server} lacks {' and '.join(missing)}, so do not push. {remedy}")
+        remedy = "Check the link between the servers and their ACLs, then restart `tars-settings watch`"
+        yield Finding("broker", False, f"{server} lacks {' and '.join(missing)}. {remedy}")
 
 
 def _is_ipv6(server: BrokerAddress) -> bool:

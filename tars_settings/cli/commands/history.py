@@ -28,7 +28,7 @@ from tars_settings.cli.views.common import (
 from tars_settings.cli.views.history import format_line, format_records
 from tars_settings.fleet.admin import find_lost, find_replacement
 from tars_settings.fleet.display import Timeline, is_by, mask_push, masked_history
-from tars_settings.fleet.fleet import focused, require_snapshot
+from tars_settings.fleet.fleet import focused, require_current_key, require_snapshot
 from tars_settings.fleet.history import PastPush
 from tars_settings.fleet.snapshot import FleetSnapshot, Worker
 from tars_settings.protocol.merge import Assignment, Period, effective
@@ -142,6 +142,7 @@ def watch(service: str) -> Iterator[Result]:
         is_connected = True
         while True:
             news = fleet.wait_for_news(news)
+            require_current_key(fleet)  # Otherwise it would keep running, but neither show nor repair anything.
             was_connected, is_connected = is_connected, not fleet.disconnected_at
             if was_connected and not is_connected:
                 warn("Lost the connection to the broker. No changes are shown until it is back.")

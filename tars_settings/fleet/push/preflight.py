@@ -3,10 +3,11 @@
 import time
 from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping
-from functools import reduce
+from functools import partial, reduce
 from itertools import chain, zip_longest
 from typing import Any
 
+from tars_settings.connection.transport import Transport
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.observer import Observer
 from tars_settings.fleet.push.result import WorkerKey
@@ -122,13 +123,27 @@ class _Preflight:
         is_overdue = _is_overdue(self._snapshot, worker)
         timeout_s = max(runtime.query_timeout_s, 0 if is_overdue else runtime.preflight_timeout_s)
         fields = {"scope": scope, "values": self._values, "removed": self._removed}
-        answer = exchange(observer, self._signer, [worker], timeout_s, PREFLIGHT_ID, fields).get(worker)
+        ask = partial(exchange, observer, self._signer, [worker], timeout_s, PREFLIGHT_ID, fields)
+        transport = observer.client.transport
+        answer = ask().get(worker)
+        if answer is None and self._has_failed_over(transport):  # The query may never have reached the worker.
+            with observer.client.signal.lock:
+                observer.unresponsive = {id_: it for id_, it in observer.unresponsive.items() if it != worker}
+            answer = ask().get(worker)
         if answer is None and any(other.name == worker.name for other in observer.left_since(start_s)):
             raise ObjectionError(f"{worker.name} went offline or restarted while validating the new values")
         if answer and answer.refused:
             subject = worker.name if scope == self._scope else f"without its override, {worker.name}"
             raise ObjectionError(f"{subject} would reject {_describe_rejection(answer, self._report, self._values)}")
         return answer
+
+    def _has_failed_over(self, transport: Transport | None) -> bool:
+        """Block until one of several servers responds. Return whether that is no longer the one of *transport*."""
+        client = self._observer.client
+        if not client.server.is_one_of_several:
+            return False
+        client.catch_up_or_fail_over(client.runtime.preflight_timeout_s)
+        return client.transport is not transport
 
     def _not_hidden(self, answer: Answer) -> set[str]:
         """Return the pushed keys that a worker's local sources do not override, not even in part."""

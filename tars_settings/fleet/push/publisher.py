@@ -61,7 +61,7 @@ class Publisher:
 
         A command would exit before its turn to repair (P1). Raises BrokerError or ConfigurationError.
         """
-        self._check_fleet_key()
+        self.check_fleet_key()
         if not self.is_stored() or self._observer.may_miss_messages():
             self._client.signal.wait(self.is_stored, self._catch_up())
         self._started_s = time.monotonic()
@@ -144,7 +144,7 @@ class Publisher:
         self._client.signal.wait(
             lambda: self._observer.store.lines(topic) and self._client.peer.is_stored(topic), grace_s
         )
-        self._check_fleet_key()
+        self.check_fleet_key()
         if denials := self._client.peer.denials(scope):
             raise BrokerError(f"nothing was pushed, because earlier pushes are unknown: {'; '.join(denials)}")
 
@@ -153,9 +153,9 @@ class Publisher:
 
         Some brokers do not order messages across topics, so a missing message may still be in flight.
         """
-        return min(MAX_LATE_S, LATE_FACTOR * self._client.catch_up(TIMEOUT_S, *topics))
+        return min(MAX_LATE_S, LATE_FACTOR * self._client.catch_up_or_fail_over(TIMEOUT_S, *topics))
 
-    def _check_fleet_key(self) -> None:
+    def check_fleet_key(self) -> None:
         """Raise ConfigurationError if the fleet uses a different key, and so could not decrypt this host's pushes."""
         if problem := self._client.peer.key_problem:
             raise ConfigurationError(problem)

@@ -456,6 +456,20 @@ def test_on_a_terminal_the_old_read_key_stays_until_a_person_confirms(ann: Perso
     assert ann.read("keys", "worker", "_all")["environment"].items() >= both_keys.items()
 
 
+def test_watch_exits_once_its_fleet_key_is_rotated_out(ann: Person, bob: Person, tmp_path: Path) -> None:
+    log = tmp_path / "stderr"
+    with log.open("w") as stderr, bob.start("watch", stderr=stderr) as process:
+        try:
+            wait_until(lambda: "Waiting for changes" in log.read_text())
+            ann.type("keys", "rotate", "read")
+            ann.type("keys", "rotate", "read", "--finish")
+            wait_until(lambda: process.poll() is not None)
+        finally:
+            process.kill()
+    assert process.returncode == 3
+    assert "set TARS_SETTINGS_FLEET_KEY to the new one" in " ".join(log.read_text().split())
+
+
 def test_the_read_key_can_be_replaced_while_workers_run(ann: Person, join: Join, broker: Mosquitto) -> None:
     """M2."""
     ann.type("push", "stt-worker", "vad_threshold=0.1", "--yes")
