@@ -54,7 +54,7 @@ FUNCTIONS, IMPORTS = ast.FunctionDef | ast.AsyncFunctionDef, ast.Import | ast.Im
 LATE = {
     "asyncio",  # not needed by commands
     "dotenv",  # not needed without a .env file
-    "pydantic_core",  # not needed by commands that read values
+    "pydantic_core",  # not needed by commands
     "tars_settings.fleet.preview.preview",  # not needed by commands that read values
     "tars_settings.protocol.crypto",  # not needed without a fleet
     "tars_settings.settings.validation.inputs",
@@ -103,6 +103,14 @@ def test_a_push_loads_no_library_that_it_does_not_need() -> None:
         "yaml",
     }
     assert libraries.isdisjoint(libraries_after("import tars_settings.cli.commands.push"))
+
+
+@pytest.mark.new_interpreter
+def test_encoding_a_json_value_does_not_load_pydantic() -> None:
+    program = (
+        "from tars_settings.schema.encoding import encode_value; encode_value('a', {'b': [1, 0.5, 'c', True, None]})"
+    )
+    assert "pydantic_core" not in libraries_after(program)
 
 
 def libraries_after(program: str) -> list[str]:

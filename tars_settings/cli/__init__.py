@@ -4,6 +4,7 @@ This package holds the click application and the code that commands share. The c
 text formats that they read and write in `formats`, and their human-readable output in `views` and `terminal`.
 """
 
+import gc
 import os
 import sys
 from io import TextIOWrapper
@@ -34,6 +35,7 @@ def main() -> NoReturn:
 
 def start() -> NoReturn:
     """Run `main` as the console script, and skip interpreter shutdown, which is a noticeable part of a short run."""
+    gc.set_threshold(100_000)  # Imports and statuses create many objects but few cycles, so collections find little.
     try:
         main()
     except SystemExit as exit_:

@@ -50,7 +50,9 @@ def to_json(value: Any) -> Any:
         return [to_json(inner) for inner in value]
     if isinstance(value, float) and not isfinite(value):
         return str(value)  # JSON has no `inf` or `nan`, but pydantic parses these strings as floats.
-    from pydantic_core import to_jsonable_python  # Deferred: read-only commands do not need it.
+    if value is None or type(value) in (str, int, float, bool):
+        return value
+    from pydantic_core import to_jsonable_python  # Deferred: values that are already JSON do not need it.
 
     return to_jsonable_python(value)
 

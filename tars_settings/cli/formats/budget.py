@@ -1,9 +1,36 @@
-"""The limit on how much data an input file may expand to, shared by YAML, .env and backup files."""
+"""The limit on how much data an input file may expand to, shared by YAML, TOML, .env and backup files."""
 
+import re
 from collections.abc import Iterable
 from typing import Any
 
 from tars_settings.limits import MAX_EXPANDED_BYTES, MAX_NESTING, VALUE_OVERHEAD_BYTES
+
+_TOML_TOKEN = re.compile(
+    r"""
+      "{3} (?: [^"\\] | \\. | "(?!"{2}) )*+ "{0,5}  # a multi-line string
+    | '{3} (?: [^'] | '(?!'{2}) )*+ '{0,5}
+    | " (?: [^"\\\n] | \\. )*+ "?                   # a string
+    | ' [^'\n]*+ '?
+    | \# [^\n]*+                                    # a comment
+    | (?P<dot> \. )
+    | (?P<separator> [=,\n] )
+    """,
+    re.VERBOSE | re.DOTALL,
+)
+"""Closing quotes are optional, so that no text is scanned twice. The parser reports a missing one."""
+
+
+def require_short_toml_keys(text: str) -> None:
+    """Raise RecursionError if a dotted key is nested too deeply. `tomllib` needs quadratic memory for such a key."""
+    dots = 0
+    for token in _TOML_TOKEN.finditer(text):
+        if token["separator"]:
+            dots = 0
+        elif token["dot"]:
+            dots += 1
+            if dots > MAX_NESTING:
+                raise RecursionError
 
 
 class Budget:

@@ -14,7 +14,7 @@ from typing import Any, ClassVar, NamedTuple
 
 from dotenv.parser import parse_stream
 
-from tars_settings.cli.formats.budget import Budget, YamlBudget
+from tars_settings.cli.formats.budget import Budget, YamlBudget, require_short_toml_keys
 from tars_settings.cli.terminal.output import warn
 from tars_settings.errors import PushError, StorageError
 from tars_settings.fleet.snapshot import FleetSnapshot
@@ -26,7 +26,8 @@ from tars_settings.schema.model import Schema
 from tars_settings.schema.parsing import Number, parse_value
 from tars_settings.storage.text_file import read_text_file
 
-_VARIABLE = re.compile(r"\$\{([^}:]*)(?::-([^}]*))?\}")
+_VARIABLE = re.compile(r"\$\{(?P<name>[^}:]*)(?::-(?P<default>[^}]*))?(?P<end>\})?")
+"""A reference is complete only with `end`. Failing to match the others would scan their text again for each `${`."""
 
 
 class ValueFile(NamedTuple):
@@ -203,8 +204,9 @@ def _read_variables(
         )
     _require_pushable_size(scope, texts)
     for key, text in texts.items():
-        if variable := _VARIABLE.search(text):
-            raise ValueError(f"{key} contains {variable[0]}, and no line above sets it")
+        for variable in _VARIABLE.finditer(text):
+            if variable["end"]:
+                raise ValueError(f"{key} contains {variable[0]}, and no line above sets it")
     return texts
 
 
@@ -217,7 +219,9 @@ def parse_dotenv(content: str) -> dict[str, str]:
     budget = Budget("its variables expand to", "Use fewer ${NAME} references, or split the file")
 
     def expand(match: re.Match[str]) -> str:
-        text = texts.get(match[1], match[0] if match[2] is None else match[2]) or ""
+        if not match["end"]:
+            return match[0]
+        text = texts.get(match["name"], match[0] if match["default"] is None else match["default"]) or ""
         budget.spend(len(text.encode(errors="replace")))
         return text
 
@@ -247,6 +251,7 @@ def _parse_json(duplicates: list[str], text: str) -> Any:
 def _parse_toml(_duplicates: list[str], text: str) -> Any:
     import tomllib  # Imported lazily to keep startup fast.
 
+    require_short_toml_keys(text)
     return tomllib.loads(text, parse_float=Number)
 
 

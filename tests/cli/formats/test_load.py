@@ -2,6 +2,7 @@
 
 import json
 import os
+import tomllib
 from collections.abc import Callable
 from datetime import time, timedelta
 from decimal import Decimal
@@ -262,6 +263,8 @@ def test_large_files_with_ordinary_anchors_and_variables_load() -> None:
         ("v.json", "[" * 99_999, "nested too deeply"),
         ("v.yaml", "a: " + "[" * 9_999 + "]" * 9_999, "nest"),
         ("v.toml", "a = " + "[" * 99 + "]" * 99, "nested too deeply"),
+        ("v.toml", "a." * 400_000 + "a = 1", "nested too deeply"),
+        ("v.toml", "t = {s = '''x'''', " + '"a" . ' * 100_000 + "a = 1}", "nested too deeply"),
     ],
     ids=lambda argument: repr(argument)[:40],
 )
@@ -274,6 +277,20 @@ def test_a_file_that_cannot_be_read_is_refused_with_the_reason(
     assert message in output
     assert "sesame" not in output
     assert changes == {}
+
+
+@pytest.mark.parametrize(
+    "line", ['a = "{}"', "a = '{}'", 'a = """\n"{}""""', "a = '''{}\n'''", '"{}" = 1', "a = 1 # {}"]
+)
+def test_dots_in_toml_strings_and_comments_are_no_nesting(line: str) -> None:
+    text = line.format("." * 99)
+    assert parse_object(".toml", text) == tomllib.loads(text)
+
+
+@pytest.mark.parametrize("start", ["${", "${A:", "${A:-"])
+def test_references_that_never_end_stay_text(start: str) -> None:
+    text = start * 150_000  # A quadratic search would not finish.
+    assert parse_dotenv(f"A=1\nB=${{A}}{text}") == {"A": "1", "B": f"1{text}"}
 
 
 def test_an_error_shows_no_secret_if_pyyaml_was_installed_without_libyaml(
