@@ -27,7 +27,7 @@ from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.servers import has_several_servers
 from tars_settings.fleet.admin import Verdict, load_operator_config
 from tars_settings.fleet.fleet import Fleet, find_gone_workers, focused, require_snapshot
-from tars_settings.fleet.snapshot import Advice, FleetSnapshot, advise
+from tars_settings.fleet.snapshot import Advice, FleetSnapshot, advise, describe_problems
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.status import is_frozen
 from tars_settings.text import list_names, plural
@@ -69,7 +69,7 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
     if prometheus:
         metrics = format_metrics(snapshot, service, problems)
         return replace(metrics, notes=[*metrics.notes, *removal.lines])
-    advice = _suggest_doctor([advice for advice in advise(snapshot, snapshot.workers(service)) if advice.text])
+    advice = _suggest_doctor(list(advise(snapshot, snapshot.workers(service))))
     workers, temporary = _describe_workers(snapshot, service, advice), describe_temporary_values(snapshot, service)
     is_ok = not (problems or any(worker["problems"] for worker in workers))
     frozen = {worker.name for worker in snapshot.workers(service) if is_frozen(worker.status)}
@@ -85,7 +85,7 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
             *removal.lines,
             _summarise(workers) if workers else no_workers,
             *([_worker_table(shown)] if is_listed else [*_problem_tables(shown), *_list_restarts(snapshot, service)]),
-            *_list_advice([it for it in advice if is_listed or it.note.is_problem]),
+            *_list_advice([it for it in advice if it.text and (is_listed or it.note.is_problem)]),
             *format_temporary_values(snapshot, without_stages(temporary, rollouts)),
             *format_rollouts(snapshot, rollouts),
         ],
@@ -208,12 +208,13 @@ def _list_restarts(snapshot: FleetSnapshot, service: str) -> list[Line]:
 
 
 def _describe_workers(snapshot: FleetSnapshot, service: str, advice: Sequence[Advice]) -> list[dict[str, Any]]:
-    remedies = defaultdict[str, list[str]](list)
-    for note, text in advice:
-        remedies[note.worker].append(text)
+    by_worker = defaultdict[str, list[Advice]](list)
+    for it in advice:
+        by_worker[it.note.worker].append(it)
     workers = []
     for worker in snapshot.workers(service):
-        notes, problems = snapshot.notes(worker), snapshot.find_problems(worker)
+        own = by_worker.get(worker.name, ())
+        problems = describe_problems(it.note for it in own)
         workers.append(
             {
                 "worker": worker.name,
@@ -221,10 +222,10 @@ def _describe_workers(snapshot: FleetSnapshot, service: str, advice: Sequence[Ad
                 "since": worker.status.at,
                 "is_ok": worker.is_online and not problems,
                 "problems": problems,
-                "notes": list(dict.fromkeys(map(str, notes))),
+                "notes": list(dict.fromkeys(str(it.note) for it in own)),
                 "release": worker.status.release,
                 "groups": worker.status.groups,
-                "remedies": list(dict.fromkeys(remedies[worker.name])),
+                "remedies": list(dict.fromkeys(it.text for it in own if it.text)),
             }
         )
     return workers

@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 from itertools import accumulate
+from operator import attrgetter
 
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.names import ALL, Topics, service_of
@@ -29,7 +30,7 @@ class WorkerIndex:
         """
         online = {(worker.service, worker.instance) for worker in self._workers if worker.is_online}
         workers = defaultdict[str, list[Worker]](list)
-        for worker in sorted(self._workers):
+        for worker in sorted(self._workers, key=attrgetter("service", "process")):
             has_successor = (worker.service, worker.instance) in online and not worker.is_online
             if worker.is_silent or worker.status.problems or not has_successor:
                 for scope in worker.scopes:

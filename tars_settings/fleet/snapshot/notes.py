@@ -101,11 +101,16 @@ def status_notes(worker: Worker) -> Iterator[Note]:
     name, status = worker.name, worker.status
     if worker.is_silent:
         yield Note(name, "silent")
-    yield from (Note(name, "refused", r.key, r.message, r.scope, r.epoch) for r in status.refused)
+    for refusal in status.refused:
+        yield Note(name, "refused", refusal.key, refusal.message, scope=refusal.scope, epoch=refusal.epoch)
     for text in status.problems:
         yield Note(name, "reported", message=REMARKS["frozen"] if text == FROZEN_MESSAGE else text)
-    for kind in ("hidden", "unknown", "restart"):
-        yield from (Note(name, kind, key) for key in getattr(status, kind))
+    for key in status.hidden:
+        yield Note(name, "hidden", key)
+    for key in status.unknown:
+        yield Note(name, "unknown", key)
+    for key in status.restart:
+        yield Note(name, "restart", key)
     if status.forged:
         yield Note(name, "forged", message=str(status.forged))
 
