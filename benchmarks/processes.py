@@ -11,87 +11,107 @@ from timeit import timeit
 
 from pydantic_settings import BaseSettings
 
-from benchmarks.report import Figures, Row, take_turns
+from benchmarks.crowd import BROKER_OPTIONS, Crowd, record_template
+from benchmarks.report import Figures, Options, Row, take_turns
+from benchmarks.settings_classes import KEY, create_class
 from benchmarks.systems import Etcd, TarsSettings
-from benchmarks.workload import COMMAND, KEY, KEYS, SERVICE, Workers, run, settings_class
+from benchmarks.workload import COMMAND, SERVICE, Workers, run
 from tars_settings import Live
 
-_FIELDS = "".join(f"    {key}: int = 0\n" for key in KEYS)
 # Each worker prints the setting as soon as it can, and runs until its input is closed.
-OURS = f"""
+_PROLOGUE = f"""
 import sys
+sys.path.append({str(Path(__file__).parents[1])!r})
+from benchmarks.settings_classes import Application, create_class, pushed_values
+port, is_small = int(sys.argv[1]), sys.argv[2] == "True"
+"""
+OURS = f"""{_PROLOGUE}
 from tars_settings import Settings, join
-class Model(Settings, service="{SERVICE}"):
-{_FIELDS}
-with join(Model) as live:
+model = create_class(Settings, is_small=is_small, service="{SERVICE}")
+with join(model if is_small else model()) as live:
     print(live.current.{KEY}, flush=True)
     live.wait_until_ready()
     sys.stdin.read()
 """
-ETCD = f"""
-import asyncio, os, sys
+ETCD = f"""{_PROLOGUE}
+import asyncio, json, os
 from etcd_client import Client
 from pydantic_settings import BaseSettings
-class Model(BaseSettings):
-{_FIELDS}
+model = create_class(BaseSettings, is_small=is_small)
 async def main():
-    async with Client([f"http://127.0.0.1:{{sys.argv[1]}}"]).connect() as client:
+    async with Client([f"http://127.0.0.1:{{port}}"]).connect() as client:
         pairs = await client.get_prefix(b"settings/")
-        settings = Model(**{{bytes(key)[9:].decode(): bytes(value) for key, value in pairs}})
-        print(settings.{KEY}, flush=True)
+        values = {{bytes(key).decode().removeprefix("settings/"): json.loads(bytes(value)) for key, value in pairs}}
+        application = Application(model, values, is_small=is_small)
+        print(application.settings.{KEY}, flush=True)
         sys.stdin.read()
         os._exit(0)
 asyncio.run(main())
 """
-BARE = f"""
-import sys
+BARE = f"""{_PROLOGUE}
 from paho.mqtt.client import CallbackAPIVersion, Client
 from pydantic_settings import BaseSettings
-class Model(BaseSettings):
-{_FIELDS}
-settings, client = Model({KEY}=1), Client(CallbackAPIVersion.VERSION2)
-client.connect_async("127.0.0.1", int(sys.argv[1]))
+model = create_class(BaseSettings, is_small=is_small)
+application = Application(model, pushed_values(is_small=is_small), is_small=is_small)
+client = Client(CallbackAPIVersion.VERSION2)
+client.connect_async("127.0.0.1", port)
 client.loop_start()
-print(settings.{KEY}, flush=True)
+print(application.settings.{KEY}, flush=True)
 sys.stdin.read()
 """
 SETTLE_S = 0.3
 READS = 200_000
+WORKERS = 3_000
 
 
-def measure(directory: Path, is_quick: bool) -> list[Row]:
-    with closing(TarsSettings(directory)) as ours, closing(Etcd(directory)) as etcd:
+def measure(directory: Path, options: Options) -> list[Row]:
+    is_quick, is_small = options.is_quick, options.is_small
+    with (
+        closing(TarsSettings(directory, is_small=is_small, broker_options=BROKER_OPTIONS)) as ours,
+        closing(Etcd(directory, is_small=is_small)) as etcd,
+    ):
+        template = record_template(ours)
+        laptop, endpoint = ours.environment("laptop"), f"--endpoints=127.0.0.1:{etcd.port}"
+        commands = {
+            "ours": partial(_run, [COMMAND, "get", SERVICE, KEY], laptop),
+            "etcd": partial(_run, ["etcdctl", endpoint, "get", f"settings/{KEY}"], etcd.environment),
+            "python": partial(_run, [sys.executable, "-c", "pass"], laptop),
+        }
         with closing(Workers(ours, 1)):
             ours.wait_for_workers(1)
-            laptop, endpoint = ours.environment("laptop"), f"--endpoints=127.0.0.1:{etcd.port}"
-            commands = {
-                "ours": partial(_run, [COMMAND, "get", SERVICE, KEY], laptop),
-                "etcd": partial(_run, ["etcdctl", endpoint, "get", f"settings/{KEY}"], etcd.environment),
-                "python": partial(_run, [sys.executable, "-c", "pass"], laptop),
-            }
-            get = take_turns(commands, 1 if is_quick else 15).values()
+            get = take_turns(commands, 1 if is_quick else 15)
 
         host = ours.environment("pi")
-        run([sys.executable, "-c", OURS], host)  # Fills the local cache.
+        run(_python(OURS, ours.broker.port, is_small=is_small), host)  # Fills the local cache.
         workers = {
-            "ours": partial(_start, OURS, 0, host),
-            "etcd": partial(_start, ETCD, etcd.port, etcd.environment),
-            "bare": partial(_start, BARE, ours.broker.port, host),
+            "ours": partial(_start, _python(OURS, ours.broker.port, is_small=is_small), host),
+            "etcd": partial(_start, _python(ETCD, etcd.port, is_small=is_small), etcd.environment),
+            "bare": partial(_start, _python(BARE, ours.broker.port, is_small=is_small), host),
         }
         starts = take_turns(workers, 1 if is_quick else 7).values()
 
         with Live(ours.model, config=ours.fleet.operator("reader").config) as live:
             live.wait_until_ready()
-            objects = {"ours": live, "plain": _Holder(settings_class(BaseSettings)())}
+            objects = {"ours": live, "plain": _Holder(create_class(BaseSettings, is_small=is_small)())}
             reads = take_turns({name: partial(_read, it) for name, it in objects.items()}, 1 if is_quick else 15)
 
+        Crowd(ours, template, SERVICE).join(WORKERS)
+        crowded_get = take_turns(commands, 1 if is_quick else 7)
+
+    get_times = [[*get[name], *crowded_get[name]] for name in commands]
     baseline = "pydantic-settings and paho"
     return [
-        Row("``tars-settings get``, wall time", "ms", *get, "``python -c pass``"),
+        Row(
+            f"Wall time of ``get``, with 1 / {WORKERS:,} workers in the service", "ms", *get_times, "``python -c pass``"
+        ),
         Row("Worker startup with ``join``", "ms", *(figures[:1] for figures in starts), baseline),
         Row("Worker memory", "MB", *(figures[1:] for figures in starts), baseline),
         Row("Reading ``live.current.x``", "ns", reads["ours"], (), reads["plain"], "a pydantic attribute"),
     ]
+
+
+def _python(code: str, port: int, *, is_small: bool) -> list[str]:
+    return [sys.executable, "-c", code, str(port), str(is_small)]
 
 
 class _Holder:
@@ -109,9 +129,9 @@ def _run(command: list[str], environment: Mapping[str, str]) -> Figures:
     return [(time.perf_counter() - start_s) * 1000]
 
 
-def _start(code: str, port: int, environment: Mapping[str, str]) -> Figures:
+def _start(command: list[str], environment: Mapping[str, str]) -> Figures:
     """Return the milliseconds until a new worker process prints the stored value, and its private megabytes."""
-    command, pipe, start_s = [sys.executable, "-c", code, str(port)], subprocess.PIPE, time.perf_counter()
+    pipe, start_s = subprocess.PIPE, time.perf_counter()
     with subprocess.Popen(command, env=environment, cwd=environment["HOME"], stdin=pipe, stdout=pipe) as worker:
         value, startup_ms = worker.stdout.readline(), (time.perf_counter() - start_s) * 1000
         assert value == b"1\n", f"the worker started with {value!r}"

@@ -1,4 +1,4 @@
-"""Rounds, medians and the published table."""
+"""The options of a run, its rounds and medians, and the published table."""
 
 import os
 import platform
@@ -13,6 +13,14 @@ from statistics import median
 from typing import NamedTuple
 
 Figures = Sequence[float]
+
+
+class Options(NamedTuple):
+    """What the command line tells each part of the benchmark."""
+
+    is_quick: bool
+    is_small: bool
+    """Whether workers join a class of 50 integers, instead of an instance of the class with 300 settings."""
 
 
 class Row(NamedTuple):

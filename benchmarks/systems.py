@@ -21,7 +21,8 @@ from paho.mqtt.client import Client
 from paho.mqtt.enums import CallbackAPIVersion
 from pydantic import BaseModel
 
-from benchmarks.workload import KEY, KEYS, SERVICE, TIMEOUT_S, OnApplied, clean_environment, settings_class
+from benchmarks.settings_classes import KEY, Application, create_class, pushed_values
+from benchmarks.workload import SERVICE, TIMEOUT_S, OnApplied, clean_environment
 from tars_settings import Live, Settings
 from tars_settings.connection.runtime import Runtime
 from tars_settings.protocol.journal import Delta
@@ -40,22 +41,31 @@ TOPICS = Topics("system/config")
 class TarsSettings(ExitStack):
     """A fleet with three operators on mosquitto. Each worker has its own state directory, as on separate hosts."""
 
-    def __init__(self, directory: Path, scheme: Scheme = "mqtt", broker_options: Iterable[str] = ()) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        *,
+        is_small: bool,
+        pushed: int = 50,
+        scheme: Scheme = "mqtt",
+        broker_options: Iterable[str] = (),
+    ) -> None:
         super().__init__()
-        self.directory = directory
-        self.model = settings_class(Settings, service=SERVICE)
+        self.directory, self._is_small = directory, is_small
+        self.model = create_class(Settings, is_small=is_small, service=SERVICE)
         self.broker = self.enter_context(Mosquitto(scheme, options=list(broker_options)))
         self.fleet = BrokerFleet(self.broker, directory, writers=3)
-        self.seed(SERVICE, [{key: 1} for key in KEYS])
+        self._trust = self.broker.retained(TOPICS.trust)
+        self.seed(SERVICE, [{key: value} for key, value in pushed_values(is_small=is_small, count=pushed).items()])
 
     def open_store(self, scope: str) -> JournalStore:
         """Return a store for *scope* that holds only the trust document."""
         store = JournalStore(self.fleet.key, TOPICS, [scope])
-        store.load(self.broker.retained(TOPICS.trust))
+        store.load(self._trust)
         return store
 
-    def seed(self, scope: str, pushes: Iterable[dict[str, Any]]) -> None:
-        """Store *pushes* in a new scope, signed by the operators in turn."""
+    def seed(self, scope: str, pushes: Iterable[dict[str, Any]]) -> JournalStore:
+        """Publish *pushes* to a new scope, signed by the operators in turn. Return a store that holds them."""
         store, messages = self.open_store(scope), {}
         for n, values in enumerate(pushes):
             writer = self.fleet.writers[n % len(self.fleet.writers)]
@@ -65,6 +75,11 @@ class TarsSettings(ExitStack):
             store.add(topic, messages[topic])
         for topic, payload in messages.items():
             self.broker.publish(topic, payload)
+        return store
+
+    def class_or_instance(self) -> type[Settings] | Settings:
+        """Return what a worker passes to `join`. Set the worker's environment first."""
+        return self.model if self._is_small else self.model()
 
     def environment(self, host: str, url: str = "") -> dict[str, str]:
         """Return the environment of a host. The host `laptop` is an operator's. *url* is that of a proxy."""
@@ -74,7 +89,8 @@ class TarsSettings(ExitStack):
         return clean_environment(self.directory, variables)
 
     def work(self, name: str, on_applied: OnApplied) -> None:
-        # `on_change` would add a thread switch that an application reading `current` does not wait for.
+        # `on_change` would add a thread switch that an application does not wait for. `current` is replaced just
+        # after a joined instance is updated.
         class TimedLive(Live[Settings]):
             def __setattr__(self, name: str, value: Any) -> None:
                 super().__setattr__(name, value)
@@ -83,7 +99,7 @@ class TarsSettings(ExitStack):
 
         os.environ |= self.environment(name)
         tempfile.tempdir = str(self.directory)  # A killed worker leaves files there.
-        with TimedLive(self.model):
+        with TimedLive(self.class_or_instance()):
             signal.pause()
 
     def wait_for_workers(self, count: int) -> None:
@@ -93,6 +109,9 @@ class TarsSettings(ExitStack):
             def are_all_ready() -> bool:
                 fleet.refresh()
                 statuses = [worker.status for worker in fleet.workers(SERVICE)]
+                for status in statuses:
+                    assert not status.refused, status
+                    assert not status.unknown, status
                 return sum(status.state == "ready" for status in statuses if status.schemas) == count
 
             wait_until(are_all_ready, TIMEOUT_S)
@@ -104,6 +123,7 @@ class TarsSettings(ExitStack):
         def push(value: int) -> None:
             result = fleet.push(SERVICE, {KEY: value}, timeout_s=TIMEOUT_S)
             assert len(result.applied) == workers, result
+            assert not result.unvalidated, result
 
         return push
 
@@ -111,9 +131,12 @@ class TarsSettings(ExitStack):
 class Etcd(ExitStack):
     """One key per setting on a single etcd node. Workers watch them, and acknowledge in a key of their own."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, *, is_small: bool, pushed: int = 50) -> None:
         super().__init__()
         self.directory, self.port = directory, free_port()
+        self.worker_port = self.port
+        """The port that new workers connect to, which can be that of a proxy."""
+        self._is_small, self._pushed = is_small, pushed_values(is_small=is_small, count=pushed)
         self.environment = clean_environment(directory, {})
         url = f"http://127.0.0.1:{self.port}"
         command = ["etcd", "--listen-client-urls", url, "--advertise-client-urls", url]
@@ -135,8 +158,8 @@ class Etcd(ExitStack):
 
     async def _seed(self) -> None:
         client = await self._open()
-        for key in KEYS:
-            await client.put(f"settings/{key}".encode(), b"1")
+        for key, value in self._pushed.items():
+            await client.put(f"settings/{key}".encode(), json.dumps(value).encode())
 
     def read(self, prefix: str, port: int) -> None:
         """Read the keys that start with *prefix*, on a new connection to *port*."""
@@ -147,7 +170,7 @@ class Etcd(ExitStack):
         asyncio.run(read())
 
     def work(self, name: str, on_applied: OnApplied) -> None:
-        model, values = settings_class(BaseModel), {}  # BaseSettings would read the environment for every change.
+        application, values = _create_application(is_small=self._is_small), {}
 
         def save() -> None:
             with (self.directory / f"{name}.new").open("w") as file:
@@ -160,14 +183,16 @@ class Etcd(ExitStack):
             os.close(directory)
 
         async def apply(client: Any, pairs: Iterable[tuple[Any, Any]]) -> None:
-            values.update({bytes(key).decode().removeprefix("settings/"): bytes(it).decode() for key, it in pairs})
-            on_applied(getattr(model(**values), KEY))
+            for key, value in pairs:
+                values[bytes(key).decode().removeprefix("settings/")] = json.loads(bytes(value))
+            application.apply(values)
+            on_applied(getattr(application.settings, KEY))
             # A tars-settings worker also saves after a delay, and acknowledges without waiting for the disk.
             asyncio.get_running_loop().call_later(Runtime().save_delay_s, save)
-            await client.put(f"acks/{name}".encode(), values[KEY].encode())
+            await client.put(f"acks/{name}".encode(), b"%d" % values[KEY])
 
         async def work() -> None:
-            client = await self._open()
+            client = await self._open(self.worker_port)
             events = await _watch(client, b"settings/")
             await apply(client, await client.get_prefix(b"settings/"))
             while event := await events.get():
@@ -190,6 +215,11 @@ class Etcd(ExitStack):
         return lambda value: runner.get_loop().run_until_complete(asyncio.wait_for(push(b"%d" % value), TIMEOUT_S))
 
 
+def _create_application(*, is_small: bool) -> Application:
+    # BaseSettings would read the environment for every change, which a tars-settings worker does not.
+    return Application(create_class(BaseModel, is_small=is_small), {}, is_small=is_small)
+
+
 _watches: list[asyncio.Task[None]] = []  # An event loop holds only weak references to its tasks.
 
 
@@ -210,14 +240,15 @@ async def _watch(client: Any, prefix: bytes) -> asyncio.Queue[Any]:
 class Bare(ExitStack):
     """The floor: one signed and encrypted MQTT message with all values. No history, pre-flight check or disk."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, *, is_small: bool) -> None:
         super().__init__()
+        self._is_small, self._pushed = is_small, pushed_values(is_small=is_small)
         self._broker = self.enter_context(Mosquitto(options=["set_tcp_nodelay true"]))
         self._signer, self._cipher = SigningKey.generate(), Aead(os.urandom(Aead.KEY_SIZE))
         self._broker.publish("settings", self._seal(1))
 
     def _seal(self, value: int) -> bytes:
-        content = json.dumps(dict.fromkeys(KEYS, 1) | {KEY: value}).encode()
+        content = json.dumps(self._pushed | {KEY: value}).encode()
         return self._cipher.encrypt(zlib.compress(self._signer.sign(content)))
 
     def _subscribe(self, topic: str, on_message: Callable[[Client, bytes], object]) -> Client:
@@ -231,11 +262,12 @@ class Bare(ExitStack):
         return client
 
     def work(self, name: str, on_applied: OnApplied) -> None:
-        model = settings_class(BaseModel)
+        application = _create_application(is_small=self._is_small)
 
         def apply(client: Client, payload: bytes) -> None:
             content = self._signer.verify_key.verify(zlib.decompress(self._cipher.decrypt(payload)))
-            on_applied(value := getattr(model.model_validate_json(content), KEY))
+            application.apply(json.loads(content))
+            on_applied(value := getattr(application.settings, KEY))
             client.publish(f"acks/{name}", str(value), qos=1)
 
         self._subscribe("settings", apply).loop_forever()

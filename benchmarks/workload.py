@@ -1,5 +1,6 @@
-"""What all systems share: the settings class, the worker processes and the environment of commands."""
+"""What all systems share: the worker processes and the environment of commands."""
 
+import ctypes
 import os
 import signal
 import subprocess
@@ -9,21 +10,15 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from multiprocessing.sharedctypes import RawArray
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
-
-from pydantic import BaseModel, Field, create_model
+from typing import Any, Protocol
 
 from tests.support.processes import fork
 from tests.support.waiting import wait_until
 
 SERVICE = "gateway"
-KEYS = [f"setting_{n:02}" for n in range(50)]
-KEY = KEYS[7]
-"""The setting that changes. Every setting has the default 0, and the stored value 1."""
 COMMAND = str(Path(sys.executable).with_name("tars-settings"))
 TIMEOUT_S = 120
 
-M = TypeVar("M", bound=BaseModel)
 OnApplied = Callable[[int], None]
 
 
@@ -38,12 +33,6 @@ class System(Protocol):
 
     def close(self) -> None:
         """Disconnect the operator and stop the server."""
-
-
-def settings_class(base: type[M], **class_keywords: str) -> type[M]:
-    """Return a class with an integer field for each of `KEYS`."""
-    fields: dict[str, Any] = {key: (int, Field(0, description=f"Upper limit for the sensor {key}")) for key in KEYS}
-    return create_model("Settings", __base__=base, __cls_kwargs__=class_keywords, **fields)
 
 
 def clean_environment(home: Path, variables: Mapping[str, str]) -> dict[str, str]:
@@ -63,9 +52,9 @@ def run(command: list[str], environment: Mapping[str, str]) -> str:
 class Workers:
     """Forked worker processes. Create them before any operator connects: client threads do not survive a fork."""
 
-    def __init__(self, system: System, count: int) -> None:
+    def __init__(self, system: System, count: int, prefix: str = "w") -> None:
         self._values, self._times_ns = RawArray("q", count), RawArray("q", count)
-        self._pids = [fork(partial(system.work, f"w{n}", partial(self._record, n))) for n in range(count)]
+        self._pids = [fork(partial(system.work, f"{prefix}{n}", partial(self._record, n))) for n in range(count)]
 
     def _record(self, worker: int, value: int) -> None:
         if value != self._values[worker]:
@@ -78,11 +67,17 @@ class Workers:
         return max(self._times_ns)
 
     def cpu_ms(self) -> float:
-        """Return the mean CPU time that the workers' running threads have used."""
-        threads = [thread for pid in self._pids for thread in Path(f"/proc/{pid}/task").iterdir()]
-        return sum(int((thread / "schedstat").read_text().split()[0]) for thread in threads) / 1e6 / len(self._pids)
+        """Return the mean CPU time of the worker processes, including that of threads that have ended."""
+        return sum(map(_process_cpu_s, self._pids)) * 1000 / len(self._pids)
 
     def close(self) -> None:
         for pid in self._pids:
             os.kill(pid, signal.SIGKILL)
             os.waitpid(pid, 0)
+
+
+def _process_cpu_s(pid: int) -> float:
+    clock = ctypes.c_int()
+    if error := ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
+        raise OSError(error, os.strerror(error))
+    return time.clock_gettime(clock.value)
