@@ -105,7 +105,7 @@ def measure(directory: Path, options: Options) -> list[Row]:
             f"Wall time of ``get``, with 1 / {WORKERS:,} workers in the service", "ms", *get_times, "``python -c pass``"
         ),
         Row("Worker startup with ``join``", "ms", *(figures[:1] for figures in starts), baseline),
-        Row("Worker memory", "MB", *(figures[1:] for figures in starts), baseline),
+        Row("Worker memory", "MB", *(figures[1:] for figures in starts), baseline, decimals=1),
         Row("Reading ``live.current.x``", "ns", reads["ours"], (), reads["plain"], "a pydantic attribute"),
     ]
 

@@ -32,6 +32,8 @@ class Row(NamedTuple):
     etcd: Figures = ()
     baseline: Figures = ()
     baseline_name: str = ""
+    decimals: int = 0
+    """The decimal places of figures from 10 up. Smaller figures have two significant digits."""
 
 
 def take_turns(cases: Mapping[str, Callable[[], Figures]], rounds: int, warm_ups: int = 1) -> dict[str, Figures]:
@@ -55,20 +57,20 @@ def _cells(row: Row) -> tuple[str, ...]:
     def compare(figures: Figures) -> str:
         pairs = zip(row.ours, figures, strict=True)
         ratios = (_format_ratio(ours / other) if other else "n/a" for ours, other in pairs)
-        return f"{_join(figures)}{unit} ({' / '.join(ratios)})"
+        return f"{_join(figures, row.decimals)}{unit} ({' / '.join(ratios)})"
 
     unit = f" {row.unit}".rstrip()
     etcd = compare(row.etcd) if row.etcd else ""
     baseline = f"{row.baseline_name}: {compare(row.baseline)}" if row.baseline else ""
-    return row.metric, _join(row.ours) + unit, etcd, baseline
+    return row.metric, _join(row.ours, row.decimals) + unit, etcd, baseline
 
 
 def _format_ratio(ratio: float) -> str:
     return f"{ratio:,.{0 if ratio >= 10 else 1}f}\N{MULTIPLICATION SIGN}"
 
 
-def _join(figures: Figures) -> str:
-    return " / ".join(f"{figure:,.0f}" if figure >= 10 else f"{figure:.2g}" for figure in figures)
+def _join(figures: Figures, decimals: int) -> str:
+    return " / ".join(f"{figure:,.{decimals}f}" if figure >= 10 else f"{figure:.2g}" for figure in figures)
 
 
 def _describe_setup(load: float) -> Iterator[str]:
