@@ -1,6 +1,8 @@
 """A peer's in-memory copy of the trust document and the journals."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from itertools import compress, repeat
+from operator import ne
 
 from msgspec.structs import replace
 
@@ -29,15 +31,19 @@ class JournalStore:
         """The journals of removed writers. They apply again if a new root voids the removal (T2)."""
         self._assignments: dict[str, tuple[object, list[Assignment]]] = {}
         """The last assignments found in each scope, with the input that they were found in. Copies share this cache."""
+        self._needed_trust_version = 0
+        """No journal refers to a later trust version than this."""
         self.has_gaps = False
         """Whether a journal loaded from disk was corrupt."""
 
     def copy(self, more_scopes: Iterable[str] = ()) -> "JournalStore":
         """Return an independent copy, optionally with additional scopes."""
-        store = JournalStore(self._fleet_key, self.topics, self.scopes.union(more_scopes))
+        new_scopes = set(more_scopes) - self.scopes
+        store = JournalStore(self._fleet_key, self.topics, self.scopes | new_scopes if new_scopes else self.scopes)
         store.trust, store.cipher, store._assignments = self.trust, self.cipher, self._assignments
         store._journals, store._removed = dict(self._journals), self._removed
-        if store.scopes != self.scopes:
+        store._needed_trust_version = self._needed_trust_version
+        if new_scopes:
             store._update_topics()
         return store
 
@@ -74,6 +80,9 @@ class JournalStore:
         journals = self._parse_journals(topic, lines)
         if journals:
             self._journals[topic] = drop_covered((*self._journals[topic], *journals))
+        for journal in journals:
+            if self._needed_trust_version < journal.trust_version <= FREE_VERSIONS:
+                self._needed_trust_version = journal.trust_version
         stored = {journal.id: journal.line for journal in self._journals.get(topic, ())}
         return frozenset(
             journal.id for journal in journals if journal.is_used and stored.get(journal.id, journal.line).is_in(lines)
@@ -87,8 +96,14 @@ class JournalStore:
 
     def accepts(self, topic: str) -> bool:
         """Return whether a topic is the trust topic or a journal topic in one of the store's scopes."""
+        if self.replicates(topic):
+            return True
         parsed_topic = self.topics.parse_journal(topic)
-        return topic == self.topics.trust or (parsed_topic is not None and parsed_topic.scope in self.scopes)
+        return parsed_topic is not None and parsed_topic.scope in self.scopes
+
+    def replicates(self, topic: str) -> bool:
+        """Return whether a topic is the trust topic or one of `journal_topics`."""
+        return topic in self._journals or topic == self.topics.trust
 
     def journals(self, scope: str) -> list[Journal]:
         """Return the journals of all writers in one scope."""
@@ -114,7 +129,10 @@ class JournalStore:
 
     def changes_since(self, older: "JournalStore") -> list[str]:
         """Return the topics whose content differs from *older*."""
-        changed = [topic for topic, journals in self._journals.items() if journals != older._journals.get(topic, ())]
+        # This runs for each message, and an operator can have thousands of topics, so the loop is left to built-ins.
+        previous = map(older._journals.get, self._journals, repeat(()))
+        is_changed = map(ne, self._journals.values(), previous)
+        changed = list(compress(self._journals, is_changed))
         return changed if self.trust == older.trust else [self.topics.trust, *changed]
 
     def superseded_journals(self, older: "JournalStore") -> Iterator[tuple[str, Journal, int]]:
@@ -141,6 +159,8 @@ class JournalStore:
     def missing_trust(self) -> tuple[int, str] | None:
         """Return the highest missing trust version that a journal refers to, and that journal's writer name (R4)."""
         present = self.trust.version
+        if present >= self._needed_trust_version:
+            return None
         missing = [
             (journal.trust_version, self.trust.writers[journal.writer_id].name)
             for journals in self._journals.values()

@@ -1,6 +1,8 @@
 """TTL tracking and expiry of temporary values (PROTOCOL rule V1)."""
 
 import math
+from collections.abc import Iterable
+from typing import NamedTuple
 
 import msgspec
 
@@ -18,6 +20,21 @@ def ends_at(value: Period | Assignment) -> int:
     return value.at + value.for_s
 
 
+class _Deadlines(NamedTuple):
+    """The times between which no value expires, and none counts as having expired early."""
+
+    next_s: float
+    """When the next TTL elapses, on the monotonic clock."""
+    next_unix_s: float
+    """The earliest end of a value that is in effect."""
+    last_unix_s: float
+    """The latest end of a value that has expired only by the wall clock."""
+
+    def surround(self, now: Now) -> bool:
+        """Return whether both clocks are between these times."""
+        return now.s < self.next_s and self.last_unix_s <= now.unix_s < self.next_unix_s
+
+
 class TemporaryValues:
     """Tracks when this host received each temporary value, and which values have expired."""
 
@@ -31,46 +48,72 @@ class TemporaryValues:
 
         Otherwise a value that crashes the application would restart its TTL on every launch.
         """
-        self._known: dict[Period, Now] = {}
-        """When this host received each value."""
+        self._known: dict[str, dict[Period, Now]] = {}
+        """When this host received each value, by scope."""
+        self._deadlines: _Deadlines | None = None
+        """None if the values have changed since the last call of `end`."""
         self.next_expiry_s = math.inf
         """When the next value expires, on the monotonic clock."""
 
     def load(self, content: bytes, now: Now) -> None:
         """Restore arrival times from `encode`. A clock change since then can only make a value expire early."""
         for period, unix_s in parse_json(content, list[tuple[Period, int]]) or ():
-            self._known[period] = Now(now.s - abs(now.unix_s - unix_s), unix_s)
+            self._known.setdefault(period.scope, {})[period] = Now(now.s - abs(now.unix_s - unix_s), unix_s)
+            self._deadlines = None
 
     def encode(self, scope: str) -> bytes:
         """Serialize the arrival times of a scope's temporary values. Return empty bytes if there are none."""
-        times = [(period, int(known.unix_s)) for period, known in self._known.items() if period.scope == scope]
+        times = [(period, int(known.unix_s)) for period, known in self._known.get(scope, {}).items()]
         return msgspec.json.encode(times) if times else b""
 
-    def track(self, store: JournalStore, now: Now) -> None:
-        """Track the store's temporary values and forget all others. Call `end` afterwards."""
-        periods = {
-            Period(scope, delta.at, delta.for_s)
-            for scope in store.scopes
-            for journal in store.journals(scope)
-            for delta in journal.deltas
-            if delta.for_s
-        }
-        self.has_new = not periods <= self._known.keys()
-        self._known = {period: self._known.get(period, now) for period in periods}
-        self.ended &= periods
+    def track(self, store: JournalStore, now: Now, scopes: Iterable[str] | None = None) -> None:
+        """Track the store's temporary values and forget all others. Call `end` afterwards.
+
+        *scopes* are those that have changed since the last call. By default, any may have.
+        """
+        self.has_new = False
+        for scope in store.scopes.union(self._known) if scopes is None else scopes:
+            periods = _find_periods(store, scope)
+            known = self._known.pop(scope, {})
+            if periods:
+                self._known[scope] = {period: known.get(period, now) for period in periods}
+            if periods != known.keys():
+                self.has_new |= not periods.issubset(known)
+                self.ended -= known.keys() - periods
+                self._deadlines = None
 
     def end(self, now: Now) -> bool:
         """Expire the values whose TTL has elapsed. Return whether there were any."""
-        remaining_s = {
-            period: min(known.s + period.for_s - now.s, ends_at(period) - now.unix_s)
-            for period, known in self._known.items()
-        }
-        expired = {period for period, seconds in remaining_s.items() if seconds <= 0} - self.ended
-        self.ended |= expired
-        self.ended_early = {period for period in self.ended if remaining_s[period] > 0}
-        ttls_s = (seconds for period, seconds in remaining_s.items() if period not in self.ended)
-        self.next_expiry_s = now.s + min(ttls_s, default=math.inf)
-        return bool(expired)
+        ended_before = len(self.ended)
+        if self._deadlines is None or self.ended_early or not self._deadlines.surround(now):
+            self._deadlines = self._expire(now)
+        self.next_expiry_s = now.s + min(self._deadlines.next_s - now.s, self._deadlines.next_unix_s - now.unix_s)
+        return len(self.ended) > ended_before
+
+    def _expire(self, now: Now) -> _Deadlines:
+        """Compare every value with both clocks, and update `ended` and `ended_early`."""
+        next_s, next_unix_s, last_unix_s = math.inf, math.inf, -math.inf
+        ended_early = set()
+        for arrivals in self._known.values():
+            for period, arrival in arrivals.items():
+                end_s, end_unix_s = arrival.s + period.for_s, ends_at(period)
+                if end_s <= now.s or end_unix_s <= now.unix_s:
+                    self.ended.add(period)
+                elif period in self.ended:
+                    ended_early.add(period)
+                if period not in self.ended:
+                    next_s, next_unix_s = min(next_s, end_s), min(next_unix_s, end_unix_s)
+                elif now.s < end_s:  # Otherwise its TTL has elapsed, whatever the wall clock says later.
+                    last_unix_s = max(last_unix_s, end_unix_s)
+        self.ended_early = ended_early
+        return _Deadlines(next_s, next_unix_s, last_unix_s)
+
+
+def _find_periods(store: JournalStore, scope: str) -> set[Period]:
+    periods = set[Period]()
+    for journal in store.journals(scope):
+        periods.update(Period(scope, delta.at, delta.for_s) for delta in journal.deltas if delta.for_s)
+    return periods
 
 
 prepare_parsing(Period)

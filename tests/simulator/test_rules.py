@@ -115,7 +115,7 @@ def differs(journals: JournalStore, topic: str, shown: Mapping[str, frozenset[st
 
 
 def end_on_wall_clock(values: TemporaryValues, now: Now, end: Any = TemporaryValues.end) -> bool:
-    values._known = dict.fromkeys(values._known, Now(math.inf, 0))
+    values._known = {scope: dict.fromkeys(known, Now(math.inf, 0)) for scope, known in values._known.items()}
     return bool(end(values, now))
 
 

@@ -6,6 +6,7 @@ from enum import Enum
 from tars_settings.protocol.events import OtherReceived, Received, Subscribe, Subscribed
 from tars_settings.protocol.lines import VERSION
 from tars_settings.protocol.store import JournalStore
+from tars_settings.protocol.trust import Trust
 
 TIMEOUT_S = 5.0
 """How long a pass may go without progress (R4)."""
@@ -56,6 +57,8 @@ class CatchUp:
         self.has_foreign_trust = False
         """Whether the broker retains a trust document that the fleet key cannot decrypt (P5)."""
         self._requested = set(self.known)
+        self._requested_for: Trust | None = None
+        """The trust chain whose writers' topics are all in `_requested`."""
         self._unacked: set[str] = set()
         self._trust_copies_due = 0
         """How many retained copies of the trust document the subscriptions of R2 have yet to deliver."""
@@ -95,9 +98,7 @@ class CatchUp:
     def next_subscriptions(self) -> Iterator[Subscribe]:
         """Yield the subscriptions to send next (R2, R3)."""
         trust = self.store.topics.trust
-        new = [topic for topic in (trust, *self.store.journal_topics()) if topic not in self._requested]
-        if new:
-            self._requested.update(new)
+        if new := self._take_new_topics():
             self._unacked.update(new)
             self._has_trust_arrived = self._awaits_end_marker = self.has_read_everything = False
             self._trust_copies_due += 1 + (trust in new)
@@ -113,6 +114,16 @@ class CatchUp:
             else:
                 self._awaits_end_marker, self._is_marker_stale = True, False
                 yield Subscribe((trust,))
+
+    def _take_new_topics(self) -> list[str]:
+        """Return the topics that the pass has yet to request, and count them as requested."""
+        store = self.store
+        if store.trust is self._requested_for:  # The scopes of a pass are fixed, so only new writers add topics.
+            return []
+        new = [topic for topic in (store.topics.trust, *store.journal_topics()) if topic not in self._requested]
+        self._requested.update(new)
+        self._requested_for = store.trust
+        return new
 
     def _is_confirmed(self) -> bool:
         """Return whether a partial pass has found every line that the peer holds, and so needs no end marker (R3).

@@ -377,8 +377,10 @@ class Peer:
         """Replace the store with an updated copy, and return the topics that changed."""
         changed = store.changes_since(self.store)
         self.store = store
-        if changed:
+        if store.topics.trust in changed:  # The journals of a removed writer are gone, and not among the changes.
             self._temporary.track(store, now)
+        elif changed:
+            self._temporary.track(store, now, scopes=set(map(store.topics.scope, changed)))
         return changed
 
     def _catch_up(self, now: Now) -> Iterator[Effect]:

@@ -133,8 +133,7 @@ class Rebroadcasts:
     def on_received(self, message: Received, store: JournalStore, now_s: float) -> None:
         """Read a message's stamp. Another peer's rebroadcast cancels ours, and a replay schedules one (P7)."""
         topic = message.topic
-        is_replicated = topic == store.topics.trust or topic in store.journal_topics()
-        if not (is_replicated and (content := store.cipher.decrypt(topic, message.payload))):
+        if not (store.replicates(topic) and (content := store.cipher.decrypt(topic, message.payload))):
             return
         state = self._topics[topic]
         last_line = content[-MAX_STAMP_BYTES:].rpartition(b"\n")[2]

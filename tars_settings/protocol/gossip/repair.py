@@ -18,11 +18,17 @@ class Schedule:
         self._planned: dict[str, tuple[float, float]] = {}
         """By topic: the earliest time at which another peer's message cancels the repair, and the time it is due."""
         self._history: defaultdict[str, list[float]] = defaultdict(list)
+        self._next_s: float | None = math.inf
+        """The earliest due time in `_planned`, or None if that repair was removed."""
+        self._once_frequent: set[str] = set()
+        """The topics whose history has been long enough for `frequent`."""
 
     @property
     def next_s(self) -> float:
         """When the next repair is due."""
-        return min((due_s for _, due_s in self._planned.values()), default=math.inf)
+        if self._next_s is None:
+            self._next_s = min((due_s for _, due_s in self._planned.values()), default=math.inf)
+        return self._next_s
 
     @property
     def topics(self) -> Collection[str]:
@@ -44,6 +50,8 @@ class Schedule:
             backoff_s = min(BACKOFF_WINDOW_S, MAX_WAIT_S * 2.0 ** (excess + 1)) * (0.5 + random / 2)
             due_s = max(due_s, self._history[topic][-1] + backoff_s)
         self._planned[topic] = now_s + delay_s / 2, due_s
+        if self._next_s is not None:
+            self._next_s = min(self._next_s, due_s)
 
     def cancel(self, topic: str, now_s: float = math.inf) -> None:
         """Cancel a repair because the broker now retains every line.
@@ -51,18 +59,28 @@ class Schedule:
         Ignored during the first half of a delay, when the evidence may be a duplicate from a connecting bridge.
         """
         if topic in self._planned and now_s >= self._planned[topic][0]:
-            del self._planned[topic]
+            self._remove(topic)
+
+    def _remove(self, topic: str) -> None:
+        _, due_s = self._planned.pop(topic)
+        if due_s == self._next_s:
+            self._next_s = None
 
     def cancel_all(self) -> None:
         """Cancel all repairs. The next catch-up schedules those that are still needed."""
         self._planned.clear()
+        self._next_s = math.inf
 
     def take_due(self, now_s: float) -> list[str]:
         """Remove and return the topics that are due, and count them towards the backoff."""
+        if now_s < self.next_s:
+            return []
         due = [topic for topic, (_, due_s) in self._planned.items() if due_s <= now_s]
         for topic in due:
-            del self._planned[topic]
+            self._remove(topic)
             self._history[topic].append(now_s)
+            if len(self._history[topic]) > REPAIRS_BEFORE_BACKOFF:
+                self._once_frequent.add(topic)
         return due
 
     def recent(self, topic: str, now_s: float) -> int:
@@ -72,4 +90,4 @@ class Schedule:
 
     def frequent(self, now_s: float) -> list[str]:
         """Return the topics that have needed suspiciously many repairs."""
-        return [topic for topic in list(self._history) if self.recent(topic, now_s) > REPAIRS_BEFORE_BACKOFF]
+        return [topic for topic in sorted(self._once_frequent) if self.recent(topic, now_s) > REPAIRS_BEFORE_BACKOFF]
