@@ -59,7 +59,7 @@ class Session:
         probed = self._probe_scopes()
         with self.client.signal.lock:  # If the thread got ahead of the request, it would read everything twice.
             self.client.start(self.observer)
-            self.client.catch_up(TIMEOUT_S)  # Restarts by itself to include the scopes that it discovers.
+            self.client.catch_up(TIMEOUT_S)  # It grows to include the scopes that it discovers.
         if self.observer.store.trust.document is None and self.snapshot().worker_scopes():
             # While a client's socket is full, mosquitto 2.0.11 holds retained messages until its next subscription.
             self.client.catch_up(TIMEOUT_S)

@@ -1,6 +1,6 @@
 """Catch-up: reading all retained messages from the broker (PROTOCOL section 6)."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from enum import Enum
 
 from tars_settings.protocol.events import OtherReceived, Received, Subscribe, Subscribed
@@ -58,7 +58,7 @@ class CatchUp:
         """Whether the broker retains a trust document that the fleet key cannot decrypt (P5)."""
         self._requested = set(self.known)
         self._requested_for: Trust | None = None
-        """The trust chain whose writers' topics are all in `_requested`."""
+        """The trust chain whose writers' topics are all in `_requested`. None if there are new scopes."""
         self._unacked: set[str] = set()
         self._trust_copies_due = 0
         """How many retained copies of the trust document the subscriptions of R2 have yet to deliver."""
@@ -95,6 +95,14 @@ class CatchUp:
         """Whether everything was read, including the trust document that the journals were written under (R4)."""
         return self.has_read_everything and not (self.kind is Pass.FIRST and self.store.missing_trust())
 
+    def add_scopes(self, scopes: Iterable[str], messages: Mapping[str, bytes], now_s: float) -> None:
+        """Extend a full pass to more scopes, with their cached *messages*. It requests no journal a second time."""
+        self.store = self.store.copy(scopes)
+        self.store.load(messages)
+        self.progress_s = now_s
+        self._requested.discard(self.store.topics.trust)  # An end marker that is already in flight comes too early.
+        self._requested_for = None
+
     def next_subscriptions(self) -> Iterator[Subscribe]:
         """Yield the subscriptions to send next (R2, R3)."""
         trust = self.store.topics.trust
@@ -118,7 +126,7 @@ class CatchUp:
     def _take_new_topics(self) -> list[str]:
         """Return the topics that the pass has yet to request, and count them as requested."""
         store = self.store
-        if store.trust is self._requested_for:  # The scopes of a pass are fixed, so only new writers add topics.
+        if store.trust is self._requested_for:
             return []
         new = [topic for topic in (store.topics.trust, *store.journal_topics()) if topic not in self._requested]
         self._requested.update(new)

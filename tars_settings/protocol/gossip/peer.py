@@ -276,11 +276,19 @@ class Peer:
                 self._revert(event, now)
                 yield SettingsChanged()
             case ScopesAdded(scopes, messages):
-                self.store = self.store.copy(scopes)
-                self.load(messages, now)
-                self._start_catch_up(now, scopes, messages)
+                self._add_scopes(scopes, messages, now)
             case CatchUpRequested(topics):
                 self._start_catch_up(now, topics=topics)
+
+    def _add_scopes(self, scopes: Collection[str], messages: Mapping[str, bytes], now: Now) -> None:
+        self.store = self.store.copy(scopes)
+        self.load(messages, now)
+        catch_up = self._session.catch_up if self._session else None
+        if catch_up and catch_up.kind is not Pass.SOME:
+            # An operator discovers scopes in many batches. Starting over would read the earlier ones again each time.
+            catch_up.add_scopes(scopes, messages, now.s)
+        else:
+            self._start_catch_up(now, scopes, messages)
 
     def _on_publish_denied(self, topic: str, session: Session, now: Now) -> None:
         self._rebroadcasts.on_denied(topic, now.s)

@@ -69,6 +69,15 @@ def test_a_partial_catch_up_needs_no_end_marker_once_everything_has_arrived(
     assert (subscriptions(catch_up), catch_up.is_complete) == ([] if is_complete else END_MARKER, is_complete)
 
 
+def test_an_end_marker_that_was_requested_before_scopes_were_added_does_not_end_the_catch_up() -> None:
+    catch_up = start(Pass.ALL, TRUST_COPY, JOURNAL_COPY, TRUST_COPY)
+    assert subscriptions(catch_up) == END_MARKER
+    catch_up.add_scopes([], {}, 1)  # The owner's new wildcards may have messages, even if the peer has no new topic.
+    subscriptions(catch_up)
+    catch_up.on_received(TRUST_COPY, 1)
+    assert not catch_up.is_complete
+
+
 def test_retained_messages_can_precede_the_acknowledgement() -> None:
     catch_up = CatchUp(Pass.ALL, new_store(), 0)
     for topics in subscriptions(catch_up):
