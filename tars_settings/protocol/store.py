@@ -1,6 +1,6 @@
 """A peer's in-memory copy of the trust document and the journals."""
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import compress, repeat
 from operator import ne
 
@@ -33,6 +33,7 @@ class JournalStore:
         """The last assignments found in each scope, with the input that they were found in. Copies share this cache."""
         self._needed_trust_version = 0
         """No journal refers to a later trust version than this."""
+        self._scopes_by_service: dict[str, list[str]] | None = None
         self.has_gaps = False
         """Whether a journal loaded from disk was corrupt."""
 
@@ -70,6 +71,8 @@ class JournalStore:
 
         The result is empty if the payload is invalid, or if the topic belongs to another scope or an unknown writer.
         """
+        if not self.replicates(topic):
+            return frozenset()
         content = self.cipher.decrypt(topic, payload)
         return self.add_lines(topic, parse_lines(content) if content else [])
 
@@ -104,6 +107,15 @@ class JournalStore:
     def replicates(self, topic: str) -> bool:
         """Return whether a topic is the trust topic or one of `journal_topics`."""
         return topic in self._journals or topic == self.topics.trust
+
+    def scopes_of(self, service: str) -> Sequence[str]:
+        """Return those of the store's scopes that belong to a service, sorted. `_all` has only itself."""
+        if self._scopes_by_service is None:
+            by_service: dict[str, list[str]] = {}
+            for scope in sorted(self.scopes):
+                by_service.setdefault(service_of(scope), []).append(scope)
+            self._scopes_by_service = by_service
+        return self._scopes_by_service.get(service, ())
 
     def journals(self, scope: str) -> list[Journal]:
         """Return the journals of all writers in one scope."""
@@ -190,11 +202,10 @@ class JournalStore:
     def secret_keys(self, service: str) -> set[str]:
         """Return the keys whose current value a push marks as secret, for one service or for `_all`."""
         keys = set[str]()
-        for scope in self.scopes:
-            if service == ALL or service_of(scope) in (service, ALL):
-                signed = SignedSecrets(scope, self.journals(scope), self.trust.writers)
-                in_effect = effective(self.assignments([scope], ended=())) if signed.keys else ()
-                keys.update(KeySet(a.key for a in in_effect if a.is_secret and not a.is_unset).overlapping(signed.keys))
+        for scope in self.scopes if service == ALL else (*self.scopes_of(ALL), *self.scopes_of(service)):
+            signed = SignedSecrets(scope, self.journals(scope), self.trust.writers)
+            in_effect = effective(self.assignments([scope], ended=())) if signed.keys else ()
+            keys.update(KeySet(a.key for a in in_effect if a.is_secret and not a.is_unset).overlapping(signed.keys))
         return keys
 
     def assignments(self, scopes: Iterable[str], ended: Collection[Period] | None = None) -> list[Assignment]:

@@ -38,6 +38,7 @@ class ScopeSchema:
         self._service = service_of(scope)
         self._messages = messages
         self._get_secret_keys = get_secret_keys
+        self._parts: dict[str, list[Schema]] = {}
 
     @cached_property
     def schemas(self) -> list[Schema]:
@@ -202,7 +203,9 @@ class ScopeSchema:
 
     def find(self, key: str) -> list[Schema]:
         """Return the schema of a key in each class that defines it."""
-        return [part for schema in self.schemas for part in schema.find(key)]
+        if key not in self._parts:  # A preview of `_all` asks for each service, and searches the classes of all.
+            self._parts[key] = [part for schema in self.schemas for part in schema.find(key)]
+        return list(self._parts[key])
 
     def is_required(self, key: str) -> bool:
         """Return whether a setting has no default in any class that defines it."""

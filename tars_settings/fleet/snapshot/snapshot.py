@@ -89,7 +89,7 @@ class FleetSnapshot:
     def scopes_over(self, scope: str) -> set[str]:
         """Return the scopes that have pushes and take precedence over *scope* for at least some of its workers."""
         store = self.pushes.store
-        by_name = {other for other in store.scopes if scope in (ALL, service_of(other)) and other != scope}
+        by_name = set(store.scopes if scope == ALL else store.scopes_of(scope)) - {scope}
         workers = self.workers(scope) if "@" in scope else ()  # Otherwise `by_name` is complete.
         of_workers = {other for worker in workers for other in worker.scopes_over(scope)}
         return {other for other in by_name | (of_workers & store.scopes) if store.journals(other)}
@@ -220,11 +220,13 @@ class FleetSnapshot:
         return self._rollouts(service, count_ended=True)
 
     def _rollouts(self, service: str, *, count_ended: bool) -> list[Rollout]:
-        scopes = sorted(self.pushes.store.scopes)
-        services = {service_of(scope) for scope in scopes if "@" in scope} if service == ALL else {service_of(service)}
+        store = self.pushes.store
+        services = {service_of(service)}
+        if service == ALL:
+            services = {service_of(scope) for scope in store.scopes if "@" in scope}
         found: list[Rollout] = []
         for name in sorted(services):
-            histories = {scope: self.history(scope) for scope in scopes if service_of(scope) == name}
+            histories = {scope: self.history(scope) for scope in store.scopes_of(name)}
             found += RolloutReader(name, histories, self._count_workers, self.pushes.now(), count_ended).read()
         return sorted(found, key=lambda rollout: rollout.started_at, reverse=True)
 
