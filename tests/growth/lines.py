@@ -1,0 +1,41 @@
+"""Measuring growth in executed lines. Unlike calls, they show a loop over all scopes that only compares or looks up."""
+
+import sys
+import threading
+from collections.abc import Callable
+from itertools import count
+from typing import Any
+
+from tests.growth.calls import MAX_GROWTH
+
+
+def count_lines(action: Callable[[], object]) -> int:
+    """Run *action*, and return how many lines it executed, also on the threads that it started."""
+    lines = count()  # Advancing it is atomic.
+
+    def record(frame: object, event: str, argument: object) -> Any:
+        next(lines)
+        return record
+
+    previous, previous_for_threads = sys.gettrace(), threading.gettrace()
+    threading.settrace(record)
+    sys.settrace(record)
+    try:
+        action()
+    finally:
+        sys.settrace(previous)
+        threading.settrace(previous_for_threads)
+    return next(lines)
+
+
+def assert_linear_lines(prepare: Callable[[int], Callable[[], object]], size: int) -> None:
+    """Assert that ten times as many further items add at most `MAX_GROWTH` times the lines.
+
+    `prepare(size)` builds an input and returns the action to measure. The lines for a single item are subtracted,
+    because the fixed cost of a command would hide the growth.
+    """
+    prepare(1)()  # The first run also imports modules and fills caches.
+    fixed = count_lines(prepare(1))
+    small = count_lines(prepare(1 + size)) - fixed
+    large = count_lines(prepare(1 + 10 * size)) - fixed
+    assert large <= MAX_GROWTH * small, f"{size} items add {small} lines, but {10 * size} add {large}"

@@ -1,0 +1,67 @@
+"""Commands do at most about ten times the work in a fleet with ten times the workers, overrides or services."""
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from functools import partial
+from itertools import count
+from pathlib import Path
+
+import pytest
+
+from tests.growth.fleets import BROKER_OPTIONS, LargeFleet
+from tests.growth.lines import assert_linear_lines
+from tests.support.brokers import Mosquitto
+from tests.support.runtimes import SetRuntime
+
+NewFleet = Callable[[], LargeFleet]
+
+ONE_SERVICE = [
+    "get gateway interval_s",
+    "list gateway",
+    "status gateway",
+    "push gateway site=x --dry-run",
+    "push gateway interval_s=30",  # It repeats the latest push, so every worker has acknowledged it.
+]
+WHOLE_FLEET = ["list", "list _all", "status", "push _all retries=5 --dry-run"]
+
+
+@pytest.fixture
+def new_fleet(tmp_path: Path, set_runtime: SetRuntime) -> Iterator[NewFleet]:
+    """Creates empty fleets, each on a broker of its own."""
+    numbers = count()
+    with ExitStack() as stack:
+
+        def new_fleet() -> LargeFleet:
+            broker = stack.enter_context(Mosquitto(options=BROKER_OPTIONS))
+            set_runtime(broker.url, sync_to_disk=False)
+            return LargeFleet(broker, tmp_path / str(next(numbers)))
+
+        yield new_fleet
+
+
+def prepare_command(fleet: LargeFleet, command: str) -> Callable[[], str]:
+    """Return a function that runs a command on a host that has cached the whole fleet."""
+    ann = fleet.operator("ann")
+    ann.type("status")
+    return partial(ann.type, *command.split())
+
+
+@pytest.mark.parametrize("command", ONE_SERVICE)
+def test_workers_with_an_override_each(command: str, new_fleet: NewFleet) -> None:
+    def prepare(workers: int) -> Callable[[], str]:
+        fleet = new_fleet()
+        fleet.add_service("gateway", workers=workers, has_overrides=True)
+        return prepare_command(fleet, command)
+
+    assert_linear_lines(prepare, 20)
+
+
+@pytest.mark.parametrize("command", WHOLE_FLEET)
+def test_services(command: str, new_fleet: NewFleet) -> None:
+    def prepare(services: int) -> Callable[[], str]:
+        fleet = new_fleet()
+        for number in range(services):
+            fleet.add_service(f"door-{number}", workers=1, has_overrides=True)
+        return prepare_command(fleet, command)
+
+    assert_linear_lines(prepare, 7)
