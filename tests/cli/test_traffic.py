@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from dotenv import dotenv_values
 from pydantic import SecretStr
 
 from tars_settings import Settings
@@ -97,6 +98,26 @@ def test_values_of_other_services_cost_get_no_bytes_and_push_no_subscriptions(an
         ann.type("push", f"door-{number}", "volume=1", "--force")
     assert measure("get", "stt-worker", "silence_s").size <= 1.1 * before
     assert not any(b"door" in request for request in measure("push", "stt-worker", "silence_s=3").requests)
+
+
+def test_push_downloads_each_journal_of_another_service_once(ann: Person, broker: Mosquitto, measure: Measure) -> None:
+    """Only the wildcard for all journals finds a scope that no worker has reported, and a push must sort after it."""
+    before, known = measure("push", "stt-worker", "silence_s=3").size, broker.retained()
+    for number in range(10):
+        ann.type("push", f"door@w{number}", "volume=1", "--force")
+    others = {topic: payload for topic, payload in broker.retained().items() if topic not in known}
+    size = sum(len(topic) + len(payload) for topic, payload in others.items())
+    assert measure("push", "stt-worker", "silence_s=4").size <= before + 1.5 * size
+
+
+def test_push_on_a_new_host_finds_the_override_of_a_worker_that_has_yet_to_join(
+    ann: Person, ben: Person, join: Join
+) -> None:
+    join("kitchen")
+    ann.type("push", "stt-worker@attic", "silence_s=2", "--force")
+    variables = dotenv_values(ann.state_dir / "operator.env")
+    ben.environment["TARS_SETTINGS_WRITER_KEY"] = str(variables["TARS_SETTINGS_WRITER_KEY"])
+    assert "stt-worker@attic" in ben.type("push", "stt-worker", "silence_s=3")
 
 
 def test_get_on_a_new_host_finds_the_group_that_overrides_a_default(ann: Person, ben: Person, join: Join) -> None:
