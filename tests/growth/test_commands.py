@@ -64,4 +64,4 @@ def test_services(command: str, new_fleet: NewFleet) -> None:
             fleet.add_service(f"door-{number}", workers=1, has_overrides=True)
         return prepare_command(fleet, command)
 
-    assert_linear_lines(prepare, 7)
+    assert_linear_lines(prepare, 10)

@@ -37,6 +37,14 @@ class WorkerIndex:
                     workers[scope].append(worker)
         return workers
 
+    @cached_property
+    def _schema_topics(self) -> Mapping[str, list[str]]:
+        """The schema topics of each service."""
+        topics = defaultdict[str, list[str]](list)
+        for topic in sorted(self._schemas):
+            topics[self._topics.service(topic)].append(topic)
+        return topics
+
     def workers(self, scope: str = ALL) -> Sequence[Worker]:
         """Return the workers to which the values of a scope apply."""
         return self._by_scope.get(scope, ())
@@ -44,11 +52,13 @@ class WorkerIndex:
     def schemas(self, scope: str, workers: Iterable[Worker] = ()) -> list[bytes]:
         """Return the schemas that the online *workers* use, or all of the service's schemas if none is online."""
         used, service = self._used_schemas(workers), service_of(scope)
-        schemas = [
-            content
-            for topic, content in self._schemas.items()
-            if topic in used or (not used and service in (ALL, self._topics.service(topic)))
-        ]
+        if used:
+            topics = sorted(topic for topic in used if topic in self._schemas)
+        elif service == ALL:
+            topics = sorted(self._schemas)
+        else:
+            topics = self._schema_topics.get(service, [])
+        schemas = [self._schemas[topic] for topic in topics]
         schemas.sort(key=len)  # Smallest first, so that large forged schemas cannot crowd out the real ones.
         sizes = accumulate(map(len, schemas))
         return [schema for schema, size in zip(schemas, sizes, strict=True) if size <= MAX_SCHEMAS_BYTES]
