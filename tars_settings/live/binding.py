@@ -30,7 +30,6 @@ from tars_settings.settings.model import (
 from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.redact import Redactor, iter_field_secrets, iter_source_secrets
 from tars_settings.settings.schema_builder import encode_schema
-from tars_settings.settings.state.assigned import overwritten_keys
 from tars_settings.settings.state.object_tree import are_equal
 from tars_settings.settings.stored_values import encode_assignments, load_assignments, load_last_known_good
 from tars_settings.settings.validation.resolver import Purpose
@@ -221,10 +220,6 @@ class Binding(Generic[S]):
         """
         if self.snapshot and self.instance is None:
             self._in_use = self.snapshot.settings
-
-    def overwritten_keys(self) -> list[str]:
-        """Return the pushed keys whose values the application has overwritten in its own object."""
-        return overwritten_keys(self.instance) if self.instance else []
 
     def restart_keys(self) -> list[str]:
         """Return the keys whose new value takes effect only after a restart."""

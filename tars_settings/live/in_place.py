@@ -166,11 +166,12 @@ class _Update:
 
     def __init__(self, seen: Settings, before: Settings, new: Settings, replaced: Set[Path]) -> None:
         new_leaves = leaves(new)
-        self._outdated = PathSet(differences(leaves(seen), new_leaves))
-        """Where the application's object differs from the new snapshot."""
         updated = differences(leaves(before), new_leaves)
         self._updated = PathSet(updated | replaced)
         """Where the new snapshot has something new. Other differences are the application's own doing."""
+        names = {path[0] for path in self._updated.paths}
+        self._outdated = PathSet(differences(_within(names, leaves(seen)), _within(names, new_leaves)))
+        """Where the application's object differs from the new snapshot, in the attributes that have something new."""
         self._replaced = replaced
         self._recomputed = new.__provenance__.recomputed
         self._changes: list[_ModelChange] = []
@@ -232,6 +233,11 @@ class _Update:
             if is_private(name) and is_lazy_state_stale(change.model, change.path, name, initial, self._changed):
                 change.values[name] = detached_attribute(name, initial, self._copies)
                 self._changed.add((*change.path, name))
+
+
+def _within(names: Set[str], values: Mapping[Path, Any]) -> dict[Path, Any]:
+    """Return the leaves that belong to some top-level attributes."""
+    return {path: value for path, value in values.items() if path[0] in names}
 
 
 def _assign(model: BaseModel, changes: dict[str, Any]) -> None:

@@ -30,7 +30,7 @@ from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import FROZEN_MESSAGE, Status, encode_status, parse_status, truncate_strings
 from tars_settings.settings.fields import variables
 from tars_settings.settings.model import Settings
-from tars_settings.settings.state.assigned import assigned_paths
+from tars_settings.settings.state.assigned import OwnValues, find_own_values
 from tars_settings.settings.stored_values import (
     apply_kill_switch,
     fill_gaps,
@@ -112,7 +112,8 @@ class LocalWorker(ClientHandler):
         # The newest rejections of each class come first, because an operator may be waiting for them.
         refused = dict.fromkeys(filter(None, chain(*zip_longest(*(reversed(s.refused) for s in snapshots)))))
         shadowed = tuple(dict.fromkeys(shadow for snapshot in snapshots for shadow in snapshot.shadowed))
-        assigned = dict.fromkeys(key for binding in bindings for key in binding.overwritten_keys())
+        own_values = {binding: find_own_values(binding.instance) for binding in bindings}
+        assigned = dict.fromkeys(key for own in own_values.values() for key in own.overwritten_keys)
         hidden = dict.fromkeys(key for snapshot in snapshots for key in snapshot.hidden) | assigned
         unknown = [key for key in snapshots[0].unknown if all(key in s.unknown for s in snapshots)] if snapshots else []
         return Status(
@@ -134,7 +135,7 @@ class LocalWorker(ClientHandler):
             and all(binding.answers_queries for binding in self.bindings),
             run=self._run_id,
             entries=True,
-            local=group_by_source(key for binding in bindings for key in _local_keys(binding)),
+            local=group_by_source(key for binding in bindings for key in _local_keys(binding, own_values[binding])),
             forged=1 << self.client.peer.forged_messages.bit_length() >> 1,
         )
 
@@ -375,9 +376,9 @@ class FrozenWorker(LocalWorker):
         return [self._offline_message(at=int(self.client.runtime.clock.time()), problems=(FROZEN_MESSAGE,))]
 
 
-def _local_keys(binding: Binding[Any]) -> Iterator[LocalKey]:
+def _local_keys(binding: Binding[Any], own: OwnValues) -> Iterator[LocalKey]:
     instance, snapshot = binding.instance, binding.snapshot
-    assigned = () if instance is None else assigned_keys(type(instance), sorted(assigned_paths(instance)))
+    assigned = () if instance is None else assigned_keys(type(instance), sorted(own.paths))
     for local in (*assigned, *(snapshot.local if snapshot else ())):
         yield local
         name, dot, rest = local.key.partition(".")

@@ -20,7 +20,7 @@ from tars_settings.settings.local_files import LocalFiles
 from tars_settings.settings.model import FleetSettingsSource, Settings
 from tars_settings.settings.provenance import ASSIGNMENT, DOTENV, ENVIRONMENT, SECRETS_DIR, SOURCE_NAMES, Provenance
 from tars_settings.settings.redact import Redactor, has_nested_secret, is_from_secret_source, mask_setting, to_json_data
-from tars_settings.settings.state.assigned import assigned_paths
+from tars_settings.settings.state.assigned import find_own_values
 from tars_settings.text import author
 
 # The values of `Origin.source` that code tests for. They are public, so they cannot be reworded.
@@ -107,7 +107,8 @@ def build_explanation(settings: Settings, key: str, redactor: Redactor) -> Expla
     if value is PydanticUndefined:
         value = None  # The key is inside an optional model that is None, or is absent from a dict.
     found = list(_iter_origins(settings, key, path))
-    if any(overlap(join_names(other), join_names(field.name for field in path)) for other in assigned_paths(settings)):
+    assigned = find_own_values(settings).paths
+    if any(overlap(join_names(other), join_names(field.name for field in path)) for other in assigned):
         found.insert(0, Origin(ASSIGNMENT, value, "by the application"))
     if found and found[0].source == _DEFAULT:
         # If another source sets part of a nested model, the other parts use the nested class's defaults.

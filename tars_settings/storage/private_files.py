@@ -24,8 +24,10 @@ def private_directory(path: Path) -> Path:
     Raises StorageError if that fails, or if another user can modify the directory.
     """
     try:
-        for missing in reversed([directory for directory in (path, *path.parents) if not directory.is_dir()]):
-            missing.mkdir(mode=0o700, exist_ok=True)
+        if not path.is_dir():
+            for directory in (*reversed(path.parents), path):
+                if not directory.is_dir():
+                    directory.mkdir(mode=0o700, exist_ok=True)
         status = path.stat()
     except OSError as error:
         problem = f"the directory {path} cannot be used: {error.strerror}"

@@ -4,8 +4,8 @@ They are a source like any other: validators see them, and `explain` shows them.
 over whatever the fleet had set at that key at the time, and gives way when a push changes that.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Any
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
 
 from pydantic import BaseModel
 
@@ -19,6 +19,7 @@ from tars_settings.settings.state.object_tree import (
     children,
     detached,
     differences,
+    has_type,
     leaves,
     value_at,
 )
@@ -55,23 +56,24 @@ def active(assigned: Mapping[Path, Assigned], origins: Mapping[str, Any]) -> dic
     return result
 
 
-def assigned_paths(settings: BaseModel) -> list[Path]:
-    """Return where a joined object holds values that the application has assigned, recorded or not."""
-    provenance: Provenance | None = getattr(settings, "__provenance__", None)
-    if provenance is None:
-        return []
-    return [*provenance.pinned, *(() if provenance.built is None else changed_fields(provenance.built, settings))]
+class OwnValues(NamedTuple):
+    """The values that the application has assigned to a joined object, recorded or not."""
+
+    paths: Sequence[Path] = ()
+    overwritten_keys: Sequence[str] = ()
+    """The pushed keys whose values they replace."""
 
 
-def overwritten_keys(settings: BaseModel) -> list[str]:
-    """Return the pushed keys whose values the application has overwritten in a joined object."""
+def find_own_values(settings: BaseModel | None) -> OwnValues:
+    """Return what the application has assigned to a joined object. This compares every field."""
     provenance: Provenance | None = getattr(settings, "__provenance__", None)
     if provenance is None:
-        return []
+        return OwnValues()
     recent = [] if provenance.built is None else list(changed_fields(provenance.built, settings))
     origins = build_origins(provenance.assignments) if recent or provenance.pinned else {}
     keys = {key for path in recent for key in origins_at(origins, join_names(path))}
-    return sorted(keys.union(overridden_leaves(provenance.local.assigned, provenance.pinned, origins)))
+    keys.update(overridden_leaves(provenance.local.assigned, provenance.pinned, origins))
+    return OwnValues(paths=[*provenance.pinned, *recent], overwritten_keys=sorted(keys))
 
 
 def overridden_leaves(
@@ -89,11 +91,14 @@ def overridden_leaves(
 def changed_fields(old: Any, new: Any, path: Path = ()) -> Iterator[Path]:
     """Yield the public fields in which two models differ, looking into nested models but not into dicts or lists."""
     before = children(old)
+    fields, extras = type(new).__pydantic_fields__, new.model_extra or ()
     for name, value in children(new).items():
         previous = before.get(name, MISSING)
-        if name.startswith("_") or not (name in type(new).__pydantic_fields__ or name in (new.model_extra or ())):
+        if value is previous:
             continue
-        if isinstance(value, BaseModel) and type(value) is type(previous) and children(value):
+        if name.startswith("_") or not (name in fields or name in extras):
+            continue
+        if type(value) is type(previous) and has_type(value, BaseModel) and children(value):
             yield from changed_fields(previous, value, (*path, name))
         elif not are_equal(previous, value) and differences(leaves({name: previous}), leaves({name: value})):
             yield (*path, name)

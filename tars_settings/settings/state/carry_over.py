@@ -9,7 +9,7 @@ counterpart only on positive evidence that the push does not concern it. There a
 """
 
 import weakref
-from collections.abc import Callable, Container, Mapping, Set
+from collections.abc import Callable, Container, Iterable, Mapping, Set
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from functools import cached_property
@@ -106,7 +106,8 @@ def carry_over(
     settings: M = final.owners[()]
     for path, value in outcome.kept.items():
         set_child(value_at(settings, path[:-1]), path[-1], value)
-    _keep_cached_properties(comparison.old, Tree(settings) if outcome.kept else final, comparison.pushed)
+    if cached := _cached_paths(comparison.old):
+        _keep_cached_properties(comparison.old, Tree(settings) if outcome.kept else final, cached, comparison.pushed)
     provenance = replace(after, displaced=_displaced_after(comparison, outcome), recomputed=outcome.recomputed)
     object.__setattr__(settings, "__provenance__", provenance)
     return settings
@@ -131,10 +132,15 @@ class _Comparison:
             return PathSet()
         return PathSet(changed_inputs(type(self.first.owners[()]), self.before, self.after))
 
+    @cached_property
+    def differing(self) -> Set[Path]:
+        """Where the first new object differs from the previous one."""
+        return differences(self.old.leaves, self.first.leaves)
+
     def compare(self, new: Tree, pinnable: Container[Path] = ()) -> _Outcome:
         """Decide for each value that differs, assuming that the *pinnable* ones will be pinned if they are kept."""
         outcome = _Outcome(PathSet(self.pushed.paths))
-        undecided = differences(self.old.leaves, new.leaves)
+        undecided = set(self.differing) if new is self.first else differences(self.old.leaves, new.leaves)
         while True:  # A value that changes can make others stale, so repeat until no further one changes.
             stale, recomputed, outcome.kept = set(), set(), {}
             for path in undecided:
@@ -255,15 +261,14 @@ def _is_equal_only_to_itself(value: Any) -> bool:
 def _pin_fields(comparison: _Comparison) -> tuple[Tree, _Outcome]:
     """Return a new object in which the fields that need it are pinned, and what else that object keeps."""
     first = comparison.first
-    differing = differences(comparison.old.leaves, first.leaves)
-    pinnable = {path for path in differing & first.leaves.keys() if comparison.can_pin(path)}
-    repeated = _repeated_results(comparison, differing) if pinnable else set()
+    pinnable = {path for path in comparison.differing & first.leaves.keys() if comparison.can_pin(path)}
+    unpinnable: set[Path] = set()
     while True:
         outcome = comparison.compare(first, pinnable)
         pins = {path: value for path, value in outcome.kept.items() if path in pinnable}
         if not pins:
             return first, outcome
-        pins |= {path: first.leaves[path] for path in repeated}
+        pins |= {path: first.leaves[path] for path in _repeated_results(comparison) - unpinnable}
         pinned = Tree(comparison.validate(pins))
         # Some values do not survive validation: a validator that hashes a value would hash the old hash.
         altered = {path for path, value in pins.items() if not are_equal(pinned.leaves.get(path, MISSING), value)}
@@ -271,14 +276,14 @@ def _pin_fields(comparison: _Comparison) -> tuple[Tree, _Outcome]:
             _copy_fields_set(first, pinned)
             return pinned, comparison.compare(pinned)
         pinnable -= altered
-        repeated -= altered
+        unpinnable |= altered
 
 
-def _repeated_results(comparison: _Comparison, differing: Set[Path]) -> set[Path]:
+def _repeated_results(comparison: _Comparison) -> set[Path]:
     """Return the fields whose factories have repeated the old value. They may not do so in the next validation."""
     first = comparison.first
     repeated = set()
-    for path in first.leaves.keys() - differing:
+    for path in first.leaves.keys() - comparison.differing:
         if is_from_factory(first.owners.get(path[:-1]), path[-1]) and comparison.can_pin(path):
             repeated.add(path)
     return repeated
@@ -291,13 +296,17 @@ def _copy_fields_set(source: Tree, target: Tree) -> None:
             object.__setattr__(model, "__pydantic_fields_set__", set(original.model_fields_set))
 
 
-def _keep_cached_properties(old: Tree, new: Tree, pushed: PathSet) -> None:
+def _cached_paths(tree: Tree) -> list[Path]:
+    """Return the cached properties of models that hold a value."""
     cached: list[Path] = []
-    for path, model in old.owners.items():
-        if isinstance(model, BaseModel) and type(new.owners.get(path)) is type(model):
+    for path, model in tree.owners.items():
+        if isinstance(model, BaseModel):
             cached += [(*path, name) for name in cached_names(model)]
-    if not cached:
-        return
+    return cached
+
+
+def _keep_cached_properties(old: Tree, new: Tree, candidates: Iterable[Path], pushed: PathSet) -> None:
+    cached = [path for path in candidates if type(new.owners.get(path[:-1])) is type(old.owners[path[:-1]])]
     changed = PathSet(differences(old.leaves, new.leaves) | pushed.paths)
     # Validation has already computed some, and may have modified the result, as in `self.client.timeout = ...`.
     for path in cached:

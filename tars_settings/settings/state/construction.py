@@ -56,6 +56,25 @@ def routines_of(owner: type, *, is_nested: bool) -> Sequence[Routine]:
     ]
 
 
+def routines_for(owner: type, name: str, *, is_nested: bool) -> Sequence[Routine]:
+    """Return the routines of a class that can store an attribute or get hold of it."""
+    by_name = _routines_by_name(owner, is_nested=is_nested)
+    return [*by_name.get(EVERYTHING, ()), *by_name.get(name, ())]
+
+
+@lru_cache(maxsize=512)
+def _routines_by_name(owner: type, *, is_nested: bool) -> Mapping[str, Sequence[Routine]]:
+    """Return the routines by the attributes that they name. One that can reach any is only under `EVERYTHING`."""
+    by_name: dict[str, list[Routine]] = {}
+    for routine in routines_of(owner, is_nested=is_nested):
+        names = {handle[0] for handle in routine.handles} | {store.name for store in routine.stores}
+        if routine.is_opaque or routine.supplies_input or EVERYTHING in names:
+            names = {EVERYTHING}
+        for name in names:
+            by_name.setdefault(name, []).append(routine)
+    return by_name
+
+
 def is_stored(owner: type, name: str) -> bool:
     """Return whether a nested class has a statement that assigns a field while an object is built."""
     stored: set[str] = set()

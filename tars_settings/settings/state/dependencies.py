@@ -22,7 +22,7 @@ from pydantic import BaseModel
 from tars_settings.settings.fields import fields_of
 from tars_settings.settings.state.bytecode import Store
 from tars_settings.settings.state.caches import lazy_dependencies
-from tars_settings.settings.state.construction import Routine, routines_of
+from tars_settings.settings.state.construction import Routine, routines_for
 from tars_settings.settings.state.methods import EVERYTHING, attribute_paths
 from tars_settings.settings.state.object_tree import MISSING, Path, Tree, has_type, is_immutable, is_private
 
@@ -64,12 +64,12 @@ def find_dependencies(tree: Tree, path: Path) -> Dependencies:
     prefixes = tree.owners_above(path)
     inner = prefixes[-1]
     owner, name = tree.owners[inner], path[len(inner)]
-    origin = _find_origin(owner, name, _routines_at(tree, inner))
+    origin = _find_origin(owner, name, _routines_at(tree, inner, path))
     result = Dependencies()
     lazy = lazy_dependencies(type(owner), name)
     result.add(attribute_paths(inner, lazy))
     for prefix in prefixes:
-        for routine in _routines_at(tree, prefix):
+        for routine in _routines_at(tree, prefix, path):
             _add_stores(result, routine, prefix, path, origin)
             _add_handling(result, routine, tree, prefix, path, origin)
     if not (origin.is_visible or result.is_handled or lazy):
@@ -91,9 +91,10 @@ def _find_origin(owner: Any, name: str, routines: Sequence[Routine]) -> _Origin:
     )
 
 
-def _routines_at(tree: Tree, prefix: Path) -> Sequence[Routine]:
+def _routines_at(tree: Tree, prefix: Path, path: Path) -> Sequence[Routine]:
+    """Return the routines of the object at *prefix* that can concern the value at *path*."""
     owner: type = type(tree.owners[prefix])
-    return routines_of(owner, is_nested=bool(prefix))
+    return routines_for(owner, path[len(prefix)], is_nested=bool(prefix))
 
 
 def _add_stores(result: Dependencies, routine: Routine, prefix: Path, path: Path, origin: _Origin) -> None:

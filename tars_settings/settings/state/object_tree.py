@@ -11,10 +11,12 @@ import copy
 import dataclasses
 import inspect
 from collections.abc import Iterable, Mapping, Set
-from datetime import date, time, timedelta
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
 from enum import Enum
+from functools import lru_cache
 from numbers import Number
-from pathlib import PurePath
+from pathlib import PosixPath, PurePath
 from typing import Any, TypeVar
 from uuid import UUID
 
@@ -26,9 +28,12 @@ Path = tuple[str, ...]
 T = TypeVar("T")
 
 MISSING: Any = PydanticUndefined
-_SCALARS = frozenset({str, int, float, bool, bytes, type(None)})
+_SCALARS = frozenset(
+    {str, int, float, bool, bytes, type(None), Decimal, UUID, date, datetime, time, timedelta, PosixPath, SecretStr}
+)
 """Most values have one of these types, so checking for them first keeps large classes fast."""
 _IMMUTABLE = (str, bytes, Number, UUID, date, time, timedelta, Enum, PurePath, Secret, SecretStr, SecretBytes)
+_MUTABLE = (dict, list, set, bytearray, BaseModel)
 
 
 def is_immutable(value: Any) -> bool:
@@ -89,13 +94,19 @@ def _field_names(owner: Any) -> Set[str]:
 
 def is_owner(value: Any) -> bool:
     """Return whether a value is a node with attributes: a model or a dataclass."""
-    if has_type(value, BaseModel):
-        return not (has_type(value, RootModel) or _has_finaliser(value))
-    return dataclasses.is_dataclass(type(value)) and not _has_finaliser(value)
+    type_: type = type(value)
+    return _is_owner_type(type_)
 
 
-def _has_finaliser(value: Any) -> bool:
-    return hasattr(type(value), "__del__") and not has_type(value, BaseSettings)
+@lru_cache(maxsize=512)
+def _is_owner_type(type_: type) -> bool:
+    if issubclass(type_, BaseModel):
+        return not (issubclass(type_, RootModel) or _has_finaliser(type_))
+    return dataclasses.is_dataclass(type_) and not _has_finaliser(type_)
+
+
+def _has_finaliser(type_: type) -> bool:
+    return hasattr(type_, "__del__") and not issubclass(type_, BaseSettings)
 
 
 def is_private(name: str) -> bool:
@@ -209,14 +220,14 @@ def detached(value: T, copies: dict[int, Any] | None = None) -> T:
 
     Everything else is shared. *copies* maps the ID of each object that was already copied to its copy.
     """
-    if type(value) in _SCALARS or _has_finaliser(value):
+    if type(value) in _SCALARS or _has_finaliser(type(value)):
         return value
     copies = {} if copies is None else copies
     if id(value) in copies:
         return copies[id(value)]  # type: ignore[no-any-return]
     result: Any = value
     inner = {} if isinstance(value, dict) else children(value)
-    if isinstance(value, BaseModel | dict | list | set | bytearray) or inner:
+    if inner or isinstance(value, _MUTABLE):
         result = copies[id(value)] = copy.copy(value)
     if isinstance(value, list):
         result[:] = [detached(item, copies) for item in value]
@@ -226,7 +237,7 @@ def detached(value: T, copies: dict[int, Any] | None = None) -> T:
         result.update({name: detached(item, copies) for name, item in tuple(value.items())})
     elif isinstance(value, RootModel):
         set_child(result, "root", detached(value.root, copies))
-    else:
+    elif inner:
         _detach_attributes(result, inner, copies)
     return result  # type: ignore[no-any-return]
 

@@ -144,10 +144,14 @@ class Attempt(Generic[S]):
     def dropped_keys(self) -> list[str]:
         """Return the pushed keys that valid settings lack, such as a field of another member of a union."""
         dropped = []
+        contents: dict[Path, Mapping[str, Any]] = {}
         for assignment in (a for a in self.assignments if "." in a.key and not a.is_unset):
             *parents, name = names_in(assignment.key)
-            parent = value_at(self.settings, tuple(parents))
-            if isinstance(parent, BaseModel) and children(parent) and name not in children(parent):
+            path = tuple(parents)
+            if path not in contents:
+                parent = value_at(self.settings, path)
+                contents[path] = children(parent) if isinstance(parent, BaseModel) else {}
+            if contents[path] and name not in contents[path]:
                 dropped.append(assignment.key)
         return dropped
 
