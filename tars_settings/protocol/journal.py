@@ -1,6 +1,6 @@
 """Journals: the signed deltas of one writer in one scope (PROTOCOL section 4)."""
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import cached_property
 from operator import attrgetter
 from typing import Annotated, Any
@@ -198,7 +198,7 @@ class Journal(Struct, frozen=True, dict=True):
     @cached_property
     def last_epoch(self) -> int:
         """The highest epoch in this journal, or 0 if it is empty."""
-        return max((delta.epoch for delta in self._parsed_deltas), default=0)
+        return max(map(attrgetter("epoch"), self._parsed_deltas), default=0)
 
     @cached_property
     def sealed_bytes(self) -> int:
@@ -323,6 +323,24 @@ def collect_deltas(journals: Iterable[Journal], *later: Deltas) -> dict[bytes, D
                 result.pop(text, None)  # The last of several identical deltas counts.
                 result[text] = delta
     return result
+
+
+def without_repeats(journals: Sequence[Journal]) -> list[Journal]:
+    """Return the journals with only the last copy of each delta of a writer. They no longer match their lines.
+
+    Successive journals of a writer repeat every delta that is still in effect.
+    """
+    result = []
+    seen: dict[str, set[bytes]] = {}
+    for journal in reversed(journals):
+        if journal.has_lone_surrogate or not journal.is_used:  # Its deltas may have no effect, unlike their copies.
+            result.append(journal)
+            continue
+        texts = seen.setdefault(journal.writer_id, set())
+        deltas = {text: delta for text, delta in journal.deltas_by_text.items() if text not in texts}
+        texts.update(deltas)
+        result.append(replace(journal, deltas_by_text=deltas))
+    return result[::-1]
 
 
 def drop_covered(journals: Iterable[Journal]) -> tuple[Journal, ...]:

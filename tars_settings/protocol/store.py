@@ -159,9 +159,12 @@ class JournalStore:
                 if deltas:
                     yield topic, journal, max(delta.epoch for delta in deltas)
 
-    def parse_journals(self, topic: str, content: bytes) -> list[Journal]:
-        """Return the valid journals in a decrypted message, without adding them to the store."""
-        return self._parse_journals(topic, parse_lines(content))
+    def parse_journals(self, topic: str, content: bytes, similar: Iterable[Journal] = ()) -> list[Journal]:
+        """Return the valid journals in a decrypted message, without adding them to the store.
+
+        Deltas that also occur in the *similar* journals are not parsed again.
+        """
+        return self._parse_journals(topic, parse_lines(content), similar)
 
     @property
     def is_key_rotated(self) -> bool:
@@ -246,7 +249,7 @@ class JournalStore:
         self._journals = {topic: known.pop(topic, ()) for topic in topics}
         self._removed = known
 
-    def _parse_journals(self, topic: str, lines: Collection[Line]) -> list[Journal]:
+    def _parse_journals(self, topic: str, lines: Collection[Line], similar: Iterable[Journal] = ()) -> list[Journal]:
         parsed_topic = self.topics.parse_journal(topic)
         if parsed_topic is None or topic not in self._journals:
             return []
@@ -254,5 +257,6 @@ class JournalStore:
         writer, others = writers[parsed_topic.writer_id], writers.values()
         known = [journal for journal in older if journal.line in lines]
         new = [line for line in lines if all(line != journal.line for journal in known)]
-        parsed = (parse_journal(line, parsed_topic.scope, writer, self.trust.fleet_id, older, others) for line in new)
+        reused = (*older, *similar)
+        parsed = (parse_journal(line, parsed_topic.scope, writer, self.trust.fleet_id, reused, others) for line in new)
         return [*known, *(journal for journal in parsed if journal)]

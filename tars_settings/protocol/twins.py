@@ -2,11 +2,15 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from itertools import chain
 from operator import attrgetter
 
 import msgspec
 
-from tars_settings.protocol.journal import Delta, Journal
+from tars_settings.protocol.journal import Delta, Journal, without_repeats
+
+_Place = tuple[str, int]
+"""A writer's id and an epoch."""
 
 
 class Twins:
@@ -18,25 +22,37 @@ class Twins:
     def __init__(self, current: Iterable[Journal], past: Iterable[Journal] = ()) -> None:
         states = [[journal] for journal in sorted(past, key=attrgetter("last_epoch", "id"))]
         states.append(sorted(current, key=attrgetter("id")))
+        self._pushes: dict[_Place, list[Delta]] = {}
         if len(states) == 1 and not _may_have_twins(states[0]):
-            states = []
-        copies = defaultdict[tuple[str, int], list[tuple[int, Delta]]](list)
+            return
+        places = _find_places_with_twins(list(chain.from_iterable(states)))
+        if not places:
+            return
+        copies = defaultdict[_Place, list[tuple[int, Delta]]](list)
         for age, journals in enumerate(states):
             for journal in journals:
                 for delta in journal.deltas:
                     copies[journal.writer_id, delta.epoch].append((age, delta))
-        self._pushes = {place: _order(found) for place, found in copies.items() if len(found) > 1}
+        self._pushes = {place: _order(copies[place]) for place in places}
 
     def number(self, writer_id: str, delta: Delta) -> int:
         """Return the number of the push that a delta belongs to. It is 0 for a push without a twin."""
         pushes = self._pushes.get((writer_id, delta.epoch))
-        return _find(pushes, delta) if pushes and len(pushes) > 1 else 0
+        return _find(pushes, delta) if pushes else 0
 
 
 def _may_have_twins(journals: Sequence[Journal]) -> bool:
     """Return whether a writer has several journals, or a journal has several deltas with one epoch."""
     writers = {journal.writer_id for journal in journals}
     return len(writers) < len(journals) or any(journal.repeats_epochs for journal in journals)
+
+
+def _find_places_with_twins(journals: Sequence[Journal]) -> list[_Place]:
+    deltas = defaultdict[_Place, list[Delta]](list)
+    for journal in without_repeats(journals):
+        for delta in journal.deltas:
+            deltas[journal.writer_id, delta.epoch].append(delta)
+    return [place for place, found in deltas.items() if len(found) > 1 and len(_fullest_copies(found)) > 1]
 
 
 def is_part_of(part: Delta, push: Delta) -> bool:
@@ -58,14 +74,18 @@ def _find(pushes: Sequence[Delta], delta: Delta) -> int:
     return next((number for number, push in enumerate(pushes) if is_part_of(delta, push)), 0)
 
 
-def _order(copies: Sequence[tuple[int, Delta]]) -> list[Delta]:
-    """Return the fullest copy of each push, in order. Each copy comes with the age of the state that contains it."""
+def _fullest_copies(deltas: Iterable[Delta]) -> list[Delta]:
+    """Return one delta for each push: the one that compaction has removed the least from."""
     pushes: list[Delta] = []
-    for _, delta in copies:
+    for delta in deltas:
         if not any(is_part_of(delta, push) for push in pushes):
             pushes = [*(push for push in pushes if not is_part_of(push, delta)), delta]
-    if len(pushes) == 1:
-        return pushes
+    return pushes
+
+
+def _order(copies: Sequence[tuple[int, Delta]]) -> list[Delta]:
+    """Return the fullest copy of each push, in order. Each copy comes with the age of the state that contains it."""
+    pushes = _fullest_copies(delta for _, delta in copies)
     states = defaultdict[int, list[int]](list)
     for age, delta in copies:
         states[age].append(_find(pushes, delta))

@@ -58,6 +58,7 @@ class Timeline:
         self._histories: dict[str, PastValues] = {}
         self._applications: dict[str, Application] = {}
         self._names: dict[tuple[str, str], list[str]] = {}
+        self._search_results: dict[tuple[str, int, str], bool] = {}
 
     @cached_property
     def scopes(self) -> list[str]:
@@ -157,7 +158,16 @@ class Timeline:
     def _matches(self, action: _Action, search: str) -> bool:
         if not search:
             return True
-        return has_words([*list_texts(self._snapshot, self._describe(action)), *self._pushed_texts(action)], search)
+        if action.rollout:
+            return has_words(self._list_texts(action), search)
+        # Both `page` and `matches` ask about a push, and each answer takes a diff.
+        key = action.push.scope, self._history(action.push.scope).index_of(action.push), search
+        if key not in self._search_results:
+            self._search_results[key] = has_words(self._list_texts(action), search)
+        return self._search_results[key]
+
+    def _list_texts(self, action: _Action) -> list[str]:
+        return [*list_texts(self._snapshot, self._describe(action)), *self._pushed_texts(action)]
 
     def _pushed_texts(self, action: _Action) -> Iterator[str]:
         """Yield what an action pushed, because its diff omits the unchanged parts of a value."""

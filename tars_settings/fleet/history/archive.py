@@ -92,8 +92,12 @@ class JournalArchive:
         if self._contents is None:
             self._contents = self._load()
         start = store.topics.journal(scope, "")
-        for name in [name for name in self._contents if name.startswith(start) and name not in self._journals]:
-            for journal in store.parse_journals(_split_name(name)[0], self._contents[name]):
+        unparsed = [name for name in self._contents if name.startswith(start) and name not in self._journals]
+        previous: dict[str, list[Journal]] = {}  # By topic. A journal repeats most deltas of the one before it.
+        for name in unparsed:
+            topic, _ = _split_name(name)
+            previous[topic] = store.parse_journals(topic, self._contents[name], similar=previous.get(topic, ()))
+            for journal in previous[topic]:
                 self._journals[name] = journal
         return [journal for name, journal in tuple(self._journals.items()) if name.startswith(start)]
 

@@ -1,6 +1,6 @@
 """All pushes known at one moment, from the current journals and from this host's archive."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import copy
 from functools import cached_property
 from itertools import groupby
@@ -43,6 +43,7 @@ class Journals:
         self._followed = local.log.followed or store
         self._histories: dict[object, list[PastPush]] = {}
         self._assignments: dict[str, list[Assignment]] = {}
+        self._past_assignments: dict[str, list[Assignment]] = {}
         self._planned: list[Assignment] = []
         self._expiries: dict[str, set[int]] = {}
         self._revisions: dict[str, int] = {}
@@ -98,10 +99,16 @@ class Journals:
         """
         key = scope, frozenset((names or {}).items())
         if key not in self._histories:
-            revoked, known = self._revoked_in(scope), self._list_assignments(self.store, scope)
+            revoked, known = self._revoked_in(scope), self.past_assignments(scope)
             assignments = rename(sorted([*revoked, *known], key=attrgetter("epoch")), names or {})
             self._histories[key] = group_pushes(assignments, {a.writer_id: self._removal(a) for a in revoked})
         return list(self._histories[key])
+
+    def past_assignments(self, scope: str) -> Sequence[Assignment]:
+        """Return the assignments of all unrevoked pushes in a scope's history, oldest first, expired ones included."""
+        if scope not in self._past_assignments:
+            self._past_assignments[scope] = self._list_assignments(self.store, scope)
+        return self._past_assignments[scope]
 
     def revoked_at(self, scope: str) -> dict[int, int]:
         """Return the Unix time at which each revoked push to a scope stopped applying, by revision."""
@@ -109,7 +116,7 @@ class Journals:
 
     def _revoked_in(self, scope: str) -> list[Assignment]:
         if self.with_removed is not self.store and scope not in self._revoked:
-            known, of_all = (self._list_assignments(store, scope) for store in (self.store, self.with_removed))
+            known, of_all = self.past_assignments(scope), self._list_assignments(self.with_removed, scope)
             self._revoked[scope] = [
                 a for a in find_revoked(known, of_all) if a.writer_id not in self.store.trust.writers
             ]

@@ -10,7 +10,7 @@ from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
 from tars_settings.fleet.history.roster import Removal
-from tars_settings.protocol.journal import Journal
+from tars_settings.protocol.journal import Journal, without_repeats
 from tars_settings.protocol.merge import (
     Assignment,
     PushId,
@@ -80,7 +80,8 @@ def list_assignments(store: JournalStore, scope: str, past: Iterable[Journal] = 
     *past* are journals that the store no longer has.
     """
     current, past = store.journals(scope), [journal for journal in past if journal.writer_id in store.trust.writers]
-    found = find_assignments(scope, [*current, *past], store.trust.writers, (), Twins(current, past))
+    journals = without_repeats(sorted([*current, *past], key=attrgetter("id")))
+    found = find_assignments(scope, journals, store.trust.writers, (), Twins(current, past))
     found.sort(key=attrgetter("epoch", "writer_id", "twin"))
     # Journals overlap, and compaction can leave a different part of a push in each.
     pushes: dict[PushId, dict[str, Assignment]] = {}
@@ -134,7 +135,7 @@ def find_gaps(store: JournalStore, scope: str, past: Iterable[Journal]) -> list[
     """Return the ranges of unknown revisions that compaction may have dropped, such as `stt 3 to 7`."""
     journals = [*store.journals(scope), *past]
     dropped_until = max((journal.complete_since for journal in journals), default=0)
-    deltas = [delta for journal in journals for delta in journal.deltas]
+    deltas = [delta for journal in without_repeats(journals) for delta in journal.deltas]
     known = sorted({0, *(delta.epoch for delta in deltas)})
     gaps = {}
     for delta in deltas:

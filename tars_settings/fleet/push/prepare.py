@@ -15,7 +15,6 @@ from msgspec.structs import replace
 from tars_settings.errors import PushError
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.credentials import login_name
-from tars_settings.fleet.history.log import list_assignments
 from tars_settings.fleet.snapshot.old_versions import is_on_first_entry_version
 from tars_settings.fleet.snapshot.settings import Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
@@ -103,7 +102,7 @@ def _find_past_marks(snapshot: FleetSnapshot, scope: str, rollback: Rollback) ->
     last_epoch = rollback.undo - 1 if rollback.undo is not None else rollback.to or 0
     store = snapshot.pushes.store
     past = [it for it in snapshot.pushes.past_journals(scope, store) if it.writer_id in store.trust.writers]
-    earlier = [it for it in list_assignments(store, scope, past) if it.epoch <= last_epoch and not it.for_s]
+    earlier = [it for it in snapshot.pushes.past_assignments(scope) if it.epoch <= last_epoch and not it.for_s]
     secret = KeySet(it.key for it in effective(earlier) if it.is_secret and not it.is_unset)
     return secret.overlapping(SignedSecrets(scope, [*store.journals(scope), *past], store.trust.writers).keys)
 

@@ -14,7 +14,7 @@ from tars_settings.errors import ObjectionError
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.history.inversions import find_inversions, is_in_future
 from tars_settings.fleet.history.journals import Journals
-from tars_settings.fleet.history.log import PastPush, is_complete_at, list_assignments, rename
+from tars_settings.fleet.history.log import PastPush, is_complete_at, rename
 from tars_settings.fleet.history.rollback import RollbackPlanner
 from tars_settings.fleet.history.rollouts import Rollout, RolloutReader
 from tars_settings.fleet.history.unfinished import require_no_rollout_to_undo
@@ -203,7 +203,7 @@ class FleetSnapshot:
             require_no_rollout_to_undo(self.pushes, scope, self._rollouts(scope, count_ended=False))
         store = self.pushes.store
         past = self.pushes.past_journals(scope, store)
-        assignments = list_assignments(store, scope, past)
+        assignments = self.pushes.past_assignments(scope)
         aliases = self.report(service_of(scope)).find_aliases({assignment.key for assignment in assignments})
         is_complete = partial(is_complete_at, store, scope, past)
         history, now = self.pushes.history(scope), self.pushes.now()
