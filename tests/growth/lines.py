@@ -1,4 +1,7 @@
-"""Measuring growth in executed lines. Unlike calls, they show a loop over all scopes that only compares or looks up."""
+"""Measuring how work grows with the size of its input, in executed lines and calls.
+
+Unlike time, the count does not depend on the host's load. Calls alone would miss a loop that only compares or looks up.
+"""
 
 import sys
 import threading
@@ -6,7 +9,8 @@ from collections.abc import Callable
 from itertools import count
 from typing import Any
 
-from tests.growth.calls import MAX_GROWTH
+MAX_GROWTH = 12
+"""How many times the lines an input of ten times the size may take."""
 
 
 def count_lines(action: Callable[[], object]) -> int:
@@ -28,7 +32,7 @@ def count_lines(action: Callable[[], object]) -> int:
     return next(lines)
 
 
-def assert_linear_lines(prepare: Callable[[int], Callable[[], object]], size: int) -> None:
+def assert_linear(prepare: Callable[[int], Callable[[], object]], size: int) -> None:
     """Assert that ten times as many further items add at most `MAX_GROWTH` times the lines.
 
     `prepare(size)` builds an input and returns the action to measure. The lines for a single item are subtracted,

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.growth.fleets import BROKER_OPTIONS, LargeFleet
-from tests.growth.lines import assert_linear_lines
+from tests.growth.lines import assert_linear
 from tests.support.brokers import Mosquitto
 from tests.support.runtimes import SetRuntime
 
@@ -53,7 +53,7 @@ def test_workers_with_an_override_each(command: str, new_fleet: NewFleet) -> Non
         fleet.add_service("gateway", workers=workers, has_overrides=True)
         return prepare_command(fleet, command)
 
-    assert_linear_lines(prepare, 20)
+    assert_linear(prepare, 20)
 
 
 @pytest.mark.parametrize("command", WHOLE_FLEET)
@@ -64,4 +64,4 @@ def test_services(command: str, new_fleet: NewFleet) -> None:
             fleet.add_service(f"door-{number}", workers=1, has_overrides=True)
         return prepare_command(fleet, command)
 
-    assert_linear_lines(prepare, 10)
+    assert_linear(prepare, 10)

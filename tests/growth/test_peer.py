@@ -10,7 +10,7 @@ from tars_settings.protocol.events import Connected, Event, Now, Received, Scope
 from tars_settings.protocol.gossip.peer import Peer
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.writing.journal_writer import sign_journal
-from tests.growth.lines import assert_linear_lines, count_lines
+from tests.growth.lines import assert_linear, count_lines
 from tests.simulator.fleet import FLEET_KEY, OPS
 from tests.simulator.world import SERVICE, START_UNIX_S, TOPICS
 from tests.support.journals import TRUST, message, new_store
@@ -61,7 +61,7 @@ def test_reading_the_fleet_is_linear(for_s: int) -> None:
     def prepare(workers: int) -> Callable[[], None]:
         return Operator(workers, for_s).read_fleet
 
-    assert_linear_lines(prepare, 20)
+    assert_linear(prepare, 20)
 
 
 @pytest.mark.parametrize("for_s", [0, 3600])

@@ -9,7 +9,7 @@ from tars_settings.fleet.history.archive import JournalArchive
 from tars_settings.fleet.history.log import find_gaps, list_assignments
 from tars_settings.protocol.journal import Delta, Journal
 from tars_settings.testing import InMemoryFleet
-from tests.growth.calls import assert_linear, count_calls
+from tests.growth.lines import assert_linear, count_lines
 from tests.simulator.fleet import OPS, sign_deltas
 from tests.simulator.world import SERVICE, TOPICS
 from tests.support.journals import new_store
@@ -37,20 +37,18 @@ def test_the_archive_parses_each_push_once(tmp_path: Path) -> None:
 
 
 def test_each_push_is_expanded_once() -> None:
-    def prepare(pushes: int) -> Callable[[], None]:
-        store, past = new_store(), every_tenth_journal(pushes)
+    def read(past: list[Journal]) -> None:
+        store = new_store()
+        assert [it.value for it in list_assignments(store, SERVICE, past)] == list(range(1, 201))
+        assert find_gaps(store, SERVICE, past) == []
 
-        def read() -> None:
-            assert [it.value for it in list_assignments(store, SERVICE, past)] == list(range(1, pushes + 1))
-            assert find_gaps(store, SERVICE, past) == []
-
-        return read
-
-    assert_linear(prepare, size=30)
+    journals = every_tenth_journal(200)
+    assert count_lines(partial(read, journals)) < 2 * count_lines(partial(read, journals[-1:]))
 
 
 def test_a_rollback_and_a_search_are_linear_in_the_pushes(tars_fleet: InMemoryFleet) -> None:
-    def prepare(pushes: int) -> Callable[[], None]:
+    def prepare(tens: int) -> Callable[[], None]:
+        pushes = 10 * tens
         service = f"app-{len(tars_fleet.snapshot().scopes())}"
         for number in range(pushes):
             tars_fleet.push(service, {f"limit_{number % 5}": number}, force=True, timeout_s=0)
@@ -62,7 +60,7 @@ def test_a_rollback_and_a_search_are_linear_in_the_pushes(tars_fleet: InMemoryFl
 
         return read
 
-    assert_linear(prepare, size=10)
+    assert_linear(prepare, size=1)
 
 
 def test_a_search_diffs_each_push_once(tars_fleet: InMemoryFleet) -> None:
@@ -71,6 +69,6 @@ def test_a_search_diffs_each_push_once(tars_fleet: InMemoryFleet) -> None:
     timeline = Timeline(tars_fleet.snapshot(), "app")
     pushes = timeline.pushes()
     list(timeline.rollouts())
-    first = count_calls(lambda: [timeline.matches(push, "other") for push in pushes])
-    second = count_calls(partial(timeline.page, search="other"))
+    first = count_lines(lambda: [timeline.matches(push, "other") for push in pushes])
+    second = count_lines(partial(timeline.page, search="other"))
     assert second < first / 4

@@ -12,7 +12,7 @@ from tars_settings.live.in_place import update_instance
 from tars_settings.protocol.merge import Assignment
 from tars_settings.settings.model import read_local_values
 from tars_settings.settings.validation.snapshot import build_snapshot
-from tests.growth.calls import assert_linear
+from tests.growth.lines import assert_linear
 
 
 class Device(BaseModel):
