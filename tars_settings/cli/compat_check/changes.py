@@ -60,6 +60,16 @@ class Changes:
         """Return whether a model validator, or a setting that it reads, is known to differ."""
         return self.is_code_changed(name) or self._are_inputs_changed(name)
 
+    def find_other_defaults(self, name: str, own_key: str = "") -> list[str]:
+        """Return the settings that differ only in their default, among *own_key* and those that a validator reads."""
+        keys = set(self.code[name].reads) if name in self.code else set()
+        found = []
+        for key in sorted(keys | {own_key} if own_key else keys):
+            has_same_type = any(_includes(new, old) for new in self.schema.find(key) for old in self.before(key))
+            if has_same_type and not self._has_same_definition(key):
+                found.append(key)
+        return found
+
     def is_code_changed(self, name: str) -> bool:
         """Return whether an entry of `fingerprints` is known to differ."""
         digest = self.code[name].digest if name in self.code else None

@@ -150,7 +150,8 @@ class Startup:
         if validators and is_unchanged and has_same_inputs:
             return Finding("assumed", "", f"an unchanged model validator, which fails on this host: {message}")
         if unknown := sorted({key for name in validators for key in self._unknown_inputs(run, name)}):
-            return Finding("unverified", "", f"a model validator, which fails without {', '.join(unknown)}: {message}")
+            text = f"a model validator, which fails without {', '.join(unknown)}: {message}"
+            return Finding("unverified", "", text + self._name_other_defaults(validators))
         return Finding("problem", "", text)
 
     def _unchecked_values(self) -> Iterator[Finding]:
@@ -160,7 +161,8 @@ class Startup:
             if (it.variable and changes.accepts_any_string(key)) or (it.key == key and changes.accepts_old_values(key)):
                 yield Finding("assumed", key, f"the value of {key}: {reason}")
             else:
-                yield Finding("unverified", key, f"the value of {key}, whose definition is new or changed: {reason}")
+                text = f"the value of {key}, whose definition is new or changed: {reason}"
+                yield Finding("unverified", key, text + self._name_other_defaults([f"field:{top_level_field(key)}"]))
             if (info := path_to(self._model, key)[-1].info) and info.is_required():
                 yield Finding("not set", key)
         for key in filter(self._may_be_local, fields_of(self._model)):
@@ -174,7 +176,8 @@ class Startup:
         for key, _ in changes.schema.settings():
             if changes.needs_files(key) and key not in self._withheld and self._has_path(run, key):
                 kind: Kind = "assumed" if changes.is_unchanged(key) else "unverified"
-                yield Finding(kind, key, f"whether the path in {key} exists on the worker")
+                defaults = self._name_other_defaults([f"field:{top_level_field(key)}"], key)
+                yield Finding(kind, key, f"whether the path in {key} exists on the worker{defaults}")
         for name, message in run.skipped.items():
             inner = [key for key, _ in changes.schema.settings() if overlap(key, name)]
             if not any(changes.needs_files(key) or key in self._withheld for key in inner):
@@ -190,11 +193,19 @@ class Startup:
     def _unchecked_validators(self, run: DryRun) -> Iterator[Finding]:
         for name in self.changes.model_validators:
             if unknown := self._unknown_inputs(run, name):
-                kind: Kind = "unverified" if self.changes.is_validator_changed(name) else "assumed"
-                yield Finding(kind, "", f"the validator {name.partition(':')[2]}, which reads {', '.join(unknown)}")
+                need = f"reads {', '.join(unknown)}"
             elif any(self._may_be_local(key) for key in run.attempt.missing):
-                kind = "unverified" if self.changes.is_validator_changed(name) else "assumed"
-                yield Finding(kind, "", f"the validator {name.partition(':')[2]}, which needs all required values")
+                need = "needs all required values"
+            else:
+                continue
+            kind: Kind = "unverified" if self.changes.is_validator_changed(name) else "assumed"
+            text = f"the validator {name.partition(':')[2]}, which {need}"
+            yield Finding(kind, "", text + self._name_other_defaults([name]))
+
+    def _name_other_defaults(self, validators: Sequence[str], own_key: str = "") -> str:
+        """Return a remark on the defaults that make code count as changed, such as a path next to the source file."""
+        keys = {key for name in validators for key in self.changes.find_other_defaults(name, own_key)}
+        return f" (the default of {', '.join(sorted(keys))} differs from the worker's)" if keys else ""
 
     def _unchecked_pins(self) -> Iterator[Finding]:
         """Yield the newly required settings that rely on a push, which a frozen worker may never have received."""

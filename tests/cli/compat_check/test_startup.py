@@ -198,6 +198,14 @@ def test_what_was_not_checked_is_named(site: Site) -> None:
     assert report["not_set"] == ["database.password", "token"]
 
 
+def test_a_default_that_makes_a_validator_count_as_changed_is_named(site: Site) -> None:
+    rule = RULE.format("self.limit and self.token") + "\n    limit: int = "
+    with site.worker(RUNNING.replace("# more", f"{rule}3")):
+        exit_code, report = site.check(("# more", f"{rule}4"))
+    assert exit_code == 5
+    assert "a_rule, which reads token (the default of limit differs from the worker's)" in json.dumps(report)
+
+
 def test_without_a_writer_key_only_changes_to_local_settings_fail(site: Site, tmp_path: Path) -> None:
     reader = Person("reader", tmp_path, site.ci.fleet)
     looser = ("retries: int = 3", "retries: int = Field(3, le=5)")
