@@ -23,8 +23,11 @@ from tars_settings.errors import PushError, StorageError
 from tars_settings.fleet.fleet import Fleet, require_signable
 from tars_settings.fleet.push import Changes, PlannedPush, Renames
 from tars_settings.fleet.snapshot import FleetSnapshot, Note, keys_to_prune, masked_keys
-from tars_settings.protocol.names import KeySet, is_scope, overlap, service_of
+from tars_settings.protocol.names import KeySet, is_scope, service_of
 from tars_settings.text import plural
+
+Files = Mapping[str, Mapping[str, Sequence[str]]]
+"""The keys that each file sets, by scope and then by file."""
 
 
 @command("apply", example="tars-settings apply settings/ --dry-run")
@@ -38,7 +41,7 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, forc
     """Push the diff between the desired state and the fleet, one scope at a time."""
     timeout_s = parse_duration_option("--timeout", timeout)
     with retrying_fleet(timeout_s) as fleet:
-        desired = _read_scopes(fleet.snapshot(), path)
+        desired, files = _read_scopes(fleet.snapshot(), path)
         snapshot = fleet.snapshot(*desired)
         differences, notes = dict[str, Changes](), list[str]()
         for scope in snapshot.sort_scopes(desired):
@@ -53,7 +56,7 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, forc
         unlisted = _find_unlisted_scopes(snapshot, desired)
         if unlisted:
             notes.append(f"Not compared, because {path} has no section for them: the values of {', '.join(unlisted)}.")
-        plans = _plan_scopes(fleet, path, differences, force=force, ask=not dry_run)
+        plans = _plan_scopes(fleet, files, differences, force=force, ask=not dry_run)
         if dry_run and plans:
             yield _preview_plans(fleet, plans, notes)
             return
@@ -76,7 +79,7 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, forc
 
 
 def _plan_scopes(
-    fleet: Fleet, path: str, differences: Mapping[str, Changes], *, force: bool, ask: bool
+    fleet: Fleet, files: Files, differences: Mapping[str, Changes], *, force: bool, ask: bool
 ) -> list[PlannedPush]:
     """Return a plan for each scope. Raises PushError if any of them could not be pushed."""
     plans = []
@@ -85,10 +88,28 @@ def _plan_scopes(
             plan = plan_changes(fleet, scope, changes, force=force, ask=ask)
             require_signable(fleet, plan)
         except PushError as error:
-            error.add_note(f"Nothing was pushed. The error is under {scope} in {path}.")
+            suspects = _find_invalid_files(fleet, scope, changes, files[scope], force=force)
+            error.add_note(f"Nothing was pushed. The error is under {scope} in {' or '.join(suspects)}.")
             raise
         plans.append(plan)
     return plans
+
+
+def _find_invalid_files(
+    fleet: Fleet, scope: str, changes: Changes, files: Mapping[str, Sequence[str]], *, force: bool
+) -> list[str]:
+    """Return the first file whose changes are invalid on their own, or else all files that may be the cause."""
+    changed = {}
+    for file, keys in files.items():
+        own = KeySet(keys)
+        if values := {key: value for key, value in changes.values.items() if own.overlaps(key)}:
+            changed[file] = values
+    for file, values in changed.items():
+        try:
+            plan_changes(fleet, scope, Changes(values), force=force, ask=False)
+        except PushError:
+            return [file]
+    return list(changed or files)
 
 
 def _publish(fleet: Fleet, plan: PlannedPush, *, seen_epoch: int, timeout_s: int) -> Iterator[Result]:
@@ -149,13 +170,12 @@ def _compare(
     return Changes(different, [key for key in surplus if key not in kept]), kept
 
 
-def _read_scopes(snapshot: FleetSnapshot, path: str) -> dict[str, dict[str, Any]]:
-    """Return the desired values by scope. Raises StorageError."""
+def _read_scopes(snapshot: FleetSnapshot, path: str) -> tuple[dict[str, dict[str, Any]], Files]:
+    """Return the desired values by scope, and the files that set them. Raises StorageError."""
     scopes: defaultdict[str, dict[str, Any]] = defaultdict(dict)
     known: defaultdict[str, KeySet] = defaultdict(KeySet)
     names: defaultdict[str, set[str]] = defaultdict(set)
-    files: dict[tuple[str, str], str] = {}
-    """The file that sets each `(scope, key)`."""
+    files: defaultdict[str, dict[str, list[str]]] = defaultdict(dict)
     for file in _find_files(path):
         contents = read_object_file(file)
         if contents.get("type") == "object" and "properties" in contents:
@@ -169,15 +189,18 @@ def _read_scopes(snapshot: FleetSnapshot, path: str) -> dict[str, dict[str, Any]
                 )
             if repeated := find_repeated_keys(snapshot, scope, content or {}):
                 raise StorageError(f"{file} sets {repeated[0]} of {scope} under two names: remove one of the two")
+            files[scope][file] = []
             for key, value in read_values(snapshot, scope, content or {}).items():
                 if known[scope].overlaps(key):
-                    other = next(files[scope, other] for other in scopes[scope] if overlap(other, key))
+                    other = next(other for other, keys in files[scope].items() if KeySet(keys).overlaps(key))
                     places = f"{other} and {file} both set" if other != file else f"{file} repeats"
                     raise StorageError(f"{places} {key} of {scope}: remove one of the two")
                 known[scope].add(key)
-                scopes[scope][key], files[scope, key] = value, file
+                scopes[scope][key] = value
+                files[scope][file].append(key)
             names[scope] |= list_names_in(content or {})  # Also for an empty section, which `--prune` covers too.
-    return {scope: Renames(snapshot, scope).keep_aliases(scopes[scope], names[scope]) for scope in names}
+    desired = {scope: Renames(snapshot, scope).keep_aliases(scopes[scope], names[scope]) for scope in names}
+    return desired, files
 
 
 def _find_files(path: str) -> Iterable[str]:

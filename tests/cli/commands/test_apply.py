@@ -105,3 +105,14 @@ def test_many_new_services_are_read_at_once(ann: Person, monkeypatch: pytest.Mon
     (tmp_path / "fleet.yaml").write_text("\n".join(f"new-{number}: {{}}" for number in range(30)))
     ann.type("apply", tmp_path / "fleet.yaml")
     assert len(questions) < 10
+
+
+@pytest.mark.in_memory
+@pytest.mark.parametrize("line", ["vad_threshold: 7", "audio: {gian: 2}"])
+def test_an_error_names_its_file(ann: Person, join: Join, tmp_path: Path, line: str) -> None:
+    join("kitchen")
+    folder = tmp_path / "settings"
+    folder.mkdir()
+    (folder / "a.yaml").write_text("stt-worker:\n  silence_s: 2\n")
+    (folder / "b.yaml").write_text(f"stt-worker:\n  {line}\n")
+    assert f"under stt-worker in {folder / 'b.yaml'}." in ann.type("apply", folder, exit_code=1)
