@@ -19,7 +19,7 @@ from tars_settings.connection.probe import FreshnessGuard
 from tars_settings.connection.runtime import Runtime, resolve_runtime
 from tars_settings.errors import StorageError
 from tars_settings.live.required import FROZEN, explain_unread, may_need_pushed_value, note_unasked_broker
-from tars_settings.live.startup import has_stale_start, set_stale_start, unsaved_messages
+from tars_settings.live.startup import has_stale_start, set_stale_start, unsaved_messages, warned_objects
 from tars_settings.live.worker import log_no_live_updates, new_client
 from tars_settings.protocol.events import Connected, Disconnected, Event, Received, Subscribed, TimerElapsed
 from tars_settings.protocol.merge import Assignment, effective
@@ -74,6 +74,8 @@ def fetch(model: type[S], timeout_s: float = 5.0, *, arguments: Mapping[str, Any
         ConfigurationError: a `TARS_SETTINGS_*` environment variable or a key file is unusable.
         ValidationError: the settings are invalid or incomplete. A note says if the broker could not be asked.
     """
+    if not isinstance(model, type):
+        raise TypeError(f"fetch() takes a settings class, not an instance: write fetch({type(model).__name__})")
     service, arguments = service_name(model), dict(arguments or {})
     call = Call((), arguments)
     captured = capture_arguments(model, call) if has_own_init(model) else None
@@ -85,11 +87,13 @@ def fetch(model: type[S], timeout_s: float = 5.0, *, arguments: Mapping[str, Any
     if not config.follows_fleet:
         log_no_live_updates(model, config)
         try:
-            return model(**arguments)
+            settings = model(**arguments)
         except Exception as error:  # Validators can raise anything.
             if config.has_fleet and may_need_pushed_value(error, local):
                 note_unasked_broker(error, FROZEN)
             raise
+        warned_objects[id(settings)] = settings
+        return settings
     require_fleet_source(model, local)
     if _is_isolated_test(model, config):
         return model(**arguments)

@@ -19,7 +19,7 @@ from tars_settings.live.binding import Binding
 from tars_settings.live.callback import Callback
 from tars_settings.live.in_place import require_mutable_settings
 from tars_settings.live.required import load_first_settings
-from tars_settings.live.startup import set_stale_start
+from tars_settings.live.startup import set_stale_start, warned_objects
 from tars_settings.live.watch import Change, Watch
 from tars_settings.live.worker import FrozenWorker, LocalWorker, join_worker, leave_worker, log_no_live_updates
 from tars_settings.protocol.status import Status
@@ -88,7 +88,8 @@ class Live(Generic[S]):
             if worker.must_catch_up_first:
                 self._notifier.wait(lambda: worker.client.peer.completed_catch_ups, MAX_STARTUP_WAIT_S)
         else:
-            log_no_live_updates(self._model, binding.config)
+            if id(self._instance) not in warned_objects:
+                log_no_live_updates(self._model, binding.config)
             if binding.config.has_fleet:
                 frozen = FrozenWorker(binding.config, binding.service, binding.runtime)
                 frozen.client.start(frozen)

@@ -8,6 +8,7 @@ cached values may crash the application before it can join and learn of a rollba
 import os
 from contextlib import suppress
 from pathlib import Path
+from weakref import WeakValueDictionary
 
 from tars_settings.config import FleetConfig
 from tars_settings.errors import StorageError
@@ -15,6 +16,9 @@ from tars_settings.storage.private_files import write_private_file
 
 unsaved_messages: dict[tuple[Path, str], dict[str, bytes]] = {}
 """The messages that `fetch` has read but could not store, by fleet directory and service."""
+
+warned_objects = WeakValueDictionary[int, object]()
+"""The objects that `fetch` has returned with a warning that they receive no live updates, by ID."""
 
 _own_stale_starts: set[Path] = set()
 

@@ -88,6 +88,17 @@ def test_a_worker_that_may_not_follow_keeps_the_stored_values_and_says_so(
         wait_until(lambda: live.current.vad_threshold == 0.8 and not operator.workers()[0].status.problems)
 
 
+def test_a_missing_fleet_is_logged_once_for_fetch_and_join(caplog: pytest.LogCaptureFixture) -> None:
+    with join(fetch(SttSettings)):
+        (message,) = caplog.messages
+    assert "uses local settings only" in message
+
+
+def test_fetch_explains_that_it_takes_a_class() -> None:
+    with pytest.raises(TypeError, match=r"write fetch\(SttSettings\)"):
+        fetch(SttSettings())
+
+
 def test_with_a_damaged_replica_a_worker_uses_the_last_known_good_values(
     stored: BrokerFleet, caplog: pytest.LogCaptureFixture
 ) -> None:
