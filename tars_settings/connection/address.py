@@ -1,11 +1,12 @@
 """Broker URLs and their TLS configuration."""
 
+import os
 import re
 import socket
 import ssl
 from dataclasses import dataclass, field, replace
 from typing import Any, Self
-from urllib.parse import parse_qsl, unquote, urlsplit
+from urllib.parse import parse_qsl, quote, unquote, urlsplit
 
 from tars_settings.errors import BrokerError, ConfigurationError
 
@@ -129,6 +130,19 @@ class BrokerAddress:
         hosts = ",".join(format_host(it.host, it.port) for it in self.hosts)
         endpoint = f" ({format_host(*self.endpoint)})" if self.endpoint and self.shows_endpoint else ""
         return f"{self.scheme}://{hosts}{self.path}{endpoint}"
+
+
+def with_absolute_paths(url: str) -> str:
+    """Return a broker URL whose certificate and key files are found from any working directory."""
+    location, separator, query = url.strip().partition("?")
+    options = []
+    for option in query.split("&"):
+        name, _, value = option.partition("=")
+        if name in ("ca", "cert", "key") and value and not os.path.isabs(unquote(value)):
+            options.append(f"{name}={quote(os.path.abspath(unquote(value)))}")
+        else:
+            options.append(option)
+    return location + separator + "&".join(options)
 
 
 def format_host(host: str, port: int) -> str:

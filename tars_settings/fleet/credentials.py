@@ -6,6 +6,7 @@ import re
 from pathlib import Path
 
 from tars_settings.config import DEFAULT_TOPIC_PREFIX, ENVIRONMENT_FILE, PREFIX, CompleteConfig, FleetConfig, parse_key
+from tars_settings.connection.address import with_absolute_paths
 from tars_settings.errors import ConfigurationError
 from tars_settings.protocol.crypto import FleetKey, Signer
 from tars_settings.storage.private_files import private_directory, write_private_file
@@ -22,7 +23,8 @@ def load_operator_config() -> CompleteConfig:
 
 def save_operator_config(config: CompleteConfig) -> Path:
     """Save the configuration, so that this host needs no environment variables. Return the file's path."""
-    variables = worker_environment(config.broker.replace("'", "%27"), config.fleet_key, config.prefix)
+    broker = with_absolute_paths(config.broker).replace("'", "%27")
+    variables = worker_environment(broker, config.fleet_key, config.prefix)
     if config.writer_key:
         variables[PREFIX + "WRITER_KEY"] = str(config.writer_key)
     path = private_directory(config.state_dir) / ENVIRONMENT_FILE

@@ -45,6 +45,10 @@ def suggest(name: str, known: Iterable[str]) -> str:
 
     A prefix of a name matches, and so does the last component of a key or worker name.
     """
+    service, at, own_name = name.partition("@")
+    known = list(known)
+    if at and service in known:  # All scopes of a service start alike, which is no sign of a typo.
+        name, known = own_name, [other for other in known if other.startswith(service + at)]
     by_name = {_fold(form): other for other in known for form in (re.split("[.@]", other)[-1], other)}
     folded = _fold(name)
     similar = difflib.get_close_matches(folded, by_name, 1) or [form for form in by_name if form.startswith(folded)]

@@ -77,3 +77,9 @@ def test_the_variables_of_a_dotenv_file_follow_the_options_of_the_class(
     env: EnvOptions | None, texts: dict[str, str], values: dict[str, str], unknown: list[str]
 ) -> None:
     assert resolve_variables(Schema("object", properties=FIELDS, env=env), texts) == (values, unknown)
+
+
+def test_the_name_of_a_service_does_not_make_its_workers_similar() -> None:
+    known = ["shop", "shop@web1", "mail@nope"]
+    assert suggest("shop@nope", known) == ""
+    assert suggest("shop@wbe1", known) == suggest("shpo@web1", known) == " Did you mean shop@web1?"

@@ -13,6 +13,7 @@ from msgspec import Struct
 from tars_settings.cli.command import command
 from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.terminal.style import Line, Span
+from tars_settings.cli.views.keys import format_add_command
 from tars_settings.config import ENVIRONMENT_FILE, NAMES, PREFIX, CompleteConfig, FleetConfig
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.comparison import compare_servers
@@ -251,7 +252,11 @@ def _check_writer_key(fleet: Fleet) -> Finding:
     for writer in fleet.keys.writers:
         if writer.id == signer.key_id:
             return Finding("writer key", True, f"you are {writer.name} and may change: {', '.join(writer.grants)}")
-    return Finding("writer key", False, "the fleet does not list your key: run `tars-settings keys new`")
+    document = fleet.snapshot().pushes.store.trust.document
+    if document and signer.key_id in document.removed:
+        return Finding("writer key", False, "your key was removed: run `tars-settings keys new` to create another")
+    add = format_add_command(signer.public_key)
+    return Finding("writer key", False, f"the fleet does not list your key: ask the fleet owner to run `{add}`")
 
 
 def _check_clock(snapshot: FleetSnapshot) -> Finding:

@@ -4,7 +4,7 @@ import os
 
 from tars_settings.cli.command import argument, command, option
 from tars_settings.cli.terminal.output import Result
-from tars_settings.cli.views.common import LOGIN_NOTE
+from tars_settings.cli.views.keys import explain_worker_url
 from tars_settings.config import PREFIX
 from tars_settings.fleet.admin import NewFleet, create_fleet
 
@@ -21,7 +21,7 @@ from tars_settings.fleet.admin import NewFleet, create_fleet
 def init(broker: str, worker_broker: str) -> Result:
     """Create a fleet, and return the environment variables for its workers."""
     fleet = create_fleet(broker, worker_broker or None)
-    notes = [] if (worker_broker or broker) in fleet.environment.values() else [LOGIN_NOTE]
+    notes = [] if worker_broker else explain_worker_url(broker)
     if names := _find_overriding_variables(fleet, broker):
         notes.append(f"Your environment overrides the new fleet's configuration. To use it, unset {', '.join(names)}.")
     return Result(

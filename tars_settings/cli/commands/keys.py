@@ -13,14 +13,14 @@ from tars_settings.cli.terminal.output import UNCHANGED, Result, Table, confirm,
 from tars_settings.cli.terminal.style import Line, Span, styled
 from tars_settings.cli.terminal.table import Column
 from tars_settings.cli.usage import UsageError
-from tars_settings.cli.views.common import LOGIN_NOTE, describe_loss, describe_push, format_loss
+from tars_settings.cli.views.common import describe_loss, describe_push, format_loss
+from tars_settings.cli.views.keys import explain_worker_url, format_add_command
 from tars_settings.errors import PushError
-from tars_settings.fleet.admin import Keys, Replacement, find_replacement, load_operator_config, login_name
+from tars_settings.fleet.admin import Keys, Replacement, find_replacement, load_operator_config
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.crypto import FleetKey
 from tars_settings.protocol.merge import Assignment, split_assignments
-from tars_settings.protocol.names import to_name
 from tars_settings.protocol.reasons import format_reason
 from tars_settings.text import author, list_names
 
@@ -56,7 +56,7 @@ def new() -> Result:
         names = [writer.name for writer in fleet.keys.writers if writer.key == key]
     text: list[str | Line] = [
         "Your key is ready. Ask the fleet owner to run:",
-        styled(f"tars-settings keys add {to_name(login_name(), 'user')} {key}", "strong"),
+        styled(format_add_command(key), "strong"),
     ]
     if names:
         text = [f"You can already change settings: your key is {names[0]}."]
@@ -255,5 +255,5 @@ def worker(service: str) -> Result:
     """Return the environment variables for the workers of one service."""
     fleet = tars_settings.Fleet()
     environment = fleet.worker_environment(service)
-    notes = [] if fleet.config.broker in environment.values() else [LOGIN_NOTE]
+    notes = explain_worker_url(fleet.config.require_fleet().broker)
     return Result({"environment": environment}, [f"{name}={value}" for name, value in environment.items()], notes)

@@ -20,7 +20,6 @@ from tars_settings.protocol.temporary import ends_at
 from tars_settings.schema.model import SettingInfo
 from tars_settings.text import author, to_text
 
-LOGIN_NOTE = "The broker URL is shown without your credentials. Add the workers' username and password: mqtt://USER:PASSWORD@HOST"
 MAX_IDENTICAL_NOTES = 3
 """If more workers than this have the same note, they are counted instead of listed."""
 WORKER_COLUMN = Column("WORKER", "keep", hides_repeats=True)

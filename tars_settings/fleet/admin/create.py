@@ -70,7 +70,7 @@ def create_fleet(broker: str, worker_broker: str | None = None, writer: str = "o
         writer: The name of the first writer.
 
     Raises:
-        ConfigurationError: a fleet already exists on the broker or on this host.
+        ConfigurationError: a URL is invalid, or a fleet already exists on the broker or on this host.
         BrokerError: the broker is unreachable, or did not retain the document.
     """
     config = load_config()
@@ -84,6 +84,12 @@ def create_fleet(broker: str, worker_broker: str | None = None, writer: str = "o
             separator=". ",
         )
     address, topics = BrokerAddress.parse(broker), Topics(config.prefix)
+    if worker_broker:
+        try:
+            BrokerAddress.parse(worker_broker)
+        except ConfigurationError as error:
+            error.add_note("The error is in the URL for workers. No fleet was created.")
+            raise
     keys = create_keys(topics, writer)
 
     staged = replace(config, state_dir=new, broker=broker, fleet_key=keys.fleet, writer_key=keys.writer)

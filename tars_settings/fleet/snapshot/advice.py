@@ -16,7 +16,8 @@ ADVICE = {
     "refused": "Push a valid value to {scope}",
     "catching up": "If this persists, check its connection to the broker, and restart it",
     "late": (
-        "If this persists, check its log for a blocked validator or a connection error, and restart it. "
+        "If this persists, check that the broker's ACLs let it read the topics of its groups and its own name. "
+        "Then check its log for a blocked validator or a connection error, and restart it. "
         "If its host is gone, run `tars-settings status --forget`"
     ),
     "hidden": "To apply a pushed value, remove the local one and restart the worker",

@@ -171,7 +171,7 @@ def syncing_worker(scene: Scene) -> Steps:
     scene.join()
 
 
-@row("late", "has not received the latest revision yet", "check its log for a blocked validator")
+@row("late", "has not received the latest revision yet", "ACLs let it read the topics of its groups")
 def blocked_worker(scene: Scene) -> Steps:
     released = threading.Event()
 

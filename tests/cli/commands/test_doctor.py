@@ -98,7 +98,12 @@ def test_a_key_that_is_not_listed_is_found(ann: Person, tmp_path: Path) -> None:
     bob = Person("bob", tmp_path, ann.fleet)
     bob.type("keys", "new")
     (problem,) = find_problems(bob)
-    assert "`tars-settings keys new`" in problem
+    _, *command = problem.split("`")[1].split()
+    ann.type(*command)
+    bob.type("doctor")
+    ann.type("keys", "remove", command[2])
+    (problem,) = find_problems(bob)
+    assert "your key was removed: run `tars-settings keys new`" in problem
 
 
 def test_a_wrong_clock_is_found(ann: Person, broker: Mosquitto) -> None:

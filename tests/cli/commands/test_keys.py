@@ -2,6 +2,7 @@
 
 import os
 import pwd
+import shutil
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -88,6 +89,36 @@ def test_workers_do_not_get_the_password_of_the_operator(tmp_path: Path) -> None
             (note,) = [line for line in output.splitlines() if "Add the workers' username and password" in line]
             assert "TARS_SETTINGS" not in note  # because people select the variables with grep
         assert names(ann) == ["operator"]
+
+
+def test_a_relative_certificate_path_works_from_other_directories(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with Mosquitto("mqtts", password="sesame") as broker:
+        location, _, ca = broker.url.partition("?ca=")
+        home = tmp_path / "R&D #1 100%"
+        home.mkdir()
+        shutil.copy(ca, home / "ca.pem")
+        ann = Person("ann", tmp_path)
+        monkeypatch.chdir(home)
+        ann.type("init", f"{location}?ca=ca.pem&keepalive=60")
+        monkeypatch.chdir(tmp_path)
+        ann.type("status")
+        output = ann.type("keys", "worker", "_all")
+    assert "mqtts://USER:PASSWORD@HOST" in output
+    assert "certificate paths in the broker URL are those of this host" in output
+
+
+def test_init_creates_no_fleet_for_an_invalid_worker_url(broker: Mosquitto, tmp_path: Path) -> None:
+    ann = Person("ann", tmp_path)
+    output = ann.type("init", broker.url, "--worker-broker", "mqtt://worker:pass/word@127.0.0.1", exit_code=3)
+    assert "The error is in the URL for workers" in output
+    assert "pass/word" not in output
+    ann.type("init", broker.url)
+
+
+def test_a_missing_choice_is_explained_on_one_line(tmp_path: Path) -> None:
+    assert "Choose from: root, read" in Person("ann", tmp_path).type("keys", "rotate", exit_code=2)
 
 
 def test_the_variables_for_all_workers_can_be_shown_again(ann: Person) -> None:
