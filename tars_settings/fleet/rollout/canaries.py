@@ -162,7 +162,7 @@ class Canaries:
             return self._push_canary(scope, publish, on_progress)
         result = publish(seen_epoch=self.require_stages_active().last_epoch(scope))
         if not result.is_ok:
-            self._outcome = f"{promotion_note(scope)} with problems: {result.summary}"
+            self._outcome = f"{promotion_note(scope)} with problems at the time: {result.summary}"
         return result
 
     def _push_canary(
