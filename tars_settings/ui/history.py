@@ -13,13 +13,12 @@ from tars_settings.fleet.display import (
 )
 from tars_settings.fleet.history import Rollout, RolloutState, Stage
 from tars_settings.fleet.snapshot import FleetSnapshot
-from tars_settings.protocol.names import KeySet
-from tars_settings.protocol.reasons import promotion_note
+from tars_settings.protocol.reasons import is_stop_note, promotion_note
 
 FAILED_SHOWN_S = 24 * 3600
-"""How long the card of an aborted or expired rollout remains, so that an operator who returns sees why it ended."""
-COMPLETED_SHOWN_S = 600
-MAX_ENDED_CARDS = 3
+"""How long a rollout that aborted itself or expired is mentioned, so that an operator who returns sees why it ended."""
+STOPPED_SHOWN_S = 60
+"""How long the page confirms that an operator has stopped a rollout."""
 
 
 class RolloutSummary(Struct, frozen=True):
@@ -74,26 +73,36 @@ def list_history(
     return [_describe(snapshot, it, (it.scope, it.epoch) in in_force) for it in page.entries], page.older
 
 
-def list_rollouts(snapshot: FleetSnapshot, timeline: Timeline) -> list[HistoryEntry]:
-    """Return the rollouts that get a card: the active ones, then those that have ended recently.
+def describe_push(snapshot: FleetSnapshot, timeline: Timeline, scope: str, epoch: int) -> HistoryEntry | None:
+    """Return the entry of one push, even if it is part of a rollout, or None if the history no longer has it."""
+    for push in snapshot.history(scope):
+        if push.epoch == epoch:
+            is_in_force = any(value.epoch == epoch for value in snapshot.assignments(scope))
+            return _describe(snapshot, timeline.describe(push), is_in_force)
+    return None
 
-    The `at` of an ended rollout is the time of its end. A later rollout of the same settings replaces its card.
+
+def list_rollouts(snapshot: FleetSnapshot, timeline: Timeline) -> list[HistoryEntry]:
+    """Return the active rollouts, then the latest rollout of each service if it has recently failed.
+
+    The `at` of a failed rollout is the time of its end.
     """
-    now_s, active, ended = snapshot.pushes.now(), list[HistoryEntry](), list[HistoryEntry]()
-    later: list[Rollout] = []
+    active, failed = list[HistoryEntry](), list[HistoryEntry]()
+    seen_services = set[str]()
     for rollout, last_at, describe in timeline.rollouts():
-        at = rollout.expires_at if rollout.state == "expired" else last_at
-        is_recent = now_s - at < (COMPLETED_SHOWN_S if rollout.state == "completed" else FAILED_SHOWN_S)
+        ended_at = rollout.expires_at if rollout.state == "expired" else last_at
         if rollout.is_active:
             active.append(_describe(snapshot, describe(), False, rollout.started_at))
-        elif is_recent and len(ended) < MAX_ENDED_CARDS and not any(_is_retry(it, rollout) for it in later):
-            ended.append(_describe(snapshot, describe(), False, at))
-        later.append(rollout)
-    return active + ended
+        elif rollout.service not in seen_services and _is_news(rollout, age_s=snapshot.pushes.now() - ended_at):
+            failed.append(_describe(snapshot, describe(), False, ended_at))
+        seen_services.add(rollout.service)
+    return active + failed
 
 
-def _is_retry(later: Rollout, rollout: Rollout) -> bool:
-    return later.service == rollout.service and all(map(KeySet(later.values).overlaps, rollout.values))
+def _is_news(ended: Rollout, *, age_s: float) -> bool:
+    if ended.state == "completed":
+        return False
+    return age_s < (STOPPED_SHOWN_S if is_stop_note(ended.outcome) else FAILED_SHOWN_S)
 
 
 def _describe(snapshot: FleetSnapshot, entry: Entry, is_in_force: bool, at: int = 0) -> HistoryEntry:

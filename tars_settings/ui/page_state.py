@@ -95,7 +95,7 @@ class PageState(Struct, frozen=True):
     history: list[HistoryEntry]
     older_pushes: int
     rollouts: list[HistoryEntry]
-    """The active and recently ended rollouts of the service."""
+    """The active rollouts of the service, and the latest one if it has failed."""
     push: PushAnswer | None
     temporary: list[Temporary]
     problems: list[str]
@@ -155,7 +155,7 @@ def describe_page(
         services=count_by_service(by_service(snapshot, cohorts)),
         targets=_list_targets(snapshot, scope),
         workers=search_workers(workers, search, MAX_NAMES),
-        worker_problems=list_problems(snapshot, own, cohorts),
+        worker_problems=list_problems(snapshot, timelines[service_of(scope)], own, cohorts),
         settings=settings,
         rows=describe_rows(snapshot.schema(service_of(scope)), settings, chips),
         history=history,
@@ -200,7 +200,7 @@ def _describe_home(fleet: Fleet, search: str, by: str, can_reveal: bool, can_wri
         services=count_by_service(services),
         targets=Targets([], [], [], {}, 0),
         workers=WorkersAnswer(len(snapshot.workers()), []),
-        worker_problems=list_problems(snapshot, cohorts, cohorts),
+        worker_problems=list_problems(snapshot, timeline, cohorts, cohorts),
         settings=[],
         rows={},
         history=history,

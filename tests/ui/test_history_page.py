@@ -122,7 +122,9 @@ def test_a_rollback_keeps_its_entry_in_view(
     assert_accessible_on_two_screens(page)
 
 
-def test_a_rollout_is_watched_and_stopped(page: Page, address: str, apps: list[Live[App]]) -> None:
+def test_a_rollout_is_watched_and_stopped(
+    page: Page, address: str, apps: list[Live[App]], tars_fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
     start_rollout(page, address, values={"limit": 9, "token": "sesame"}, reason=MARKUP)
     page.goto(f"{address}/#app")
     card = page.locator(".rollout")
@@ -138,27 +140,30 @@ def test_a_rollout_is_watched_and_stopped(page: Page, address: str, apps: list[L
         expect(card.get_by_role("timer")).not_to_have_text(card.get_by_role("timer").inner_text())
     page.unroute_all(behavior="ignoreErrors")
     card.get_by_role("button", name="Stop and roll back").click()
-    expect(card).to_contain_text("stopped by ann")
+    expect(page.locator(".rollout-failure")).to_contain_text("stopped by ann")
     wait_until(lambda: [app.current.limit for app in apps] == [1, 1, 1])
-    card.get_by_role("button", name="Dismiss").click()
-    page.reload()
-    page.get_by_role("link", name="History of").wait_for()
     expect(card).to_have_count(0)
+    monkeypatch.setattr("tars_settings.ui.history.STOPPED_SHOWN_S", -60)
+    assert describe_page(tars_fleet, "app").rollouts == []
     page.goto(f"{address}/#_changes")
     expect(page.locator(".log .entry")).to_have_text([re.compile("Rollout aborted.*stopped by ann")])
 
 
 def test_an_operator_who_returns_sees_why_a_rollout_was_aborted(
-    page: Page, address: str, apps: list[Live[App]]
+    page: Page, address: str, apps: list[Live[App]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("tars_settings.ui.history.STOPPED_SHOWN_S", -60)
     start_rollout(page, address)
     wait_until(lambda: apps[0].current.limit == 9)
     apps[0].set_problem("disk", "almost full")
     page.goto(f"{address}/#app")
-    expect(page.locator(".rollout")).to_contain_text(re.compile("Aborted at .*kitchen.*disk: almost full"))
+    expect(page.locator(".rollout-failure")).to_contain_text(
+        re.compile("aborted app limit at .*kitchen.*disk: almost full")
+    )
     assert_accessible_on_two_screens(page)
     start_rollout(page, address, values={"limit": 8}, canary=["berlin"], bake_s=0)
-    expect(page.locator(".rollout")).to_have_text([re.compile("Rollout completed")])
+    wait_until(lambda: [app.current.limit for app in apps] == [8, 8, 8])
+    expect(page.locator(".rollout, .rollout-failure")).to_have_count(0)
     page.goto(f"{address}/#_changes")
     expect(page.locator(".log .entry")).to_have_count(2)
     expect(page.locator(".log .entry").first.get_by_role("button", name="Roll back")).to_be_visible()
@@ -178,7 +183,7 @@ def test_a_stalled_rollout_promises_no_promotion(
     expect(card.get_by_role("timer")).to_have_count(0)
     assert [value.is_canary for value in describe_page(tars_fleet, "app").temporary] == [True]
     card.get_by_role("button", name="Stop and roll back").click()
-    expect(card).to_contain_text("stopped by ann")
+    expect(page.locator(".rollout-failure")).to_contain_text("stopped by ann")
 
 
 def test_a_read_only_user_gets_no_buttons_that_push(page: Page, address: str, tars_fleet: InMemoryFleet) -> None:

@@ -3,7 +3,7 @@
 Nothing in this package blocks, sends messages or writes files.
 """
 
-from tars_settings.fleet.snapshot.advice import Advice, advise
+from tars_settings.fleet.snapshot.advice import ADVICE, Advice, advise
 from tars_settings.fleet.snapshot.diff import is_same, keys_to_prune, values_to_save
 from tars_settings.fleet.snapshot.formatting import format_line, format_value, mask_secrets
 from tars_settings.fleet.snapshot.holdings import Holding, Obstacle, WorkerView
@@ -24,6 +24,7 @@ from tars_settings.fleet.snapshot.snapshot import (
 from tars_settings.fleet.snapshot.workers import Worker, has_reported_exit
 
 __all__ = [
+    "ADVICE",
     "USAGE_FIELDS",
     "Advice",
     "FleetSnapshot",

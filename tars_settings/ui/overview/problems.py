@@ -1,39 +1,19 @@
-"""The workers' problems, grouped by message, each with its remedy, its location and the change that correlates."""
+"""The workers' problems, grouped by message, each with its remedy, its location and the recent changes there."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
-from functools import cache
 
 from msgspec import Struct
 
-from tars_settings.fleet.snapshot import FleetSnapshot, WorkerView
-from tars_settings.protocol.merge import Assignment
+from tars_settings.fleet.display import Timeline
+from tars_settings.fleet.snapshot import ADVICE, Advice, FleetSnapshot
 from tars_settings.protocol.status import is_frozen
 from tars_settings.ui.answers import MAX_NAMES
+from tars_settings.ui.history import HistoryEntry
+from tars_settings.ui.overview.changes import RecentChanges, jaccard_index
 from tars_settings.ui.overview.cohorts import Cohort, count_workers
-from tars_settings.ui.overview.values import format_assignment
 
 MAX_PROBLEMS = 100
-RECENT_S = 7 * 86_400
-"""The age up to which a change is compared with a problem."""
-MIN_OVERLAP = 0.5
-"""Of the workers that have a problem or a change, the fraction that must have both for the two to correlate."""
-
-
-class RelatedChange(Struct, frozen=True):
-    """A recent push that is in effect for about the same workers as have a problem. It need not be the cause."""
-
-    scope: str
-    epoch: int
-    at: int
-    writer: str
-    by: str
-    changes: list[str]
-    """Such as `log_level = TRACE`, with secrets masked."""
-    workers: int
-    """The number of the service's workers that the push applies to."""
-    affected: int
-    """How many of those have the problem."""
 
 
 class GroupShare(Struct, frozen=True):
@@ -60,7 +40,8 @@ class Problem(Struct, frozen=True):
     """The first few names."""
     group: GroupShare | None
     """The group that contains most of the affected workers, if there is one."""
-    change: RelatedChange | None
+    changes: list[HistoryEntry]
+    """The rejected pushes, or some recent pushes to the workers, which need not be the cause. Newest first."""
 
 
 class Problems(Struct, frozen=True):
@@ -76,22 +57,14 @@ class Problems(Struct, frozen=True):
     """The number of workers that have shut down gracefully."""
 
 
-def list_problems(snapshot: FleetSnapshot, cohorts: Sequence[Cohort], everyone: Sequence[Cohort]) -> Problems:
-    """Return the problems of *cohorts*. Groups and changes are matched against *everyone*, the whole fleet."""
+def list_problems(
+    snapshot: FleetSnapshot, timeline: Timeline, cohorts: Sequence[Cohort], everyone: Sequence[Cohort]
+) -> Problems:
+    """Return the problems of *cohorts*. *everyone* is the whole fleet."""
     found = _by_problem(cohorts)
-    everywhere = found if cohorts is everyone else _by_problem(everyone)
     largest = sorted(found.items(), key=lambda item: (-count_workers(item[1]), item[0]))[:MAX_PROBLEMS]
-    changes, listed = _RecentChanges(snapshot, everyone), []
-    for (service, text), affected in largest:
-        note, remedy = min((cohort.problems[text] for cohort in affected), key=lambda advice: advice.note.scope)
-        names = sorted(worker.name for cohort in affected for worker in cohort.workers)
-        group = _find_group(snapshot, affected) if len(names) > MAX_NAMES else None
-        # The other kinds have a known cause, which their text or remedy gives.
-        is_unexplained = note.kind in ("reported", "silent") and not is_frozen(affected[0].first.status)
-        change = changes.find(service, everywhere[service, text]) if is_unexplained else None
-        listed.append(
-            Problem(service, text, remedy, note.key, note.scope, len(names), names[:MAX_NAMES], group, change)
-        )
+    recent = RecentChanges(snapshot, timeline, everyone)
+    listed = [_describe_problem(snapshot, text, affected, recent) for (_, text), affected in largest]
     return Problems(
         listed,
         omitted=len(found) - len(listed),
@@ -99,6 +72,41 @@ def list_problems(snapshot: FleetSnapshot, cohorts: Sequence[Cohort], everyone: 
         online=count_workers(cohort for cohort in cohorts if cohort.first.is_online),
         stopped=count_workers(cohort for cohort in cohorts if cohort.health == "stopped"),
     )
+
+
+def _describe_problem(snapshot: FleetSnapshot, text: str, affected: Sequence[Cohort], recent: RecentChanges) -> Problem:
+    example = min(affected, key=lambda cohort: cohort.problems[text].note.scope)
+    advice = example.problems[text]
+    names = sorted(worker.name for cohort in affected for worker in cohort.workers)
+    return Problem(
+        service=example.first.service,
+        text=text,
+        remedy=_describe_remedy(example, advice),
+        key=advice.note.key,
+        scope=advice.note.scope,
+        count=len(names),
+        workers=names[:MAX_NAMES],
+        group=_find_group(snapshot, affected) if len(names) > MAX_NAMES else None,
+        changes=_list_changes(example, text, affected, recent),
+    )
+
+
+def _describe_remedy(cohort: Cohort, advice: Advice) -> str:
+    if advice.note.kind == "refused" and cohort.first.is_online:
+        # Without the command for a rollback, because the rejected push has a button.
+        return ADVICE["refused"].format(scope=advice.note.scope)
+    return advice.text
+
+
+def _list_changes(example: Cohort, text: str, affected: Sequence[Cohort], recent: RecentChanges) -> list[HistoryEntry]:
+    if example.health == "lost" or is_frozen(example.first.status):
+        return []
+    kind = example.problems[text].note.kind
+    if kind == "refused":
+        return recent.list_rejected(cohort.problems[text].note for cohort in affected)
+    if kind == "reported":
+        return recent.list_in_effect(affected)
+    return []  # The other kinds have a known cause, which their text or remedy gives.
 
 
 def _by_problem(cohorts: Iterable[Cohort]) -> dict[tuple[str, str], list[Cohort]]:
@@ -115,55 +123,4 @@ def _find_group(snapshot: FleetSnapshot, affected: Sequence[Cohort]) -> GroupSha
         counts.update(dict.fromkeys(cohort.first.group_scopes, len(cohort.workers)))
     total = count_workers(affected)
     shares = (GroupShare(scope, n, len(snapshot.workers(scope))) for scope, n in counts.items() if 2 * n > total)
-    return max(shares, key=lambda share: _overlap(share.affected, share.workers, total), default=None)
-
-
-def _overlap(both: int, one: int, other: int) -> float:
-    """Return the Jaccard index of two sets, given the sizes of their intersection and of each."""
-    return both / (one + other - both)
-
-
-_Push = tuple[str, int, str]
-"""The scope, revision and writer of a push."""
-
-
-class _RecentChanges:
-    """Finds the recent push whose workers best match those that have a problem."""
-
-    def __init__(self, snapshot: FleetSnapshot, everyone: Sequence[Cohort]) -> None:
-        self._snapshot = snapshot
-        self._values = defaultdict[tuple[str, _Push], dict[str, Assignment]](dict)
-        self._pushes: dict[WorkerView, set[_Push]] = {}
-        self._reach = cache(lambda service: self._count(it for it in everyone if it.first.service == service))
-
-    def find(self, service: str, affected: Sequence[Cohort]) -> RelatedChange | None:
-        reach, both, total = self._reach(service), self._count(affected), count_workers(affected)
-
-        def rank(push: _Push) -> tuple[float, int, int]:
-            at = max(value.at for value in self._values[service, push].values())
-            return _overlap(both[push], reach[push], total), at, push[1]
-
-        push = max(both, key=rank, default=None)
-        if push is None or rank(push)[0] < MIN_OVERLAP:
-            return None
-        values = list(self._values[service, push].values())
-        first, changes = values[0], [format_assignment(self._snapshot, service, value) for value in values]
-        return RelatedChange(*push[:2], first.at, first.writer, first.by, changes, reach[push], both[push])
-
-    def _count(self, cohorts: Iterable[Cohort]) -> Counter[_Push]:
-        counts = Counter[_Push]()
-        for cohort in cohorts:
-            if cohort.view not in self._pushes:
-                self._pushes[cohort.view] = self._find_pushes(cohort.view)
-            for push in self._pushes[cohort.view]:
-                counts[push] += len(cohort.workers)
-        return counts
-
-    def _find_pushes(self, view: WorkerView) -> set[_Push]:
-        since, pushes = self._snapshot.pushes.now() - RECENT_S, set()
-        for value in view.find_changes_in_effect():
-            if value.at >= since:
-                push = value.scope, value.epoch, value.writer
-                self._values[view.service, push][value.key] = value
-                pushes.add(push)
-        return pushes
+    return max(shares, key=lambda share: jaccard_index(share.affected, share.workers, total), default=None)

@@ -8,7 +8,7 @@ from msgspec import Struct
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.text import has_words
-from tars_settings.ui.overview.cohorts import Cohort
+from tars_settings.ui.overview.cohorts import Cohort, Health
 from tars_settings.ui.overview.values import format_masked
 
 MAX_MATCHES = 30
@@ -24,6 +24,8 @@ class Match(Struct, frozen=True):
     """The masked value that is configured for the scope. Empty for a worker."""
     details: str
     is_problem: bool = False
+    health: Health | Literal[""] = ""
+    """Empty for a setting. The counts in a table search for it."""
 
 
 class Matches(Struct, frozen=True):
@@ -39,7 +41,7 @@ def search_fleet(snapshot: FleetSnapshot, cohorts: Sequence[Cohort], words: str)
     terms = set(words.lower().split())
 
     def select(kind: Literal["Settings", "Overrides", "Workers"], candidates: Iterable[Match]) -> Matches:
-        found = [it for it in candidates if has_words((it.scope, it.name, it.value, it.details), words)]
+        found = [it for it in candidates if has_words((it.scope, it.name, it.value, it.details, it.health), words)]
         found.sort(key=lambda it: (not is_exact(it), not it.is_problem))
         return Matches(kind, len(found), found[:MAX_MATCHES])
 
@@ -76,6 +78,8 @@ def _list_workers(cohorts: Iterable[Cohort]) -> list[Match]:
     matches = []
     for cohort in cohorts:
         status = cohort.first.status
-        details = " · ".join(filter(None, (*status.groups, status.state, status.release, *cohort.problems)))
-        matches += [Match(it.scopes[-1], "", it.name, "", details, bool(cohort.problems)) for it in cohort.workers]
+        remarks = [str(note) for note, _ in cohort.advice if not note.is_problem and cohort.first.is_online]
+        details = " · ".join(filter(None, (*status.groups, status.state, status.release, *cohort.problems, *remarks)))
+        for worker in cohort.workers:
+            matches.append(Match(worker.scopes[-1], "", worker.name, "", details, bool(cohort.problems), cohort.health))
     return sorted(matches, key=lambda match: match.name)

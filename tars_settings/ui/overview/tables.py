@@ -11,7 +11,7 @@ from msgspec import Struct
 from tars_settings.fleet.snapshot import FleetSnapshot, Obstacle, Worker, WorkerView
 from tars_settings.protocol.names import is_name
 from tars_settings.ui.overview.cohorts import Cohort, Health, count_workers
-from tars_settings.ui.overview.values import Held, Source, find_differing
+from tars_settings.ui.overview.values import Column, Held, Source, find_differing
 
 MAX_WORKER_ROWS = 8
 """A service with more workers gets a row per group."""
@@ -20,9 +20,9 @@ MAX_COLUMNS = 6
 MAX_MARKS = 300
 """Beyond this number of marks in a table, one mark stands for several workers."""
 MAX_VARIANTS = 3
-"""The maximum number of values in a cell, and of problems in a row. The rest are counted."""
+"""The maximum number of values in a cell. The rest are counted."""
 CONTEXT_LENGTH = 8
-"""How much of a common prefix is kept before the first difference."""
+"""How much of a common prefix is kept, at most, before the first difference. A shorter prefix is not elided."""
 HEALTH_ORDER: tuple[Health, ...] = get_args(Health)
 
 
@@ -35,7 +35,7 @@ class Share(Struct, frozen=True):
 
 
 class Cell(Struct, frozen=True):
-    """What the workers of a row hold for one setting, most common first."""
+    """What the workers of a row hold for one setting, most common first. Offline workers count only if all are."""
 
     shares: list[Share]
     others: int
@@ -60,9 +60,8 @@ class TableRow(Struct, frozen=True):
     """The scope that covers exactly this row, or else the service."""
     workers: int
     marks: list[Marks]
-    problems: list[tuple[str, int]]
-    """The most common problems, each with its number of workers."""
-    other_problems: int
+    offline: int
+    """The number of workers that are not connected, so that their values are unknown."""
     cells: list[Cell]
 
 
@@ -75,11 +74,13 @@ class Table(Struct, frozen=True):
     """The number of workers that appear in more than one row."""
     workers_per_mark: int
     keys: list[str]
-    """The settings that have a column."""
+    """The settings that have a column. A dict has one for each entry that differs."""
+    entries: list[tuple[str, ...]]
+    """For each column, the names that lead from the setting to the entry. Empty for a whole setting."""
     prefixes: list[str]
     """For each column, a start that all its values share and that can be elided, so that the difference is in view."""
     other_keys: list[str]
-    """Further settings that differ."""
+    """Further settings and entries that differ."""
     rows: list[TableRow]
     other_rows: int
 
@@ -95,9 +96,8 @@ def build_table(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]
     members = _by_worker(cohorts) if is_small else _by_group(service, cohorts)
     per_mark = math.ceil(sum(len(workers) for row in members.values() for _, workers in row) / MAX_MARKS) or 1
     unhealthy = [cohort for cohort in cohorts if cohort.problems]
-    # The settings that set unhealthy workers apart must not be among those that lack a column.
-    keys = sorted(differing, key=lambda key: -_count_special(unhealthy, differing[key]))
-    columns = [differing[key] for key in keys[:MAX_COLUMNS]]
+    shown, others = _choose_columns(differing, unhealthy)
+    columns = [column.held for column in shown]
     rows = [_build_row(label, row, columns, per_mark) for label, row in members.items()]
     rows.sort(key=lambda row: (-_count_unhealthy(row), not (is_small or _is_special(row)), not row.name, row.name))
     several = 0 if is_small else count_workers(cohort for cohort in cohorts if len(cohort.first.group_scopes) > 1)
@@ -106,19 +106,37 @@ def build_table(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]
         workers=total,
         in_several_groups=several,
         workers_per_mark=per_mark,
-        keys=keys[:MAX_COLUMNS],
+        keys=[column.key for column in shown],
+        entries=[column.entry for column in shown],
         prefixes=list(map(_find_prefix, columns)),
-        other_keys=keys[MAX_COLUMNS:],
+        other_keys=[".".join((column.key, *column.entry)) for column in others],
         rows=rows[:MAX_ROWS],
         other_rows=len(rows[MAX_ROWS:]),
     )
 
 
+def _choose_columns(differing: Sequence[Column], unhealthy: Sequence[Cohort]) -> tuple[list[Column], list[Column]]:
+    """Return the columns to show, and the others.
+
+    Those that set unhealthy workers apart come first. A dict gets a second column only if every setting has one.
+    """
+    firsts, further = dict[str, Column](), list[Column]()
+    for column in sorted(differing, key=lambda column: -_count_special(unhealthy, column.held)):
+        if column.key in firsts:
+            further.append(column)
+        else:
+            firsts[column.key] = column
+    ranked, keys = [*firsts.values(), *further], list(firsts)
+    return sorted(ranked[:MAX_COLUMNS], key=lambda column: keys.index(column.key)), ranked[MAX_COLUMNS:]
+
+
 def _find_prefix(column: Mapping[WorkerView, Held]) -> str:
     texts = {held.text for held in column.values() if held.text}
     shared = takewhile(lambda chars: len(set(chars)) == 1, zip(*texts, strict=False))
-    prefix = "".join(chars[0] for chars in shared)[:-CONTEXT_LENGTH]
-    return prefix if len(texts) > 1 and len(prefix) > 1 else ""
+    common = "".join(chars[0] for chars in shared)
+    last_separator = max(map(common.rfind, "/.,: "))
+    prefix = common[: max(0, last_separator, len(common) - CONTEXT_LENGTH)]
+    return prefix if len(texts) > 1 and len(prefix) >= CONTEXT_LENGTH else ""
 
 
 def _count_special(cohorts: Iterable[Cohort], column: Mapping[WorkerView, Held]) -> int:
@@ -150,14 +168,15 @@ def _by_group(service: str, cohorts: Iterable[Cohort]) -> dict[_Label, _Members]
 def _build_row(
     label: _Label, members: _Members, columns: Sequence[Mapping[WorkerView, Held]], per_mark: int
 ) -> TableRow:
-    by_health, problems = defaultdict[Health, list[Worker]](list), Counter[str]()
+    by_health = defaultdict[Health, list[Worker]](list)
     for cohort, workers in members:
         by_health[cohort.health] += workers
-        problems.update(dict.fromkeys(cohort.problems, len(workers)))
     marks = [_build_marks(health, by_health[health], per_mark) for health in HEALTH_ORDER if health in by_health]
-    total, common = sum(it.workers for it in marks), problems.most_common(MAX_VARIANTS)
-    cells = [_build_cell(members, column) for column in columns]
-    return TableRow(*label, total, marks, common, len(problems) - len(common), cells)
+    online = [(cohort, workers) for cohort, workers in members if cohort.first.is_online]
+    total = sum(it.workers for it in marks)
+    offline = total - sum(len(workers) for _, workers in online)
+    cells = [_build_cell(online or members, column) for column in columns]
+    return TableRow(*label, workers=total, marks=marks, offline=offline, cells=cells)
 
 
 def _build_marks(health: Health, workers: Sequence[Worker], per_mark: int) -> Marks:

@@ -22,6 +22,13 @@ export function place() {
 /** Return the scope whose state the current route needs. */
 export const scopeOfPlace = () => (place()[0] === LOG ? place()[3] || "_all" : place()[0]);
 
+/** Return the address of a search across the fleet. Without search terms, it is that of the overview. */
+export const searchAddress = (words) => `#${OVERVIEW}${words && `/${encodeURIComponent(words)}`}`;
+
+/** Return the address of the History page with some filters. */
+export const logAddress = ({ words = "", date = "", scope = "" }) =>
+  `#${[LOG, words, date, scope].map(encodeURIComponent).join("/").replace(/\/+$/, "")}`;
+
 /** Render a link to a setting, or to a scope if there is no key. */
 export const linkTo = (scope, key, text = key) =>
   h("a", { href: `#${scope}${key ? `/${key}` : ""}`, translate: "no" }, text);

@@ -1,4 +1,4 @@
-/** Collapsible lists, which initially show only their first entries. */
+/** Collapsible lists, which initially show only their first entries, and shortened texts. */
 
 import { button } from "./dom.js";
 import { here, model } from "./model.js";
@@ -21,3 +21,9 @@ export const shorten = (name, entries, limit) => ({
   shown: isOpen(name) ? entries : entries.slice(0, limit),
   more: entries.length > limit && toggle(name, entries.length),
 });
+
+/** Shorten a text to `length` characters, the last of which is then an ellipsis. */
+export function cut(text, length) {
+  const characters = [...text];
+  return characters.length > length ? `${characters.slice(0, length - 1).join("")}…` : text;
+}

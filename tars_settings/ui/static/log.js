@@ -2,7 +2,7 @@
 
 import { button, h } from "./dom.js";
 import { historyEntry } from "./entry.js";
-import { LOG, place } from "./links.js";
+import { LOG, logAddress, place } from "./links.js";
 import { here, search } from "./model.js";
 import { at } from "./places.js";
 import { pushResult, undoForm } from "./result.js";
@@ -19,12 +19,9 @@ function filters() {
   return { words, date, scope };
 }
 
-const address = ({ words = "", date = "", scope = "" }) =>
-  `#${[LOG, words, date, scope].map(encodeURIComponent).join("/").replace(/\/+$/, "")}`;
-
 /** Render a link to the history of a scope. */
 export const historyLink = (scope) =>
-  h("a", { key: "history", class: "history-link", href: address({ scope: scope === "_all" ? "" : scope }) },
+  h("a", { key: "history", class: "history-link", href: logAddress({ scope: scope === "_all" ? "" : scope }) },
     "History", h("span", { class: "spoken" }, " of these workers"));
 
 /** Apply the filters in the URL fragment. */
@@ -44,7 +41,7 @@ function endOf(date) {
 
 function change(name, text) {
   awaited = 0;
-  history.replaceState(history.state, "", address({ ...filters(), [name]: text }));
+  history.replaceState(history.state, "", logAddress({ ...filters(), [name]: text }));
   if (name === "words") search("words", text);
   else search("before", endOf(text));
 }
@@ -70,7 +67,7 @@ export function rollbackDock() {
 function scopeMenus({ services, scope: loaded, targets: { groups, instances } }) {
   const { scope } = filters();
   const [service] = scope.split("@");
-  const oninput = ({ target }) => (location.hash = address({ ...filters(), scope: target.value }));
+  const oninput = ({ target }) => (location.hash = logAddress({ ...filters(), scope: target.value }));
   const options = (names) => names.map((name) => h("option", { key: name, value: name }, shortName(name, scope)));
   const names = new Set([...services.map(({ name }) => name), service].filter((name) => name && name !== "_all"));
   return [

@@ -1,13 +1,15 @@
 /** The home page: problems, rollouts, the workers of each service, recent changes, and a search across the fleet. */
 
+import { problemList } from "./alarm.js";
 import { h, quote } from "./dom.js";
 import { historyEntry } from "./entry.js";
-import { linkTo, LOG } from "./links.js";
+import { linkTo, LOG, OVERVIEW, place, searchAddress } from "./links.js";
 import { here, search } from "./model.js";
+import { at } from "./places.js";
 import { rolloutCards } from "./rollouts.js";
 import { serviceTables } from "./tables.js";
 import { count, digits } from "./text.js";
-import { correlation, healthCounts, isHealthKnown, problemList } from "./workers.js";
+import { healthCounts, isHealthKnown } from "./workers.js";
 
 /**
  * Render the overview.
@@ -26,6 +28,18 @@ export function overview(state) {
     ]);
 }
 
+/** Apply the search terms in the URL fragment, `#_overview/words`. */
+export function followSearch() {
+  at(OVERVIEW).selection.search = place()[1] ?? "";
+}
+
+function changeSearch(words) {
+  // A search is one step in the browser's history, however many keys it takes.
+  if (place()[1]) history.replaceState(history.state, "", searchAddress(words));
+  else history.pushState(null, "", searchAddress(words));
+  search("search", words);
+}
+
 /** @param {PageState} state */
 function searchField({ overview: { search: answered, results } }) {
   const words = here().selection.search;
@@ -36,7 +50,7 @@ function searchField({ overview: { search: answered, results } }) {
   return h("form", { key: "search", class: "tools", role: "search", onsubmit },
     h("input", {
       type: "search", placeholder: "Find a setting, value or worker", "aria-label": "Search the fleet", "aria-keyshortcuts": "/",
-      value: words, oninput: ({ target }) => search("search", target.value),
+      value: words, oninput: ({ target }) => changeSearch(target.value),
     }));
 }
 
@@ -58,14 +72,8 @@ function searchResults(state) {
 
 /** @param {PageState} state */
 function recentChanges(state) {
-  const problems = isHealthKnown(state) ? state.worker_problems.listed : [];
-  const notes = ({ scope, epoch }) => problems.filter(({ change }) => change?.scope === scope && change.epoch === epoch)
-    .slice(0, 1).map(({ text, change }) => h("p", { class: "related" }, `${correlation(change)} a problem: `, quote(text)));
   return h("section", { key: "recent", class: "card recent", "aria-label": "Recent changes" },
     h("header", {}, h("h2", {}, "Recent changes"), h("a", { href: `#${LOG}` }, "Show all")),
-    h("ol", {}, state.history.map((entry) => {
-      const item = historyEntry(entry);
-      return { ...item, children: [...item.children, ...notes(entry)] };
-    })),
+    h("ol", {}, state.history.map((entry) => historyEntry(entry, { isBrief: true }))),
     !state.history.length && h("p", { class: "empty" }, "No changes yet."));
 }

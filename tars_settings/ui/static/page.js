@@ -1,5 +1,6 @@
 /** The entry point: renders the page from the model and installs the global event handlers. */
 
+import { problemList } from "./alarm.js";
 import { h, paragraphs, render } from "./dom.js";
 import { saveDrafts } from "./drafts.js";
 import { showSetting } from "./filters.js";
@@ -7,7 +8,7 @@ import { focusNamedSetting, LOG, OVERVIEW, place, scopeOfPlace } from "./links.j
 import { changeLog, followLog, rollbackDock } from "./log.js";
 import { follow, here, model } from "./model.js";
 import { hostOf, navigation } from "./navigation.js";
-import { overview } from "./overview.js";
+import { followSearch, overview } from "./overview.js";
 import { editedPlaces } from "./places.js";
 import { closePanels, pushResult, resultTitle, undoForm } from "./result.js";
 import { discardedEdits, orphanedEdits, otherEdits, pushForm } from "./review.js";
@@ -39,7 +40,7 @@ function page({ state, problem, isLoggedOut }) {
       ],
       state && shown !== LOG && shown !== OVERVIEW && state.services.length > 0 && [
         scopeBar(state),
-        workerSummary(state),
+        workerSummary(state, problemList(state)),
         h("div", { key: "trials", class: "trials" }, rolloutCards(state), temporaryOverrides(state)),
         h("div", { key: "settings", class: "settings" }, settingList(state)),
         h("div", { key: "side", class: "side" },
@@ -55,7 +56,7 @@ model.update = () => {
   document.title = [state?.overview ? "Overview" : state?.scope || "Settings", state && hostOf(state), "tars-settings"].filter(Boolean).join(" – ");
   render(document.body, h("body", {}, page(model)).children);
   if (distance !== null && state?.scope === scopeOfPlace()) {
-    if (!place()[1]) scrollTo(0, distance);
+    if (!place()[1] || place()[0] === OVERVIEW) scrollTo(0, distance);
     distance = null;
   }
   focusNamedSetting(state?.scope);
@@ -66,6 +67,7 @@ model.update = () => {
 function followLink() {
   const [name, key] = place();
   if (name === LOG) followLog();
+  else if (name === OVERVIEW) followSearch();
   else if (key) showSetting(name, key);
 }
 followLink();

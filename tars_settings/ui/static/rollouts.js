@@ -5,14 +5,11 @@ import { button, focusAfter, h, quote, time } from "./dom.js";
 import { linkTo } from "./links.js";
 import { model, undo } from "./model.js";
 import { request } from "./server.js";
-import { storage } from "./storage.js";
-import { author, clockTime, count, digits, lasting, shortName, toLabel } from "./text.js";
+import { author, clockTime, count, digits, lasting, listNames, shortName, toLabel } from "./text.js";
 import { isHealthKnown } from "./workers.js";
 
 const STYLES = { running: "active", completed: "ok", stalled: "warning", expired: "warning", aborted: "error" };
-const MARKS = { done: "✓", aborted: "✕", stalled: "!", expired: "!" };
-const DISMISSED = "tars-settings dismissed rollouts";
-const MAX_DISMISSED = 50;
+const MARKS = { done: "✓", stalled: "!" };
 
 /** This tab's requests to stop a rollout, by rollout ID: true while it runs, then the error message, if any. */
 const stops = new Map();
@@ -27,42 +24,43 @@ export function rolloutState({ state, stages }) {
 }
 
 /**
- * Render a card for each rollout that is active or has ended recently.
+ * Render a card for each active rollout, and a line for one that has failed.
  * @param {PageState} state
  */
 export function rolloutCards(state) {
-  return state.rollouts.filter(({ rollout }) => isActive(rollout) || !dismissed().includes(rollout.id))
-    .map((entry) => rolloutCard(entry, !isHealthKnown(state)));
+  return state.rollouts.map((entry) => (isActive(entry.rollout) ? rolloutCard(entry, !isHealthKnown(state)) : failureLine(entry)));
 }
 
 /** @param {RolloutSummary} rollout */
 const isActive = ({ state }) => state === "running" || state === "stalled";
 
-const dismissed = () => (storage("localStorage")[DISMISSED] ?? "").split(" ");
+const serviceName = (scope) => h("strong", {}, model.state.scope === scope ? scope : linkTo(scope, "", scope));
+
+/** @param {HistoryEntry} entry */
+function failureLine({ scope, at, keys, rollout }) {
+  return h("p", { key: `failure ${scope}`, class: "rollout-failure" },
+    rolloutState(rollout), " ", serviceName(scope), " ", h("bdi", { class: "mono", translate: "no" }, listNames(keys)),
+    ` at ${clockTime(at)}`, rollout.outcome && [": ", quote(rollout.outcome)]);
+}
 
 /** @param {HistoryEntry} entry */
 function rolloutCard(entry, isCutOff) {
-  const { scope, at, reason, rollout } = entry;
+  const { scope, reason, rollout } = entry;
   const { id, state, outcome, stages } = rollout;
-  const dismiss = () => focusAfter("main", () => {
-    storage("localStorage")[DISMISSED] = [id, ...dismissed()].slice(0, MAX_DISMISSED).join(" ");
-    model.update();
-  });
   const stopping = stops.get(id);
+  const onclick = () => focusAfter("main", () => stop(scope, id));
   return h("section", { key: `rollout ${scope} ${id}`, class: `rollout card ${state}`, "aria-label": `Rollout ${id} of ${scope}` },
     h("div", { class: "rollout-title" },
-      rolloutState(rollout), h("strong", {}, model.state.scope === scope ? scope : linkTo(scope, "", scope)),
+      rolloutState(rollout), serviceName(scope),
       h("span", { class: "soft" }, quote(entry.author), reason && [": ", quote(reason)])),
-    isActive(rollout)
-      ? model.state.can_write && h("button", { type: "button", class: "rollout-stop", onclick: () => stop(scope, id) }, stopping === true ? "Stopping…" : "Stop and roll back")
-      : button("Dismiss", dismiss),
+    model.state.can_write && h("button", { type: "button", class: "rollout-stop", onclick }, stopping === true ? "Stopping…" : "Stop and roll back"),
     diff(entry.diff),
     h("ol", { class: "stages" }, stages.map((stage) => stageItem(stage, entry, isCutOff))),
     h("div", { class: "rollout-outcome", "aria-live": "polite" },
-      state !== "running" && h("p", {},
-        h("strong", {}, state[0].toUpperCase() + state.slice(1), state !== "stalled" && ` at ${clockTime(at)}`), outcome && [": ", quote(outcome)], ".",
-        state === "stalled" && ` Nothing is promoted unless it resumes. The canary values expire at ${clockTime(rollout.expires_at)}.`),
-      typeof stopping === "string" && isActive(rollout) && h("p", { class: "error" }, `Could not stop the rollout: ${stopping}`)));
+      state === "stalled" && h("p", {},
+        h("strong", {}, "Stalled"), outcome && [": ", quote(outcome)],
+        `. Nothing is promoted unless it resumes. The canary values expire at ${clockTime(rollout.expires_at)}.`),
+      typeof stopping === "string" && h("p", { class: "error" }, `Could not stop the rollout: ${stopping}`)));
 }
 
 async function stop(scope, id) {
@@ -86,8 +84,7 @@ async function stop(scope, id) {
 function stageItem({ scope, state, started_at: start, bake_ends_at: end, applied, total }, { scope: service, rollout }, isCutOff) {
   const isFinal = scope === service;
   const isBaking = state === "running" && end > 0;
-  const workers = isActive(rollout) && !isCutOff
-    && (applied === null ? count(total, "worker") : `${digits(applied)} of ${count(total, "worker")}`);
+  const workers = !isCutOff && (applied === null ? count(total, "worker") : `${digits(applied)} of ${count(total, "worker")}`);
   const status = {
     pending: isFinal ? "if the canaries stay healthy" : `next, for ${lasting(rollout.bake_s)}`,
     running: isBaking ? h("span", { role: "timer", "data-end": end }, timeLeft(end)) : "running",

@@ -8,6 +8,8 @@ from tests.model.answers.reasons import find_reasons, is_local, may_reject, must
 from tests.model.answers.releases import NEW_NAME, OLD_NAME, RESTART_ONLY, SECRET, SHARED_KEYS, VALIDATED
 from tests.model.answers.values import DEFAULT, MASK, canonical, look_up, matches, pushed_numbers
 
+NOT_SET = "not set"
+
 
 def check_status(world, scope, key):
     output = world.surfaces.run("status", scope)
@@ -40,20 +42,22 @@ def check_overview(world, scope, key):
     (table,) = world.surfaces.get("state", scope="_overview")["overview"]["tables"]
     assert {row["scope"] for row in table["rows"]} == {it.name for it in world.applications}, "a row is missing"
     for row in table["rows"]:
-        for column, cell in zip(table["keys"], row["cells"], strict=True):
+        for column, entry, cell in zip(table["keys"], table["entries"], row["cells"], strict=True):
             (share,) = cell["shares"]
-            _check_cell(world, world.find(row["scope"]), column, share)
+            _check_cell(world, world.find(row["scope"]), column, entry, share)
     shown = set(map(canonical, table["keys"] + table["other_keys"]))
     for other in sorted({*SHARED_KEYS, NEW_NAME} - shown):
         held = [application.uses(other) for application in world.running("app")]
         assert all(value == held[0] for value in held), f"the overview omits {other}, which differs: {held}"
 
 
-def _check_cell(world, application, key, share):
+def _check_cell(world, application, key, entry, share):
     if not application.is_running:
         assert share["kind"] == "offline", f"the overview says {share} of {application}, which is offline"
     elif share["text"]:
         stated, held = _parse_cell(share["text"]), application.uses(key)
+        for name in entry:
+            held = held.get(name, NOT_SET)
         assert matches(stated, held), f"the overview has {key}={stated} for {application}, which holds {held}"
     else:
         reasons = find_reasons(world, application, application.name, key, stated=None)
@@ -63,7 +67,7 @@ def _check_cell(world, application, key, share):
 def _parse_cell(text):
     if text == "default":
         return DEFAULT
-    return text if text == MASK else json.loads(text)
+    return text if text in (MASK, NOT_SET) else json.loads(text)
 
 
 def _check_states(world, scope, workers):

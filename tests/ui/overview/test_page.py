@@ -37,32 +37,46 @@ def page(address: str, tab: Page) -> Page:
     return tab
 
 
-def test_one_screen_names_the_site_and_the_change_and_rolls_it_back(page: Page, crowd: Crowd) -> None:
+def test_the_cause_is_rolled_back_from_the_alarm_despite_a_later_push(page: Page, crowd: Crowd) -> None:
+    crowd.push("gateway@porto", {"batch_size": 10}, reason="Relieve the disks")
+    crowd.report()
     health = page.get_by_label("Health")
     expect(health).to_contain_text("disk: almost full — gateway, all 25 workers in group porto")
-    expect(health).to_contain_text("Recent change: log_level = TRACE in gateway@porto")
+    expect(health.locator(".entry")).to_contain_text(["batch_size", "compress", "log_level"])
     porto = page.get_by_role("row").nth(1)
-    expect(porto.get_by_role("cell")).to_contain_text(["25 × disk: almost full", "TRACE", "30", "50"])  # noqa: RUF001
+    expect(porto.get_by_role("cell")).to_contain_text(["25 with problems", "TRACE", "10", "30"])
     expect(page.locator("table .mark")).to_have_count(200)
-    marked = page.get_by_label("Recent changes").locator(".entry").filter(has_text="have a problem")
-    expect(marked).to_contain_text("gateway@porto")
-    expect(marked).to_be_in_viewport()
-    marked.get_by_role("button", name="Roll back").click()
+    cause = health.locator(".entry").filter(has_text="TRACE")
+    expect(cause).to_be_in_viewport()
+    cause.get_by_role("button", name="Roll back").click()
     page.get_by_label("Rollback", exact=True).get_by_role("button", name="Roll back").click()
     expect(page.get_by_role("columnheader", name="log_level")).to_have_count(0)
     crowd.fleet.settle()
-    assert crowd.leaders["porto"].current.log_level == "INFO"
+    assert (crowd.leaders["porto"].current.log_level, crowd.leaders["porto"].current.batch_size) == ("INFO", 10)
+
+
+def test_a_large_push_is_shortened_in_the_recent_changes(page: Page, crowd: Crowd) -> None:
+    crowd.push("gateway@oslo", {"batch_size": 1, "compress": True, "log_level": "DEBUG", "poll_s": 2})
+    latest = page.get_by_label("Recent changes").locator(".entry").first
+    expect(latest).to_contain_text("and 2 more changes")
+    expect(latest.get_by_role("listitem")).to_have_count(2)
+    latest.get_by_role("link", name="and 2 more changes").click()
+    expect(page.locator(".log .entry").first.get_by_role("listitem")).to_have_count(4)
 
 
 def test_counts_marks_and_search_results_lead_to_workers_and_settings(page: Page) -> None:
-    page.get_by_role("button", name="disk: almost full").click()
+    page.get_by_role("link", name="25 with problems").click()
+    expect(page.get_by_label("Workers", exact=True)).to_contain_text("disk: almost full")
+    page.reload()
     expect(page.get_by_label("Workers", exact=True).get_by_role("listitem")).to_have_count(25)
     page.get_by_label("Search the fleet").fill("trace")
     expect(page.get_by_label("Overrides")).to_contain_text("gateway@porto/log_level")
     page.keyboard.press("Enter")
     expect(page.get_by_label("log_level", exact=True)).to_be_focused()
+    page.go_back()
+    expect(page.get_by_label("Search the fleet")).to_have_value("trace")
     page.get_by_role("link", name="Overview").click()
-    page.get_by_label("Search the fleet").fill("")
+    expect(page.get_by_label("Search the fleet")).to_have_value("")
     page.get_by_title("oslo-0: healthy").click()
     expect(page.get_by_label("Workers to change")).to_have_value("gateway@oslo-0")
     expect(page.get_by_label("Health")).not_to_contain_text("disk")

@@ -10,7 +10,7 @@ from pydantic import BaseModel, Field, SecretStr
 
 from tars_settings import Fleet, Settings
 from tars_settings.testing import InMemoryFleet
-from tars_settings.ui.overview import problems, tables
+from tars_settings.ui.overview import changes, problems, tables
 from tars_settings.ui.page_state import describe_page
 from tests.support.waiting import wait_until
 from tests.ui.fleets import SITES, Crowd, GatewaySettings, incident, ungrouped_thousands
@@ -41,10 +41,21 @@ def home(fleet, search=""):
     return describe_page(fleet, "_overview", search)
 
 
+def column_names(fleet):
+    (table,) = home(fleet).overview.tables
+    return [".".join((key, *entry)) for key, entry in zip(table.keys, table.entries, strict=True)]
+
+
+def listed_changes(fleet):
+    """Return the scope and keys of each change that is listed with the only problem."""
+    (problem,) = home(fleet).worker_problems.listed
+    return [(entry.scope, *entry.keys) for entry in problem.changes]
+
+
 def column(fleet, key):
     """Return the kind, text and number of workers of each value in a column, by row."""
     (table,) = home(fleet).overview.tables
-    index = table.keys.index(key)
+    index = column_names(fleet).index(key)
     return {row.name: [msgspec.structs.astuple(it) for it in row.cells[index].shares] for row in table.rows}
 
 
@@ -76,7 +87,8 @@ def test_a_value_is_shown_only_for_workers_that_hold_it(lamps: InMemoryFleet) ->
     }
     (problem,) = home(lamps).worker_problems.listed
     assert (problem.workers, problem.key) == (["lamp@strict"], "level")
-    assert "tars-settings rollback lamp" in problem.remedy
+    assert problem.remedy == "Push a valid value to lamp"
+    assert listed_changes(lamps) == [("lamp", "level")]
     assert describe_page(lamps, "lamp@plain").worker_problems.listed == []
 
 
@@ -85,6 +97,7 @@ def test_a_value_that_awaits_a_restart_is_not_shown(lamps: InMemoryFleet) -> Non
     lamps.push("lamp", {"port": 81})
     lamps.join(LampSettings, instance="new")
     assert column(lamps, "port") == {"old": [("restart", "", 1)], "new": [("shared", "81", 1)]}
+    assert found(lamps, "restart") == [("lamp@old", "", "")]
 
 
 def test_defaults_and_local_values_differ_without_any_push(lamps: InMemoryFleet) -> None:
@@ -102,18 +115,40 @@ def test_dict_entries_and_temporary_values_are_those_of_the_worker(lamps: InMemo
     live = lamps.join(LampSettings, instance="b", groups=["hall"])
     lamps.push("lamp@hall", {"limits.b": 2})
     lamps.push("lamp@b", {"audio": {"gain": 3}}, for_s=60)
-    assert msgspec.json.decode(column(lamps, "limits")["b"][0][1]) == live.current.limits == {"a": 1, "b": 2}
+    assert live.current.limits == {"a": 1, "b": 2}
+    assert column(lamps, "limits.b") == {"a": [("shared", "not set", 1)], "b": [("override", "2", 1)]}
     assert column(lamps, "audio.gain")["b"] == [("temporary", "3", 1)]
     lamps.advance(61)
     assert live.current.audio.gain == 1
-    assert home(lamps).overview.tables[0].keys == ["limits"]
+    assert column_names(lamps) == ["limits.b"]
+
+
+def test_a_dict_with_many_differences_leaves_a_column_for_other_settings(lamps: InMemoryFleet) -> None:
+    lamps.join(LampSettings, instance="a")
+    lamps.join(LampSettings, instance="b")
+    lamps.push("lamp@b", {"limits": dict.fromkeys(["a", "b.example", *"cdefg"], 1), "url": "mqtt://other"})
+    assert column_names(lamps) == ["limits.b.example", "limits.c", "limits.d", "limits.e", "limits.f", "url"]
+    assert home(lamps).overview.tables[0].other_keys == ["limits.g"]
+
+
+def test_a_masked_entry_that_differs_has_a_column_beside_a_visible_one(lamps: InMemoryFleet) -> None:
+    class Links(Settings, service="lamp"):
+        urls: dict[str, str] = {"plain": "a"}
+
+    lamps.join(Links, instance="a")
+    live = lamps.join(Links, instance="b")
+    lamps.push("lamp", {"urls.broker": "mqtt://ann:old-sesame@broker"})
+    lamps.push("lamp@b", {"urls.broker": "mqtt://ann:new-sesame@broker", "urls.plain": "b"})
+    assert "new-sesame" in live.current.urls["broker"]
+    assert sorted(column_names(lamps)) == ["urls.broker", "urls.plain"]
+    assert b"sesame" not in msgspec.json.encode(home(lamps))
 
 
 def test_the_common_start_of_long_values_can_be_elided(lamps: InMemoryFleet) -> None:
     for name in "a", "b":
         lamps.join(LampSettings, instance=name)
         lamps.push(f"lamp@{name}", {"url": f"https://upload.example/{name}"})
-    assert home(lamps).overview.tables[0].prefixes == ["https://upload."]
+    assert home(lamps).overview.tables[0].prefixes == ["https://upload.example"]
 
 
 def test_secrets_are_masked_and_cannot_be_searched_for(lamps: InMemoryFleet) -> None:
@@ -123,7 +158,7 @@ def test_secrets_are_masked_and_cannot_be_searched_for(lamps: InMemoryFleet) -> 
     lamps.push("lamp@b", {"key": "new-sesame", "url": "mqtt://ann:sesame@broker"})
     live.set_problem("bulb", "broken")
     wait_until(lambda: home(lamps).worker_problems.listed)
-    assert home(lamps).worker_problems.listed[0].change.scope == "lamp@b"
+    assert listed_changes(lamps) == [("lamp@b", "key", "url")]
     assert sorted(home(lamps).overview.tables[0].keys) == ["key", "url"]
     assert b"sesame" not in msgspec.json.encode([home(lamps), home(lamps, "lamp")])
     assert found(lamps, "sesame") == []
@@ -158,31 +193,52 @@ def test_workers_that_have_not_acknowledged_a_push_do_not_hold_its_value(lamps: 
     assert column(lamps, "poll_s")["berlin"] == [("override", "5", 10)]
 
 
-def test_the_incident_names_the_site_and_the_change_without_querying_workers(monkeypatch) -> None:
+def test_the_incident_names_the_site_and_its_changes_without_querying_workers(monkeypatch) -> None:
     with incident() as crowd:
         monkeypatch.setattr(Fleet, "ask", None)
         state = home(crowd.fleet)
         (problem,) = state.worker_problems.listed
         assert (problem.text, problem.group) == ("disk: almost full", problems.GroupShare("gateway@porto", 25, 25))
-        change = problem.change
-        assert (change.scope, change.changes, change.affected) == ("gateway@porto", ["log_level = TRACE"], 25)
+        assert listed_changes(crowd.fleet) == [
+            ("gateway", "compress"),
+            ("gateway@porto", "log_level"),
+            ("gateway", "poll_s"),
+        ]
         (table,) = state.overview.tables
         assert (table.rows[0].name, table.keys[0], state.settings) == ("porto", "log_level", [])
-        monkeypatch.setattr(problems, "RECENT_S", -60)
-        assert home(crowd.fleet).worker_problems.listed[0].change is None
+        monkeypatch.setattr(changes, "RECENT_S", -60)
+        assert listed_changes(crowd.fleet) == []
 
 
-def test_a_change_that_other_workers_tolerate_or_that_is_overridden_is_not_marked(lamps: InMemoryFleet) -> None:
-    lives = [lamps.join(GatewaySettings, instance=f"pi-{n}", groups=["porto"] if n < 2 else []) for n in range(5)]
-    lamps.push("gateway", {"compress": False})
-    for live in lives[:2]:
-        live.set_problem("disk", "almost full")
-    wait_until(lambda: home(lamps).worker_problems.affected == 2)
-    assert home(lamps).worker_problems.listed[0].change is None
-    lamps.push("gateway@pi-0", {"poll_s": 1})
-    lamps.push("gateway@pi-1", {"poll_s": 1})
-    lamps.push("gateway@porto", {"poll_s": 2})
-    assert home(lamps).worker_problems.listed[0].change.scope != "gateway@porto"
+def test_the_latest_change_and_those_to_the_same_workers_are_listed(lamps: InMemoryFleet) -> None:
+    sick = lamps.join(GatewaySettings, instance="sick", groups=["porto"])
+    for name in "well", "fine":
+        lamps.join(GatewaySettings, instance=name)
+    pushes = [
+        ("gateway@porto", {"log_level": "TRACE"}),
+        ("gateway@porto", {"batch_size": 10}),
+        ("gateway", {"compress": False}),
+        ("gateway", {"poll_s": 5}),
+        ("gateway", {"batch_size": 20}),  # Overridden in porto.
+        ("gateway@well", {"poll_s": 1}),
+    ]
+    for scope, values in pushes:
+        lamps.push(scope, values)
+    sick.set_problem("disk", "almost full")
+    wait_until(lambda: home(lamps).worker_problems.affected)
+    expected = [("gateway", "poll_s"), ("gateway@porto", "batch_size"), ("gateway@porto", "log_level")]
+    assert listed_changes(lamps) == expected
+
+
+def test_lost_workers_get_no_changes_and_are_counted_once_in_their_row(lamps: InMemoryFleet) -> None:
+    crowd = Crowd(lamps, 20, SITES[:2])
+    crowd.push("gateway@berlin", {"poll_s": 5})
+    crowd.report()
+    lost = [f"berlin-{number}" for number in range(1, 10)]
+    crowd.report(*lost, state="offline", at=0, problems=("the connection was lost",))
+    assert listed_changes(lamps) == []
+    assert column(lamps, "poll_s")["berlin"] == [("override", "5", 1)]
+    assert [row.offline for row in home(lamps).overview.tables[0].rows] == [9, 0]
 
 
 def test_a_crash_is_listed_and_counted_with_its_exception(lamps: InMemoryFleet) -> None:
@@ -197,7 +253,7 @@ def test_a_crash_is_listed_and_counted_with_its_exception(lamps: InMemoryFleet) 
     state = home(lamps)
     (problem,) = state.worker_problems.listed
     assert (problem.text, problem.workers) == ("exited with ZeroDivisionError", ["lamp@crashed"])
-    assert problem.change.changes == ["level = 0"]
+    assert listed_changes(lamps) == [("lamp@crashed", "level")]
     assert (state.worker_problems.affected, state.worker_problems.stopped, state.services[0].problems) == (1, 1, 1)
 
 

@@ -1,0 +1,95 @@
+"""The pushes that are listed with a problem, so that an operator can roll one back.
+
+Workers do not report when a problem began, so a cause cannot be told from an attempted fix. No push is singled out.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from tars_settings.fleet.display import Timeline
+from tars_settings.fleet.snapshot import FleetSnapshot, Note, WorkerView
+from tars_settings.ui.history import HistoryEntry, describe_push
+from tars_settings.ui.overview.cohorts import Cohort, count_workers
+
+MAX_CHANGES = 3
+RECENT_S = 7 * 86_400
+"""The age up to which a push is listed."""
+MIN_OVERLAP = 0.5
+"""The Jaccard index above which a push has gone to about the same workers as have a problem."""
+
+
+class _Push(NamedTuple):
+    """A push. Later ones sort after earlier ones."""
+
+    at: int
+    order: int
+    epoch: int
+    scope: str
+
+
+class RecentChanges:
+    """Lists the pushes to some workers. *everyone* is the whole fleet."""
+
+    def __init__(self, snapshot: FleetSnapshot, timeline: Timeline, everyone: Sequence[Cohort]) -> None:
+        self._snapshot = snapshot
+        self._timeline = timeline
+        self._everyone = everyone
+        self._pushes: dict[WorkerView, set[_Push]] = {}
+        self._reach: dict[str, Counter[_Push]] = {}
+        self._entries: dict[tuple[str, int], HistoryEntry | None] = {}
+
+    def list_in_effect(self, affected: Sequence[Cohort]) -> list[HistoryEntry]:
+        """Return the latest pushes to some workers of one service, newest first.
+
+        Except for the very latest, those that went to about the same workers are preferred.
+        """
+        counts = self._count_workers(affected)
+        if not counts:
+            return []
+        reach = self._count_reach(affected[0].first.service)
+        total = count_workers(affected)
+        latest, *earlier = sorted(counts, reverse=True)
+        earlier.sort(key=lambda push: jaccard_index(counts[push], reach[push], total) <= MIN_OVERLAP)
+        chosen = sorted([latest, *earlier[: MAX_CHANGES - 1]], reverse=True)
+        return self._describe((push.scope, push.epoch) for push in chosen)
+
+    def list_rejected(self, rejections: Iterable[Note]) -> list[HistoryEntry]:
+        """Return the latest of the pushes that some notes reject."""
+        entries = self._describe({(note.scope, note.epoch) for note in rejections})
+        entries.sort(key=lambda entry: (entry.at, entry.epoch, entry.scope), reverse=True)
+        return entries[:MAX_CHANGES]
+
+    def _describe(self, revisions: Iterable[tuple[str, int]]) -> list[HistoryEntry]:
+        entries = []
+        for scope, epoch in revisions:
+            if (scope, epoch) not in self._entries:
+                self._entries[scope, epoch] = describe_push(self._snapshot, self._timeline, scope, epoch)
+            if entry := self._entries[scope, epoch]:
+                entries.append(entry)
+        return entries
+
+    def _count_reach(self, service: str) -> Counter[_Push]:
+        if service not in self._reach:
+            self._reach[service] = self._count_workers(it for it in self._everyone if it.first.service == service)
+        return self._reach[service]
+
+    def _count_workers(self, cohorts: Iterable[Cohort]) -> Counter[_Push]:
+        """Return the number of workers that each recent push is in effect for."""
+        counts = Counter[_Push]()
+        for cohort in cohorts:
+            if cohort.view not in self._pushes:
+                self._pushes[cohort.view] = self._find_pushes(cohort.view)
+            for push in self._pushes[cohort.view]:
+                counts[push] += len(cohort.workers)
+        return counts
+
+    def _find_pushes(self, view: WorkerView) -> set[_Push]:
+        since = self._snapshot.pushes.now() - RECENT_S
+        recent = [value for value in view.find_changes_in_effect() if value.at >= since]
+        return {_Push(value.at, value.order, value.epoch, value.scope) for value in recent}
+
+
+def jaccard_index(both: int, one: int, other: int) -> float:
+    """Return how alike two sets are, from 0 to 1, given the sizes of their intersection and of each."""
+    return both / (one + other - both)
