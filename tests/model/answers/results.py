@@ -115,15 +115,22 @@ def _find_stronger(world, edit, application, key):
     """Return the scopes of an application that take precedence over the edit, and that set a key."""
     found = set()
     for scope in application.scopes[application.scopes.index(edit.scope) + 1 :]:
-        set_keys = []
+        set_keys, objects = [], []
         for assignment in world.stored(scope, key):
-            if assignment.is_unset:
-                set_keys = [other for other in set_keys if not f"{other}.".startswith(f"{assignment.key}.")]
-            else:
+            if not assignment.is_unset:
                 set_keys += leaves(assignment.key, assignment.value) or [assignment.key]
-        if any(overlap(key, other) for other in set_keys):
+                objects += [assignment.key] if isinstance(assignment.value, dict) else []
+                continue
+            set_keys = [other for other in set_keys if not _is_within(other, assignment.key)]
+            objects = [other for other in objects if not _is_within(other, assignment.key)]
+        # A pushed object remains when its fields are unset, and overrides a push of null in its place.
+        if any(overlap(key, other) for other in set_keys) or any(_is_within(other, key) for other in objects):
             found.add(scope)
     return found
+
+
+def _is_within(key, outer):
+    return f"{key}.".startswith(f"{outer}.")
 
 
 def _lists(result, kind, application, key):
