@@ -121,16 +121,6 @@ def canary_marker(service: str) -> str:
     return f"first try for {service}"
 
 
-def stop_note(operator: str) -> str:
-    """Return the outcome that is stored when an operator aborts a rollout."""
-    return f"stopped by {operator}"
-
-
-def is_stop_note(outcome: str) -> bool:
-    """Return whether a stored outcome starts with a `stop_note`."""
-    return outcome.startswith(stop_note(""))
-
-
 def promotion_note(service: str) -> str:
     """Return the text after the marker of a rollback that ends a stage of a completed rollout."""
     return f"pushed to {service}"

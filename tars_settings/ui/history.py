@@ -13,12 +13,10 @@ from tars_settings.fleet.display import (
 )
 from tars_settings.fleet.history import Rollout, RolloutState, Stage
 from tars_settings.fleet.snapshot import FleetSnapshot
-from tars_settings.protocol.reasons import is_stop_note, promotion_note
+from tars_settings.protocol.reasons import promotion_note
 
 FAILED_SHOWN_S = 24 * 3600
-"""How long a rollout that aborted itself or expired is mentioned, so that an operator who returns sees why it ended."""
-STOPPED_SHOWN_S = 60
-"""How long the page confirms that an operator has stopped a rollout."""
+"""How long an aborted or expired rollout is mentioned, so that an operator who returns sees why it ended."""
 
 
 class RolloutSummary(Struct, frozen=True):
@@ -91,18 +89,13 @@ def list_rollouts(snapshot: FleetSnapshot, timeline: Timeline) -> list[HistoryEn
     seen_services = set[str]()
     for rollout, last_at, describe in timeline.rollouts():
         ended_at = rollout.expires_at if rollout.state == "expired" else last_at
+        is_news = rollout.state != "completed" and snapshot.pushes.now() - ended_at < FAILED_SHOWN_S
         if rollout.is_active:
             active.append(_describe(snapshot, describe(), False, rollout.started_at))
-        elif rollout.service not in seen_services and _is_news(rollout, age_s=snapshot.pushes.now() - ended_at):
+        elif is_news and rollout.service not in seen_services:
             failed.append(_describe(snapshot, describe(), False, ended_at))
         seen_services.add(rollout.service)
     return active + failed
-
-
-def _is_news(ended: Rollout, *, age_s: float) -> bool:
-    if ended.state == "completed":
-        return False
-    return age_s < (STOPPED_SHOWN_S if is_stop_note(ended.outcome) else FAILED_SHOWN_S)
 
 
 def _describe(snapshot: FleetSnapshot, entry: Entry, is_in_force: bool, at: int = 0) -> HistoryEntry:

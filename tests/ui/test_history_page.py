@@ -143,16 +143,15 @@ def test_a_rollout_is_watched_and_stopped(
     expect(page.locator(".rollout-failure")).to_contain_text("stopped by ann")
     wait_until(lambda: [app.current.limit for app in apps] == [1, 1, 1])
     expect(card).to_have_count(0)
-    monkeypatch.setattr("tars_settings.ui.history.STOPPED_SHOWN_S", -60)
+    monkeypatch.setattr("tars_settings.ui.history.FAILED_SHOWN_S", -60)
     assert describe_page(tars_fleet, "app").rollouts == []
     page.goto(f"{address}/#_changes")
     expect(page.locator(".log .entry")).to_have_text([re.compile("Rollout aborted.*stopped by ann")])
 
 
 def test_an_operator_who_returns_sees_why_a_rollout_was_aborted(
-    page: Page, address: str, apps: list[Live[App]], monkeypatch: pytest.MonkeyPatch
+    page: Page, address: str, apps: list[Live[App]]
 ) -> None:
-    monkeypatch.setattr("tars_settings.ui.history.STOPPED_SHOWN_S", -60)
     start_rollout(page, address)
     wait_until(lambda: apps[0].current.limit == 9)
     apps[0].set_problem("disk", "almost full")

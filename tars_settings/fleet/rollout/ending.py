@@ -14,7 +14,7 @@ from tars_settings.fleet.history.unfinished import find_open
 from tars_settings.fleet.push.plan import Validation
 from tars_settings.fleet.push.publisher import TIMEOUT_S
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.reasons import MAX_OUTCOME_LENGTH, stop_note, with_note
+from tars_settings.protocol.reasons import MAX_OUTCOME_LENGTH, with_note
 from tars_settings.text import author
 
 if TYPE_CHECKING:
@@ -75,7 +75,7 @@ def abort(fleet: "Fleet", service: str, rollout_id: str, reason: str, by: str) -
     """Implement `Fleet.abort_rollout`."""
     fleet.refresh()
     rollout = _choose(fleet.snapshot(service).rollouts(service), service, rollout_id)
-    outcome = with_note(stop_note(_own_name(fleet, by)), reason) if rollout.is_active else rollout.outcome
+    outcome = with_note(f"stopped by {_own_name(fleet, by)}", reason) if rollout.is_active else rollout.outcome
     ended: dict[str, int] = {}
     # The rollout's own process may start the next stage, or promote the change, in the meantime.
     while rollout.state != "completed":
