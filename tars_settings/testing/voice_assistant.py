@@ -14,6 +14,7 @@ from pydantic import BaseModel, Field, HttpUrl, SecretStr, field_validator, mode
 from tars_settings.settings.model import Settings
 
 MIN_WAKE_PHRASE_LENGTH = 5
+MIN_USABLE_VAD_THRESHOLD = 0.2
 
 
 class ServiceSettings(Settings):
@@ -42,7 +43,10 @@ class SttSettings(ServiceSettings, service="stt-worker", env_prefix="STT_"):
 
     language: Literal["auto", "de", "en", "fr"] = Field(default="auto", description="Spoken language")
     vad_threshold: float = Field(
-        default=0.5, ge=0, le=1, description="Voice activity detection threshold. Raise it in a noisy room"
+        default=0.5,
+        ge=0,
+        le=1,
+        description=f"Voice activity detection threshold. Below {MIN_USABLE_VAD_THRESHOLD}, noise counts as speech",
     )
     silence: timedelta = Field(
         default=timedelta(seconds=1), gt=timedelta(0), description="Length of the pause that ends an utterance"

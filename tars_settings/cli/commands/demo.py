@@ -1,30 +1,43 @@
 """`demo`: runs the example voice assistant on an in-memory fleet, as a scripted scenario or with the web UI."""
 
+import dataclasses
 import os
 import shutil
 import sys
 import time
 from collections.abc import Callable, Iterator
+from unittest.mock import patch
 
 import msgspec
 from msgspec.structs import replace
 from pydantic import Field
 
 from tars_settings.cli.command import command, option
-from tars_settings.cli.pushing import report
+from tars_settings.cli.pushing import plan_changes, report
+from tars_settings.cli.rollout import run_rollout
 from tars_settings.cli.terminal.output import Result, is_interactive
 from tars_settings.cli.usage import UsageError
+from tars_settings.config import PREFIX
+from tars_settings.fleet.fleet import Fleet
+from tars_settings.fleet.push import Changes
 from tars_settings.live.live import Live
 from tars_settings.protocol.crypto import Cipher, Signer
 from tars_settings.protocol.events import Publish
 from tars_settings.protocol.lines import sign_line
 from tars_settings.protocol.names import Topics
 from tars_settings.testing.fleet import InMemoryFleet
-from tars_settings.testing.voice_assistant import SERVICES, SttSettings
+from tars_settings.testing.voice_assistant import MIN_USABLE_VAD_THRESHOLD, SERVICES, SttSettings
 
-TIMEOUT_S = 20.0
+TIMEOUT_S = 20
+BAKE_S = 60
 SERVICE = "stt-worker"
-ROOMS = ("kitchen", "hall", "office", "garage")
+GROUPS_BY_ROOM = {
+    "kitchen": ["downstairs"],
+    "hall": ["downstairs"],
+    "garage": ["downstairs"],
+    "office": ["upstairs", "canary"],
+    "attic": ["upstairs"],
+}
 
 Workers = dict[str, Live[SttSettings]]
 """The speech-to-text workers by host."""
@@ -38,6 +51,18 @@ class OldSttSettings(SttSettings, service=SERVICE):
     )
 
 
+class DemoFleet(InMemoryFleet):
+    """An in-memory fleet that can have several operators."""
+
+    def add_operator(self, name: str) -> Fleet:
+        """Authorise a new writer key, and return an unopened connection that pushes with it."""
+        key = Signer(os.urandom(32))
+        with patch.dict(os.environ, {PREFIX + "ROOT_KEY": str(self._keys.root)}):
+            self.keys.add(name, key.public_key)
+        self.settle()
+        return Fleet(dataclasses.replace(self.config, writer_key=key, state_dir=self.config.state_dir.with_name(name)))
+
+
 @command("demo", example="tars-settings demo --ui")
 @option("--ui", is_flag=True, help="Serve the web UI on the demo fleet instead of playing the scenario.")
 @option("--browser/--no-browser", default=True, help="With --ui, open the web UI in a browser. [default: --browser]")
@@ -46,10 +71,11 @@ def demo(ui: bool, browser: bool) -> Iterator[Result]:
     if ui:
         from tars_settings.ui.server import serve  # Requires the `ui` extra.
 
-        with InMemoryFleet() as fleet:
+        with DemoFleet() as fleet:
             start_assistant(fleet)
             push_sample_changes(fleet)
-            serve(fleet, open_browser=browser)
+            with fleet.add_operator("operator") as visitor:
+                serve(visitor, open_browser=browser)
         return
     if not browser:
         raise UsageError("'--no-browser' requires '--ui'")
@@ -64,18 +90,34 @@ def start_assistant(fleet: InMemoryFleet) -> Workers:
     for model in SERVICES:
         if model is not SttSettings:
             fleet.join(model, instance="server")
-    workers = {room: fleet.join(SttSettings, instance=room) for room in ROOMS}
-    workers["attic"] = fleet.join(OldSttSettings, instance="attic")
-    return workers
+    return {room: _start_stt_worker(fleet, room) for room in GROUPS_BY_ROOM}
 
 
-def push_sample_changes(fleet: InMemoryFleet) -> None:
-    """Give the web UI a change history, a secret and two overrides to show."""
-    fleet.push("wake-word", {"phrases": ["hey tars", "computer"]}, reason="Guests forget the first phrase")
-    fleet.push("llm-worker", {"api_key": "not-a-real-key"}, reason="The endpoint now requires authentication")
-    fleet.push(SERVICE, {"silence": "PT2S", "microphone.gain": 1.4}, reason="Quiet speakers were cut off")
-    fleet.push(f"{SERVICE}@garage", {"microphone.gain": 2.5}, reason="Distant microphone")
-    fleet.push(f"{SERVICE}@kitchen", {"vad_threshold": 0.7}, reason="Loud dishwasher")
+def _start_stt_worker(fleet: InMemoryFleet, room: str) -> Live[SttSettings]:
+    """Start a worker with a health check. The attic runs an older version, and the hall has an environment override."""
+    model = OldSttSettings if room == "attic" else SttSettings
+    environment = {"STT_LANGUAGE": "de"} if room == "hall" else {}
+    with patch.dict(os.environ, environment):
+        worker = fleet.join(model, instance=room, groups=GROUPS_BY_ROOM[room])
+    worker.on_change(lambda _: _check_health(worker), "vad_threshold")
+    return worker
+
+
+def _check_health(worker: Live[SttSettings]) -> None:
+    """Stand in for an application's own metrics, which notice a value that is valid but harmful."""
+    hears_noise = worker.current.vad_threshold < MIN_USABLE_VAD_THRESHOLD
+    worker.set_problem("transcripts", "background noise is transcribed as speech" if hears_noise else None)
+
+
+def push_sample_changes(fleet: DemoFleet) -> None:
+    """Give the web UI a history by two operators, with a secret, overrides and a value that the attic rejects."""
+    with fleet.add_operator("ann") as ann, fleet.add_operator("bob") as bob:
+        ann.push("wake-word", {"phrases": ["hey tars", "computer"]}, reason="Easier for guests", by="ann")
+        bob.push("llm-worker", {"api_key": "not-a-real-key"}, reason="New endpoint", by="bob")
+        ann.push(SERVICE, {"language": "en"}, reason="Detection is slow", by="ann")
+        ann.push(f"{SERVICE}@garage", {"microphone.gain": 2.5}, reason="Distant microphone", by="ann")
+        bob.push(SERVICE, {"vad_threshold": 0.9}, reason="Building work next door", by="bob", force=True)
+    fleet.settle()
 
 
 def play() -> Iterator[Result]:
@@ -85,7 +127,7 @@ def play() -> Iterator[Result]:
         workers = start_assistant(fleet)
         services = sorted(fleet.services())
         yield Result(services, ["   ".join(services)])
-        yield _say("Speech-to-text runs in five rooms. Each worker starts with the default vad_threshold.")
+        yield _say("Speech-to-text runs in five rooms. Each starts with the default vad_threshold.")
         yield _show(workers, 0.5)
 
         yield _say("Push a new value. The workers apply it without a restart.", "push stt-worker vad_threshold=0.6")
@@ -93,7 +135,7 @@ def play() -> Iterator[Result]:
         yield _show(workers, 0.6)
 
         yield _say(
-            "The attic runs an older version that allows at most 0.8. Force 0.9, and that worker rejects it.",
+            "Force 0.9. The attic rejects it, because its older version allows at most 0.8.",
             "push stt-worker vad_threshold=0.9 --force",
         )
         yield replace(report(fleet.push(SERVICE, {"vad_threshold": 0.9}, force=True)), exit_code=0)
@@ -101,17 +143,22 @@ def play() -> Iterator[Result]:
         yield report(fleet.roll_back(SERVICE))
         yield _show(workers, 0.6)
 
-        yield _say("An attacker compromises a worker and uses its fleet key to publish 0.1 in your name.")
-        _forge(fleet, 0.1)
+        yield _say(
+            "0.1 is valid but harmful. Try it on the canary group, which holds the office.",
+            "push stt-worker vad_threshold=0.1 --canary canary --bake 1m",
+        )
+        yield from _roll_out_harmful_value(fleet, 0.1)
         yield _show(workers, 0.6)
-        yield _say("The workers ignore the change, because it is not signed by an authorised operator.")
 
-        yield _say("The broker crashes and loses all its data. Then a new worker starts in the cellar.")
+        yield _say("An attacker forges a push of 0.3 with a worker's key. The workers ignore it.")
+        _forge(fleet, 0.3)
+        yield _show(workers, 0.6)
+
+        yield _say("The broker loses its data. The workers restore it, so a new worker gets 0.6 too.")
         fleet.broker.crash()
         workers["cellar"] = fleet.join(SttSettings, instance="cellar")
         yield _show(workers, 0.6)
-        yield _say("It receives the current value, because the running workers republished the lost messages.")
-        yield _say("To explore this fleet in the web UI:", "demo --ui")
+        yield _say("To explore this fleet and start a rollout in the web UI:", "demo --ui")
         yield _say("To create your own fleet, start an MQTT broker and run:", "init mqtt://localhost:1883")
 
 
@@ -132,6 +179,15 @@ def _show(workers: Workers, expected: float) -> Result:
     values = {name: worker.current.vad_threshold for name, worker in workers.items()}
     text = "   ".join(f"{name} {value}" for name, value in values.items())
     return Result(values, [text], exit_code=0 if is_expected else 1)
+
+
+def _roll_out_harmful_value(fleet: InMemoryFleet, value: float) -> Iterator[Result]:
+    """Run a rollout as `push --canary` does, and yield its output. Exits with 1 unless the rollout is aborted."""
+    changes = Changes({"vad_threshold": value})
+    plan = plan_changes(fleet, SERVICE, changes, ask=False)
+    for result in run_rollout(fleet, changes, plan, TIMEOUT_S, canary=["canary"], bake_s=BAKE_S):
+        is_aborted = any(rollout.state == "aborted" for rollout in fleet.snapshot().rollouts(SERVICE))
+        yield replace(result, exit_code=0 if is_aborted else 1)
 
 
 def _forge(fleet: InMemoryFleet, value: float) -> None:

@@ -9,16 +9,22 @@ from pathlib import Path
 import httpx
 import pytest
 
+from tars_settings.cli.commands.demo import DemoFleet, push_sample_changes, start_assistant
+from tars_settings.text import author
 from tests.support.command_line import Person
 from tests.support.waiting import wait_until
 
 
-def test_the_scenario_shows_a_rejection_and_recovery_from_a_broker_crash(tmp_path: Path) -> None:
+def test_the_scenario_shows_a_rejection_a_failed_canary_and_recovery_from_a_crash(tmp_path: Path) -> None:
     with Person("ann", tmp_path).start("demo", stdout=subprocess.PIPE) as process:
         output, _ = process.communicate()
     assert process.returncode == 0
     assert "llm-worker   memory-worker   router   stt-worker   tts-worker   wake-word" in output
     assert re.search(r"stt-worker@attic  \w+ vad_threshold", output)
+    canary = output.partition("--canary canary")[2].partition("An attacker")[0]
+    assert re.search(r"stt-worker@office .*background noise", canary)
+    assert "Rollout aborted" in canary
+    assert "kitchen 0.6   hall 0.6   garage 0.6   office 0.6   attic 0.6" in canary
     assert "cellar 0.6" in output
 
 
@@ -29,6 +35,20 @@ def test_the_suggested_command_works_without_activating_the_environment(
     monkeypatch.setenv("PATH", str(tmp_path))
     output = Person("ann", tmp_path).type("demo")
     assert output.endswith("\n$ .venv/bin/tars-settings init mqtt://localhost:1883\n")
+
+
+def test_the_sample_fleet_has_an_environment_override_a_rejection_and_a_canary_group() -> None:
+    with DemoFleet() as fleet:
+        workers = start_assistant(fleet)
+        push_sample_changes(fleet)
+        assert (workers["kitchen"].current.language, workers["hall"].current.language) == ("en", "de")
+        assert (workers["kitchen"].current.vad_threshold, workers["attic"].current.vad_threshold) == (0.9, 0.5)
+        assert {author(push) for push in fleet.snapshot().history("stt-worker")} == {"ann", "bob"}
+
+        with fleet.add_operator("operator") as visitor:
+            result = visitor.roll_out("stt-worker", {"vad_threshold": 0.6}, canary=["canary"], bake_s=0)
+        assert result.is_ok
+        assert {worker.current.vad_threshold for worker in workers.values()} == {0.6}
 
 
 def test_no_browser_requires_ui(tmp_path: Path) -> None:
