@@ -150,14 +150,17 @@ class JournalStore:
     def superseded_journals(self, older: "JournalStore") -> Iterator[tuple[str, Journal, int]]:
         """Yield `(topic, journal, epoch)` for each journal in *older* with pushes that this store no longer has.
 
-        *epoch* is that of the last such push. A partly compacted push also counts as missing.
+        *epoch* is that of the last such push. A partly compacted push also counts as missing, and so does any push
+        before the new `complete_since`, because nothing shows whether it is whole.
         """
         for topic in self.changes_since(older):
-            present = {text for journal in self._journals.get(topic, ()) for text in journal.deltas_by_text}
+            newer = self._journals.get(topic, ())
+            present = {text for journal in newer for text in journal.deltas_by_text}
+            complete_since = max((journal.complete_since for journal in newer), default=0)
             for journal in older._journals.get(topic, ()):
                 deltas = [delta for text, delta in journal.deltas_by_text.items() if delta and text not in present]
                 if deltas:
-                    yield topic, journal, max(delta.epoch for delta in deltas)
+                    yield topic, journal, max(complete_since, *(delta.epoch for delta in deltas))
 
     def parse_journals(self, topic: str, content: bytes, similar: Iterable[Journal] = ()) -> list[Journal]:
         """Return the valid journals in a decrypted message, without adding them to the store.

@@ -125,12 +125,6 @@ def group_pushes(assignments: Iterable[Assignment], removals: Mapping[str, Remov
     return pushes[::-1]
 
 
-def is_complete_at(store: JournalStore, scope: str, past: Iterable[Journal], epoch: int) -> bool:
-    """Return whether the journals contain every value that was in effect in a scope at an epoch."""
-    archived = {journal.writer_id for journal in past if journal.complete_since <= epoch <= journal.last_epoch}
-    return all(journal.complete_since <= epoch or journal.writer_id in archived for journal in store.journals(scope))
-
-
 def find_gaps(store: JournalStore, scope: str, past: Iterable[Journal]) -> list[str]:
     """Return the ranges of unknown revisions that compaction may have dropped, such as `stt 3 to 7`."""
     journals = [*store.journals(scope), *past]

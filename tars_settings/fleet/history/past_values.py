@@ -5,8 +5,9 @@ from collections import defaultdict
 from collections.abc import Sequence
 from functools import cached_property
 
+from tars_settings.fleet.history.completeness import Completeness
 from tars_settings.fleet.history.journals import Journals
-from tars_settings.fleet.history.log import PastPush, is_complete_at
+from tars_settings.fleet.history.log import PastPush
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import keys_above, overlap
 
@@ -31,7 +32,7 @@ class PastValues:
 
     def is_complete_at(self, epoch: int) -> bool:
         """Return whether this host knows every value that was in effect at a revision."""
-        return not self._has_gaps or is_complete_at(self._journals.with_removed, self._scope, self._past, epoch)
+        return self._completeness.is_complete_at(epoch)
 
     def index_of(self, push: PastPush) -> int:
         """Return the index of one of `pushes`. Raises ValueError for any other push."""
@@ -68,8 +69,8 @@ class PastValues:
         return [_assignment_of(self.pushes[index], other) for index, other in sorted(last)]
 
     @cached_property
-    def _has_gaps(self) -> bool:
-        return bool(self._journals.history_gaps(self._scope))
+    def _completeness(self) -> Completeness:
+        return Completeness(self._journals.with_removed, self._scope, self._past)
 
     @cached_property
     def _first_indexes(self) -> dict[int, int]:

@@ -6,15 +6,15 @@ other, and none of them sends a message, waits for the network or writes a file.
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from copy import deepcopy
-from functools import partial
 from itertools import chain, islice
 from typing import Any
 
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.changes import Changes
+from tars_settings.fleet.history.completeness import Completeness
 from tars_settings.fleet.history.inversions import find_inversions, is_in_future
 from tars_settings.fleet.history.journals import Journals
-from tars_settings.fleet.history.log import PastPush, is_complete_at, rename
+from tars_settings.fleet.history.log import PastPush, rename
 from tars_settings.fleet.history.rollback import RollbackPlanner
 from tars_settings.fleet.history.rollouts import Rollout, RolloutReader
 from tars_settings.fleet.history.unfinished import require_no_rollout_to_undo
@@ -205,7 +205,7 @@ class FleetSnapshot:
         past = self.pushes.past_journals(scope, store)
         assignments = self.pushes.past_assignments(scope)
         aliases = self.report(service_of(scope)).find_aliases({assignment.key for assignment in assignments})
-        is_complete = partial(is_complete_at, store, scope, past)
+        is_complete = Completeness(store, scope, past).is_complete_at
         history, now = self.pushes.history(scope), self.pushes.now()
         listed = {None, *(push.epoch for push in history)}
         epoch, to = (it if it in listed else epoch_of(store.journals(scope), it or 0) for it in (epoch, to))
