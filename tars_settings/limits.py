@@ -31,6 +31,8 @@ MAX_FILE_BYTES = 1_000_000
 """The maximum size of a file of values to push."""
 MAX_EXPANDED_BYTES = 50_000_000
 """The maximum size of an input file after YAML aliases or .env variables are expanded. Real backups are exempt."""
+MAX_BLANKS = 1_000
+"""The maximum number of consecutive blanks in a .env file."""
 VALUE_OVERHEAD_BYTES = 100
 """What each YAML value or backup line counts in addition to its text, because even an empty one takes memory."""
 

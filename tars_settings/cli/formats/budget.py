@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 from typing import Any
 
-from tars_settings.limits import MAX_EXPANDED_BYTES, MAX_NESTING, VALUE_OVERHEAD_BYTES
+from tars_settings.limits import MAX_BLANKS, MAX_EXPANDED_BYTES, MAX_NESTING, VALUE_OVERHEAD_BYTES
 
 _TOML_TOKEN = re.compile(
     r"""
@@ -31,6 +31,16 @@ def require_short_toml_keys(text: str) -> None:
             dots += 1
             if dots > MAX_NESTING:
                 raise RecursionError
+
+
+def require_short_blanks(text: str) -> None:
+    """Raise ValueError for a long run of blanks in a .env file. python-dotenv needs quadratic time for it."""
+    for blanks in re.finditer(r"[^\S\r\n]+", text):
+        if len(blanks[0]) > MAX_BLANKS:
+            line = text.count("\n", 0, blanks.start()) + 1
+            raise ValueError(
+                f"line {line}: more than {MAX_BLANKS:,} blanks in a row. Use YAML, TOML or JSON for this value"
+            )
 
 
 class Budget:

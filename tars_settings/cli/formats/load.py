@@ -14,7 +14,7 @@ from typing import Any, ClassVar, NamedTuple
 
 from dotenv.parser import parse_stream
 
-from tars_settings.cli.formats.budget import Budget, YamlBudget, require_short_toml_keys
+from tars_settings.cli.formats.budget import Budget, YamlBudget, require_short_blanks, require_short_toml_keys
 from tars_settings.cli.terminal.output import warn
 from tars_settings.errors import PushError, StorageError
 from tars_settings.fleet.snapshot import FleetSnapshot
@@ -25,7 +25,9 @@ from tars_settings.schema.lookup import resolve_variables
 from tars_settings.schema.model import Schema
 from tars_settings.schema.parsing import Number, parse_value
 from tars_settings.storage.text_file import read_text_file
+from tars_settings.text import list_names
 
+MAX_SKIPPED_NAMES = 100
 _VARIABLE = re.compile(r"\$\{(?P<name>[^}:]*)(?::-(?P<default>[^}]*))?(?P<end>\})?")
 """A reference is complete only with `end`. Failing to match the others would scan their text again for each `${`."""
 
@@ -117,7 +119,7 @@ def read_value_file(snapshot: FleetSnapshot, scope: str, name: str) -> ValueFile
     # The file may be shared by several services, or be older than the settings class.
     skipped = [key for key in values if schema.properties and not any(not part.local for part in schema.find(key))]
     if skipped:
-        warn(f"Skipped settings of {scope} that are unknown or local-only: {', '.join(skipped)}")
+        warn(f"Skipped settings of {scope} that are unknown or local-only: {list_names(skipped, MAX_SKIPPED_NAMES)}")
     return ValueFile(
         {key: value for key, value in values.items() if key not in skipped},
         has_skipped=bool(skipped or skipped_variables),
@@ -190,6 +192,7 @@ def _read_variables(
     skipped: list[str], snapshot: FleetSnapshot, schema: Schema, scope: str, content: str
 ) -> dict[str, str]:
     """Return a .env file's unparsed values by settings key, and add other variables to *skipped*. Raises ValueError."""
+    require_short_blanks(content)
     texts = parse_dotenv(content)
     if schema.properties:
         texts, unmatched = resolve_variables(schema, texts)
@@ -197,7 +200,7 @@ def _read_variables(
         if unclear := snapshot.find_ambiguous(scope, texts):
             raise ValueError(f"{unclear[0]} Remove its lines, and push the key itself")
         if skipped:
-            warn(f"Skipped variables that match no setting of {scope}: {', '.join(skipped)}")
+            warn(f"Skipped variables that match no setting of {scope}: {list_names(skipped, MAX_SKIPPED_NAMES)}")
     elif unclear := [name for name in texts if name != name.lower()]:
         raise ValueError(
             f"no worker has reported which setting {unclear[0]} sets: start a worker, or use the setting's key"

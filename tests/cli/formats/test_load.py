@@ -374,3 +374,13 @@ def test_skipped_keys_fail_only_if_nothing_else_is_pushed(
 @pytest.mark.in_memory
 def test_a_section_is_pointed_out_if_no_worker_can_tell_it_from_a_setting(ann: Person) -> None:
     assert "tars-settings apply" in ann.type("push", "app", "--file", "-", "--force", stdin="app:\n  rate: 5\n")
+
+
+@pytest.mark.in_memory
+@pytest.mark.parametrize("blank", [" ", "\t", "\N{NO-BREAK SPACE}"])
+def test_a_dotenv_file_may_have_a_thousand_blanks_in_a_row(ann: Person, tmp_path: Path, blank: str) -> None:
+    file = tmp_path / "app.env"
+    file.write_text(f"# comment\nbanner=a{blank * 1001}b\n")
+    assert "line 2: more than 1,000 blanks" in ann.type("push", "app", "--file", file, "--force", exit_code=3)
+    file.write_text(f"banner=a{blank * 1000}b\n")
+    ann.type("push", "app", "--file", file, "--force")
