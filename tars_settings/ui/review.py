@@ -2,7 +2,6 @@
 
 import secrets
 from collections.abc import Mapping, Sequence
-from functools import partial
 from operator import attrgetter
 from typing import Any
 
@@ -13,7 +12,7 @@ from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.preview import KEEPING_KINDS, describe_caveats, preview_plan, summarize_impact, with_plan
 from tars_settings.fleet.push import Changes, PlannedPush, draft_push, parse_edits
 from tars_settings.fleet.rollout import Exemptions, parse_groups
-from tars_settings.fleet.snapshot import FleetSnapshot, Worker, format_value, masked_settings
+from tars_settings.fleet.snapshot import FleetSnapshot, Worker, masked_settings
 from tars_settings.mask import MASK
 from tars_settings.protocol.names import service_of
 from tars_settings.protocol.status import is_frozen
@@ -91,8 +90,8 @@ def describe_preview(snapshot: FleetSnapshot, plan: PlannedPush) -> PreviewAnswe
     scope, preview = plan.scope, preview_plan(snapshot, plan)
     impact = preview.impact
     caveats = [
-        CaveatAnswer(text, kind in KEEPING_KINDS, len(workers), workers[:MAX_NAMES])
-        for kind, workers, text in describe_caveats(impact, partial(format_value, snapshot, scope))
+        CaveatAnswer(line.predicate, line.kind in KEEPING_KINDS, len(line.workers), line.workers[:MAX_NAMES])
+        for line in describe_caveats(snapshot, preview)
     ]
     diff = describe_differences(snapshot, scope, preview.differences)
     is_complete = 0 < impact.workers == impact.online + impact.offline

@@ -6,9 +6,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from tars_settings.cli.terminal.output import Table, format_duration, format_time
-from tars_settings.cli.terminal.style import Span, Style
+from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.terminal.table import Column
 from tars_settings.fleet.admin import Replacement
+from tars_settings.fleet.display import ImpactLine
 from tars_settings.fleet.history import PastPush, find_open, for_all_at
 from tars_settings.fleet.push import Changes
 from tars_settings.fleet.snapshot import FleetSnapshot, Note, format_value
@@ -29,6 +30,17 @@ def notes_table(title: str, notes: Iterable[Note]) -> Table:
     """Return a table of notes by worker. *title* is the heading of the note column."""
     rows = dict.fromkeys((note.worker, Span(str(note), note_style(is_problem=note.is_problem))) for note in notes)
     return Table((WORKER_COLUMN, title), group_notes(rows))
+
+
+def impact_lines(impacts: Iterable[ImpactLine]) -> list[Line]:
+    """Return the reasons why workers do not use the values of a push, one to a line."""
+    lines = []
+    for impact in impacts:
+        style = note_style(is_problem=impact.is_problem)
+        detail = Span(f" ({impact.detail})" if impact.detail else "", "dim")
+        message = Span(f": {impact.message}" if impact.message else "", style)
+        lines.append(Line("  ", Span(f"! {impact.subject} {impact.predicate}", style), detail, message))
+    return lines
 
 
 def note_style(*, is_problem: bool) -> Style:

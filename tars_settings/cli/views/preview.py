@@ -9,16 +9,13 @@ from msgspec.structs import replace
 
 from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.terminal.style import Line, Span
-from tars_settings.cli.views.common import describe_rollout_conflicts
+from tars_settings.cli.views.common import describe_rollout_conflicts, impact_lines
 from tars_settings.cli.views.diff import diff_lines
 from tars_settings.fleet.fleet import Fleet, ask_worker
-from tars_settings.fleet.preview import CaveatText, describe_caveats, preview_plan, summarize_impact, with_plan
+from tars_settings.fleet.preview import describe_caveats, preview_plan, summarize_impact, with_plan
 from tars_settings.fleet.push import PlannedPush, with_current_names
 from tars_settings.fleet.snapshot import FleetSnapshot, format_value, masked_settings
 from tars_settings.protocol.names import overlap
-from tars_settings.text import list_names, plural
-
-MAX_NAMES = 3
 
 
 def preview(fleet: Fleet, plan: PlannedPush, together_with: Collection[PlannedPush] = ()) -> Result:
@@ -28,7 +25,7 @@ def preview(fleet: Fleet, plan: PlannedPush, together_with: Collection[PlannedPu
     lines = [Line(Span(scope, "strong"), "  ", Span(summarize_impact(effects.impact), "dim"))]
     lines += diff_lines(effects.differences, formatter)
     lines += [Line(Span(f"  = {key}: unchanged", "dim")) for key in effects.unchanged]
-    lines += map(_caveat_line, describe_caveats(effects.impact, formatter))
+    lines += impact_lines(describe_caveats(snapshot, effects))
     data = {"scope": scope, "changes": _whole_values(fleet, snapshot, plan), **to_builtins(effects)}
     return Result(data, lines, describe_rollout_conflicts(snapshot, scope, with_current_names(snapshot, plan)))
 
@@ -56,10 +53,3 @@ def _whole_values(fleet: Fleet, snapshot: FleetSnapshot, plan: PlannedPush) -> l
         }
         for key in changes.keys
     ]
-
-
-def _caveat_line(caveat: CaveatText) -> Line:
-    count = len(caveat.workers)
-    who = caveat.workers[0] if count == 1 else plural(count, "worker")
-    names = f" ({list_names(caveat.workers, MAX_NAMES)})" if count > 1 else ""
-    return Line("  ", Span(f"! {who}: {caveat.text}", "warning"), Span(names, "dim"))

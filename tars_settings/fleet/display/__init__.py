@@ -2,8 +2,11 @@
 
 from tars_settings.fleet.display.differences import Difference
 from tars_settings.fleet.display.entries import Entry, format_author, format_changes, format_label, format_ttl
+from tars_settings.fleet.display.impacts import ImpactLine, describe_notes
+from tars_settings.fleet.display.keys import format_key
 from tars_settings.fleet.display.lines import DiffLine, Formatter, Piece, Role, format_difference
 from tars_settings.fleet.display.masked_pushes import mask_push, mask_rollout, masked_history
+from tars_settings.fleet.display.roster import Roster
 from tars_settings.fleet.display.timeline import Timeline, is_by
 
 __all__ = [
@@ -11,12 +14,16 @@ __all__ = [
     "Difference",
     "Entry",
     "Formatter",
+    "ImpactLine",
     "Piece",
     "Role",
+    "Roster",
     "Timeline",
+    "describe_notes",
     "format_author",
     "format_changes",
     "format_difference",
+    "format_key",
     "format_label",
     "format_ttl",
     "is_by",

@@ -7,6 +7,7 @@ from typing import Any, Literal
 from msgspec import Struct
 
 from tars_settings.fleet.display.differences import Difference
+from tars_settings.fleet.display.keys import format_key, with_typed_labels
 from tars_settings.fleet.display.lines import DiffLine, Piece, format_difference, value_text
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.snapshot.formatting import format_value
@@ -73,18 +74,22 @@ def format_ttl(entry: Entry) -> str:
 def format_changes(snapshot: FleetSnapshot, entry: Entry) -> list[DiffLine]:
     """Return an entry's diff, followed by a line for each key that the diff does not mention."""
     formatter = partial(format_value, snapshot, entry.scope)
-    lines = [format_difference(difference, formatter) for difference in entry.differences]
+    lines = [
+        format_difference(difference, formatter)
+        for difference in with_typed_labels(snapshot, entry.scope, entry.differences)
+    ]
     changed = KeySet(difference.key for difference in entry.differences)
     for key in (*entry.values, *entry.unset):
         if changed.overlaps(key):
             continue
+        label = format_key(snapshot, entry.scope, key)
         if entry.is_cancellation:
-            lines.append(DiffLine(key, "-", key, (Piece("note", "temporary value cancelled"),)))
+            lines.append(DiffLine(key, "-", label, (Piece("note", "temporary value cancelled"),)))
         elif key in entry.values:
             value = Piece("plain", value_text(key, entry.values[key], formatter))
-            lines.append(DiffLine(key, "=", key, (value, Piece("note", " (same as the permanent value)"))))
+            lines.append(DiffLine(key, "=", label, (value, Piece("note", " (same as the permanent value)"))))
         else:
-            lines.append(DiffLine(key, "-", key, (Piece("note", "unset"),)))
+            lines.append(DiffLine(key, "-", label, (Piece("note", "unset"),)))
     lines += [DiffLine(key, "~", key, (Piece("note", "for other services"),)) for key in entry.other_keys]
     return lines
 

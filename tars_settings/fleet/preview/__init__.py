@@ -3,8 +3,8 @@
 Results are structs with secrets masked. They serialize to JSON, so that the CLI and the web UI show the same facts.
 """
 
-from tars_settings.fleet.preview.caveats import CaveatText, describe_caveats, summarize_impact
+from tars_settings.fleet.preview.caveats import describe_caveats, summarize_impact
 from tars_settings.fleet.preview.prediction import KEEPING_KINDS
 from tars_settings.fleet.preview.preview import preview_plan, with_plan
 
-__all__ = ["KEEPING_KINDS", "CaveatText", "describe_caveats", "preview_plan", "summarize_impact", "with_plan"]
+__all__ = ["KEEPING_KINDS", "describe_caveats", "preview_plan", "summarize_impact", "with_plan"]

@@ -1,11 +1,13 @@
 """The preview of a push: its differences and its impact, computed from a snapshot that contains the planned push."""
 
 from collections.abc import Iterable, Iterator
+from itertools import chain
 
 from msgspec import Struct
 
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.display.differences import DEFAULT, Difference, find_differences, key_of_part
+from tars_settings.fleet.display.keys import with_typed_labels
 from tars_settings.fleet.preview.impact import Impact, find_impact
 from tars_settings.fleet.preview.values import Outcome
 from tars_settings.fleet.push.plan import PlannedPush, draft_push
@@ -50,7 +52,7 @@ def preview_plan(snapshot: FleetSnapshot, plan: PlannedPush, together_with: Iter
     differences = {key: [*found, *_pinned_defaults(outcome, key)] for key, found in outcome.differences.items()}
     return Preview(
         scope,
-        tuple(difference for found in differences.values() for difference in found),
+        with_typed_labels(snapshot, scope, chain.from_iterable(differences.values())),
         tuple(key for key in roots if not differences[key]),
         find_impact(outcome, own),
     )

@@ -1,0 +1,230 @@
+"""Words why workers do not use a pushed value, alike before and after the push.
+
+Each reason is one sentence, such as `lyon keeps 10 (23 workers)`. A worker that sets a key locally appears only for
+that reason, because no override of the key affects it.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from typing import NamedTuple
+
+from msgspec import UNSET
+
+from tars_settings.fleet.display.differences import DEFAULT
+from tars_settings.fleet.display.keys import format_key
+from tars_settings.fleet.display.roster import Roster
+from tars_settings.fleet.snapshot.formatting import format_line, mask_secrets
+from tars_settings.fleet.snapshot.notes import PROBLEMS, Note
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, worker_views
+from tars_settings.fleet.snapshot.workers import Worker
+
+MAX_VALUE_LENGTH = 40
+"""A longer value is not printed, because it is not part of the change. `--json` has it."""
+
+
+class Verb(NamedTuple):
+    """A predicate in the singular and in the plural."""
+
+    one: str
+    many: str
+
+
+VERBS = {
+    "stronger": Verb("keeps {values}", "keep {values}"),
+    "hidden": Verb("sets {assigned} {place}", "set {assigned} {place}"),
+    "unknown": Verb("has no setting {names}", "have no setting {names}"),
+    "restart": Verb("needs a restart to apply {keys}", "need a restart to apply {keys}"),
+    "frozen": Verb("is frozen by TARS_SETTINGS_FOLLOW", "are frozen by TARS_SETTINGS_FOLLOW"),
+    # Only in a result
+    "refused": Verb("rejects {names}", "reject {names}"),
+    "left": Verb("went offline before acknowledging the push", "went offline before acknowledging the push"),
+    "waiting": Verb("has not acknowledged yet", "have not acknowledged yet"),
+    "offline": Verb(
+        "is offline, and will receive it on reconnecting", "are offline, and will receive it on reconnecting"
+    ),
+    "own value": Verb(
+        "has an override for {keys}, which stays in effect", "have overrides for {keys}, which stay in effect"
+    ),
+    # Only in a preview
+    "unreachable": Verb("is offline, and may have local overrides", "are offline, and may have local overrides"),
+    "unreported": Verb("does not report local overrides", "do not report local overrides"),
+    "other_new": Verb("gets {values} from {source}", "get {values} from {source}"),
+    "other_old": Verb("now has {values} from {source}", "now have {values} from {source}"),
+    "local": Verb("falls back to {keys} as set {place}", "fall back to {keys} as set {place}"),
+    "local_old": Verb(
+        "now sets {keys} {place}, which the push replaces", "now set {keys} {place}, which the push replaces"
+    ),
+    "merged": Verb("may override entries of {names} {place}", "may override entries of {names} {place}"),
+    "retried": Verb(
+        "may keep {values} from {source}, where a change was rejected",
+        "may keep {values} from {source}, where a change was rejected",
+    ),
+    "model_default": Verb(
+        "resets {keys} to the nested model's own default, because another field is set {place}",
+        "reset {keys} to the nested model's own default, because another field is set {place}",
+    ),
+}
+_PLACES = {
+    "": Verb("locally", "locally"),
+    "argument": Verb("in an argument", "in an argument"),
+    "assignment": Verb("in the application", "in the application"),
+}
+_SCOPE_KINDS = ("stronger", "retried", "other_new", "other_old")
+"""The kinds whose source is a scope or a default, over which a local value takes precedence."""
+
+
+class Effect(NamedTuple):
+    """One reason why some workers do not use the new value of one key, or may not."""
+
+    kind: str
+    """A key of `VERBS`."""
+    workers: tuple[str, ...]
+    key: str = ""
+    """As it is typed."""
+    source: str = ""
+    """A scope, `default`, or a kind of local source. Empty if it is unknown or differs between the workers."""
+    value: str = ""
+    """Their masked value as text. Empty if it is unknown or differs between the workers."""
+    message: str = ""
+    """Their reason for a rejection."""
+
+
+class ImpactLine(NamedTuple):
+    """A sentence about the workers that a push affects in the same way. `str()` returns all of it."""
+
+    kind: str
+    """A key of `VERBS`."""
+    workers: tuple[str, ...]
+    """All full names, sorted. For `own value`, the overriding scopes."""
+    subject: str
+    """Such as `lyon`, `app@pi-3` or `2 workers`."""
+    predicate: str
+    """Such as `keeps 10`."""
+    detail: str
+    """What belongs in parentheses, such as `23 workers` or `pi-3, pi-4`. May be empty."""
+    message: str
+    """The reason for a rejection, which follows a colon. May be empty."""
+
+    @property
+    def is_problem(self) -> bool:
+        """Whether the workers need an operator's attention."""
+        return self.kind in PROBLEMS
+
+    def __str__(self) -> str:
+        detail = f" ({self.detail})" if self.detail else ""
+        message = f": {self.message}" if self.message else ""
+        return f"{self.subject} {self.predicate}{detail}{message}"
+
+
+def describe_effects(effects: Sequence[Effect], roster: Roster, changed: Collection[str]) -> list[ImpactLine]:
+    """Return one line for each reason and set of workers. If *changed* is a single key, the lines call it "it"."""
+    local = defaultdict[str, set[str]](set)
+    for effect in effects:
+        if effect.kind == "hidden":
+            local[effect.key].update(effect.workers)
+    alike = defaultdict[object, list[Effect]](list)
+    for effect in effects:
+        names = set(effect.workers)
+        if effect.kind in _SCOPE_KINDS:
+            names -= local[effect.key]
+        if names:
+            workers = tuple(sorted(names))
+            alike[effect.kind, effect.source, effect.message, workers].append(effect._replace(workers=workers))
+    return [_describe(same, roster, changed) for same in alike.values()]
+
+
+def _describe(effects: Sequence[Effect], roster: Roster, changed: Collection[str]) -> ImpactLine:
+    """Return the line for effects that differ only in their keys and values."""
+    first = effects[0]
+    if first.kind == "stronger" and roster.is_group(first.source):
+        subject = roster.describe_group(first.source, first.workers)
+    elif first.kind == "own value":
+        subject = roster.describe_scopes(first.workers)
+    else:
+        subject = roster.describe(first.workers)
+    is_plural = subject.is_plural
+    is_implied = len(effects) == 1 and list(changed) == [first.key]
+    names = ", ".join(it.key or "the whole push" for it in effects)
+    verb = VERBS[first.kind]
+    predicate = (verb.many if is_plural else verb.one).format(
+        names=names,
+        keys="it" if is_implied else names,
+        values=_format_values(effects, is_implied=is_implied, is_plural=is_plural),
+        assigned=", ".join(_format_assigned(it, is_implied=is_implied) for it in effects),
+        place=_format_place(first.source, is_plural=is_plural),
+        source=_format_source(first.source, is_plural=is_plural),
+    )
+    return ImpactLine(first.kind, first.workers, subject.text, predicate, subject.detail, first.message)
+
+
+def _has_short_value(effect: Effect) -> bool:
+    return 0 < len(effect.value) <= MAX_VALUE_LENGTH
+
+
+def _format_values(effects: Iterable[Effect], *, is_implied: bool, is_plural: bool) -> str:
+    own, texts = "their own" if is_plural else "its own", []
+    for effect in effects:
+        key = effect.key
+        if _has_short_value(effect):
+            texts.append(effect.value if is_implied else f"{key} = {effect.value}")
+        elif effect.kind == "stronger":
+            texts.append(f"{own} {'value' if is_implied else key}")
+        else:
+            texts.append("another value" if is_implied else f"another {key}")
+    return ", ".join(texts)
+
+
+def _format_assigned(effect: Effect, *, is_implied: bool) -> str:
+    key = "it" if is_implied else effect.key
+    return f"{key} to {effect.value}" if _has_short_value(effect) else key
+
+
+def _format_place(source: str, *, is_plural: bool) -> str:
+    place = _PLACES.get(source, Verb(f"in its {source}", f"in their {source}"))
+    return place.many if is_plural else place.one
+
+
+def _format_source(source: str, *, is_plural: bool) -> str:
+    if source == DEFAULT:
+        return "their own default" if is_plural else "its own default"
+    return source or "other scopes"
+
+
+def describe_notes(
+    snapshot: FleetSnapshot, scope: str, notes: Iterable[Note], changed: Collection[str] = ()
+) -> list[ImpactLine]:
+    """Return the lines for `PushResult.notes`. *changed* are the keys of the push, if the reader has them in view."""
+    workers = {worker.name: worker for worker in snapshot.workers(scope)}
+    found = defaultdict[Effect, list[Effect]](list)
+    for note in notes:
+        effect = _to_effect(snapshot, scope, note, workers.get(note.worker))
+        is_own = effect.kind == "stronger" and effect.source == note.worker.partition("~")[0]
+        found[effect._replace(workers=(), value="", source="" if is_own else effect.source)].append(effect)
+    effects = []
+    for shared, each in found.items():
+        values = {it.value for it in each}
+        names = tuple(name for it in each for name in it.workers)
+        value = values.pop() if len(values) == 1 else ""
+        effects.append(shared._replace(workers=names, value=value))
+    return describe_effects(effects, Roster(workers.values()), [format_key(snapshot, scope, key) for key in changed])
+
+
+def _to_effect(snapshot: FleetSnapshot, scope: str, note: Note, worker: Worker | None) -> Effect:
+    """Return a note with the source that the worker's view gives. A note has its source only as text."""
+    effect = Effect(note.kind, (note.worker,), format_key(snapshot, scope, note.key))
+    view = worker_views(snapshot).of(worker) if worker else None
+    if note.kind == "refused":
+        return effect._replace(message=note.message)
+    if note.kind == "hidden":
+        source = view.overriding_source(view.own_name(note.key)) if view else ""
+        return effect._replace(source=source, value=note.message)
+    if note.kind == "stronger" and view:
+        for override in view.find_overrides(scope, [note.key]):
+            if override.key != note.key:
+                continue
+            if override.value is UNSET or isinstance(override.value, dict):  # A dict is only a part of the value.
+                return effect._replace(source=override.source)
+            key = view.own_name(note.key)
+            value = mask_secrets(snapshot, override.source, key, override.value)
+            return effect._replace(source=override.source, value=format_line(snapshot, view.service, key, value))
+    return effect

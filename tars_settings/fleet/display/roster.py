@@ -1,0 +1,87 @@
+"""Names a set of workers as briefly as is true: by the groups that they fill, or else by their number."""
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from typing import NamedTuple
+
+from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.text import list_names, plural
+
+MAX_NAMES = 3
+
+
+class Subject(NamedTuple):
+    """The workers that a sentence is about."""
+
+    text: str
+    """A worker, one or more groups, or a number of workers."""
+    is_plural: bool
+    detail: str = ""
+    """What `text` leaves out: the number of workers, their names, or their groups."""
+
+    def __str__(self) -> str:
+        return f"{self.text} ({self.detail})" if self.detail else self.text
+
+
+class Roster:
+    """The known workers of a scope, and their groups."""
+
+    def __init__(self, workers: Iterable[Worker]) -> None:
+        self._workers = {worker.name: worker for worker in workers}
+        self._is_one_service = len({worker.service for worker in self._workers.values()}) == 1
+        self._members = defaultdict[str, set[str]](set)
+        for worker in self._workers.values():
+            for group in worker.group_scopes:
+                self._members[group].add(worker.name)
+
+    def is_group(self, scope: str) -> bool:
+        """Return whether any of the workers belongs to a group with this scope."""
+        return scope in self._members
+
+    def shorten(self, scope: str) -> str:
+        """Return a group or worker without its service, unless there are several services."""
+        return (scope.partition("@")[2] or scope) if self._is_one_service else scope
+
+    def describe_group(self, scope: str, names: Collection[str]) -> Subject:
+        """Return the subject for workers that are affected because they belong to the group with this scope."""
+        return Subject(self.shorten(scope), is_plural=False, detail=plural(len(names), "worker"))
+
+    def describe_scopes(self, scopes: Sequence[str]) -> Subject:
+        """Return the subject for groups and workers that may have no known members."""
+        return Subject(list_names(scopes, MAX_NAMES), is_plural=len(scopes) > 1)
+
+    def describe(self, names: Collection[str]) -> Subject:
+        """Return the subject for some workers. A group is the subject only if all of its workers are among them."""
+        ordered, count = sorted(set(names)), plural(len(set(names)), "worker")
+        if len(ordered) == 1:
+            return Subject(ordered[0], is_plural=False)
+        if self._workers.keys() == set(ordered):
+            return Subject("both workers" if len(ordered) == 2 else f"all {count}", is_plural=True)
+        if groups := self._find_filled_groups(set(ordered)):
+            text = list_names([self.shorten(group) for group in groups], MAX_NAMES)
+            return Subject(text, is_plural=len(groups) > 1, detail=count)
+        detail = self._count_by_group(ordered) if len(ordered) > MAX_NAMES else ""
+        return Subject(count, is_plural=True, detail=detail or list_names(list(map(self.shorten, ordered)), MAX_NAMES))
+
+    def _find_filled_groups(self, names: set[str]) -> list[str]:
+        """Return groups that together consist of exactly these workers. Empty if there are none."""
+        groups, covered = [], set[str]()
+        for group in sorted(self._members, key=lambda it: (-len(self._members[it]), it)):
+            members = self._members[group]
+            if len(members) > 1 and members <= names and not members <= covered:
+                groups.append(group)
+                covered |= members
+        return sorted(groups) if covered == names else []
+
+    def _count_by_group(self, names: Collection[str]) -> str:
+        """Return where workers are, such as `20 in lyon, 5 in oslo`. Empty unless a few groups have them all."""
+        remaining, parts = set(names), list[str]()
+        while remaining and len(parts) < MAX_NAMES:
+            counts = Counter({group: len(members & remaining) for group, members in self._members.items()})
+            # Of two groups that have the same workers, the smaller one says more about them.
+            group = min(counts, key=lambda it: (-counts[it], len(self._members[it]), it), default="")
+            if not counts[group]:
+                break
+            parts.append(f"{counts[group]:,} in {self.shorten(group)}")
+            remaining -= self._members[group]
+        return "" if remaining else ", ".join(parts)
