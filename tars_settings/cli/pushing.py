@@ -1,19 +1,21 @@
 """The steps that all writing commands share: planning, publishing and reporting."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from typing import Any
 
 from msgspec import structs
 
-from tars_settings.cli.terminal.output import Result, Table, confirm, format_duration, progress, warn
+from tars_settings.cli.terminal.output import Result, confirm, format_duration, progress, warn
 from tars_settings.cli.terminal.style import Line, Span, Style
-from tars_settings.cli.views.common import describe_rollout_conflicts, notes_table
+from tars_settings.cli.views.common import describe_rollout_conflicts, impact_lines
 from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.admin import load_operator_config
+from tars_settings.fleet.display import describe_notes
 from tars_settings.fleet.fleet import Fleet, make_plan, publish_plan, require_snapshot
 from tars_settings.fleet.push import Changes, PlannedPush, PushResult, Validation, with_current_names
+from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.text import plural
 
@@ -79,7 +81,8 @@ def push_and_wait(fleet: Fleet, plan: PlannedPush, **options: Any) -> Iterator[R
     except KeyboardInterrupt:
         if latest is None or fleet.last_epoch(scope) < latest.epoch:
             raise  # Nothing was published yet.
-        yield report(latest, f"Stopped waiting. Revision {latest.epoch} of {scope} is published and stays in effect.")
+        note = f"Stopped waiting. Revision {latest.epoch} of {scope} is published and stays in effect."
+        yield report(latest, note, snapshot=snapshot, keys=plan.changes.keys)
         return
     yield from report_push(fleet, plan, result)
 
@@ -97,13 +100,13 @@ def report_push(fleet: Fleet, plan: PlannedPush, result: PushResult) -> Iterator
             if changes.values
             else f"The previous values return in {time}. To remove them permanently, omit --for."
         )
-    yield report(result, *notes)
+    yield report(result, *notes, snapshot=fleet.snapshot(scope), keys=changes.keys)
     if (result.refused or result.left) and not result.is_final and confirm(f"Roll back revision {result.epoch}?"):
-        yield report(fleet.roll_back(scope, result.epoch))
+        yield report(fleet.roll_back(scope, result.epoch), snapshot=fleet.snapshot(scope))
 
 
-def report(result: PushResult, *notes: str) -> Result:
-    """Report which workers applied a push, and why the rest did not."""
+def report(result: PushResult, *notes: str, snapshot: FleetSnapshot, keys: Collection[str] = ()) -> Result:
+    """Report which workers applied a push, and why the rest did not. *keys* are those of the push, if known."""
     advice = list(result.warnings)
     if not (result.online or result.replaced):
         advice.append("If workers are running, run `tars-settings doctor` to find out why they are not reporting.")
@@ -116,8 +119,6 @@ def report(result: PushResult, *notes: str) -> Result:
         if result.is_unchanged
         else f"Revision {result.epoch} of {result.scope}: "
     )
-    text: list[Line | Table] = [
-        Line(start, Span(result.summary, style), "."),
-        notes_table("NOTE", result.notes),
-    ]
+    impacts = describe_notes(snapshot, result.scope, result.notes, keys)
+    text = [Line(start, Span(result.summary, style), "."), *impact_lines(impacts)]
     return Result(result.to_dict(), text, list(dict.fromkeys((*notes, *advice))), exit_code=0 if result.is_ok else 1)

@@ -16,10 +16,11 @@ from tars_settings.cli.command import emit, is_json
 from tars_settings.cli.pushing import plan_changes, report, report_push, suggest_force
 from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, format_duration, is_interactive, warn
 from tars_settings.cli.terminal.style import Line, Span, has_colour
-from tars_settings.cli.views.common import notes_table
-from tars_settings.cli.views.preview import preview
+from tars_settings.cli.views.common import format_user, notes_table
+from tars_settings.cli.views.preview import format_plan, preview
 from tars_settings.cli.views.rollout import describe_rollout, format_stages
 from tars_settings.errors import ObjectionError
+from tars_settings.fleet.display import Roster
 from tars_settings.fleet.fleet import Fleet, require_signable
 from tars_settings.fleet.history import Rollout
 from tars_settings.fleet.push import Changes, PlannedPush, PushResult, describe_unvalidated
@@ -27,7 +28,6 @@ from tars_settings.fleet.rollout import RolloutResult, find_rollout, plan_abort
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.progress import use_display
 from tars_settings.protocol.reasons import marked_rollback
-from tars_settings.text import author
 
 
 def run_rollout(
@@ -35,12 +35,14 @@ def run_rollout(
 ) -> Iterator[Result]:
     """Run a rollout and yield its result. See `Fleet.check_rollout` for *options*.
 
-    *promotion* is the plan of the *changes* for the whole service. It only supplies warnings: each stage is planned
-    when it starts.
+    *promotion* is the plan of the *changes* for the whole service. It only supplies the diff and warnings: each
+    stage is planned when it starts.
     """
     service = promotion.scope
     display = _Display(fleet)
     display.warn(fleet.check_rollout(service, changes.values, reason=changes.reason, **options))
+    if not is_json():  # Scripts expect one object for each stage.
+        emit(Result(None, format_plan(fleet.snapshot(service), promotion)))
     try:
         with _interrupt_once(), display.showing():
             result = fleet.roll_out(
@@ -55,7 +57,7 @@ def run_rollout(
             raise
         display.finish(rollout, push)
         note = f"Stopped waiting. Revision {push.epoch} of {service} is published and stays in effect."
-        yield _with_rollout(fleet, report(push, note), rollout)
+        yield _with_rollout(fleet, report(push, note, snapshot=fleet.snapshot(service)), rollout)
         return
     display.warn(result.warnings)
     display.finish(result.rollout, result.push)
@@ -67,7 +69,8 @@ def run_rollout(
         raise result.error
     if result.problems:
         data = {"problems": [{"worker": note.worker, "problem": str(note)} for note in result.problems]}
-        text = _describe_abort(service), notes_table("PROBLEM", result.problems)
+        roster = Roster(fleet.snapshot(service).workers(service))
+        text = _describe_abort(service), notes_table("PROBLEM", result.problems, roster)
         yield _with_rollout(fleet, Result(data, text, exit_code=1), result.rollout)
         return
     for outcome in report_push(fleet, promotion, result.push):
@@ -76,6 +79,10 @@ def run_rollout(
 
 def _describe_abort(service: str) -> str:
     return f"Rollout aborted and rolled back; {service} is unchanged."
+
+
+def _describe_change(fleet: Fleet, rollout: Rollout) -> str:
+    return f"{', '.join(rollout.values)} by {format_user(fleet.snapshot(rollout.service), rollout)}"
 
 
 def _with_rollout(fleet: Fleet, result: Result, rollout: Rollout) -> Result:
@@ -208,7 +215,7 @@ def preview_abort(fleet: Fleet, scope: str, rollout: Rollout) -> Result:
     for plan in plans:
         require_signable(fleet, plan)
     previews = {plan.scope: preview(fleet, plan, plans) for plan in plans}
-    summary = f"This would abort the rollout of {', '.join(rollout.values)} by {author(rollout)}. Nothing was pushed."
+    summary = f"This would abort the rollout of {_describe_change(fleet, rollout)}. Nothing was pushed."
     text = [*(line for result in previews.values() for line in result.text), "", summary]
     own = previews[scope].data if scope in previews else {}
     assert isinstance(own, dict)
@@ -219,15 +226,16 @@ def abort_rollout(fleet: Fleet, scope: str, rollout: Rollout, *, yes: bool) -> I
     """Abort a rollout, and yield the result of each stage's rollback. The result for *scope* comes last."""
     service, scopes = rollout.service, [stage.scope for stage in rollout.stages if stage.epoch]
     if is_interactive() and not yes:
-        warn(f"{scope} is a stage of a rollout of {', '.join(rollout.values)} by {author(rollout)}.")
+        warn(f"{scope} is a stage of a rollout of {_describe_change(fleet, rollout)}.")
         if not confirm(f"Abort the rollout, and roll back {', '.join(scopes)}?"):
             yield Result(None, [UNCHANGED])
             return
     aborted = fleet.abort_rollout(service, rollout.id)
     last = {other: epoch for other, epoch in sorted(aborted.pushes) if (other, epoch) not in rollout.pushes}
-    results = [
-        report(push) for other in sorted(last, key=scope.__eq__) if (push := fleet.follow_push(other, last[other]))
-    ]
+    results = []
+    for other in sorted(last, key=scope.__eq__):
+        if push := fleet.follow_push(other, last[other]):
+            results.append(report(push, snapshot=fleet.snapshot(service)))
     # `rollback --json` prints a single object.
     text = [*(part for result in results for part in result.text), _describe_abort(service)]
     notes = list(dict.fromkeys(note for result in results for note in result.notes))

@@ -131,16 +131,17 @@ def play() -> Iterator[Result]:
         yield _show(workers, 0.5)
 
         yield _say("Push a new value. The workers apply it without a restart.", "push stt-worker vad_threshold=0.6")
-        yield report(fleet.push(SERVICE, {"vad_threshold": 0.6}))
+        yield report(fleet.push(SERVICE, {"vad_threshold": 0.6}), snapshot=fleet.snapshot())
         yield _show(workers, 0.6)
 
         yield _say(
             "Force 0.9. The attic rejects it, because its older version allows at most 0.8.",
             "push stt-worker vad_threshold=0.9 --force",
         )
-        yield replace(report(fleet.push(SERVICE, {"vad_threshold": 0.9}, force=True)), exit_code=0)
+        rejected = fleet.push(SERVICE, {"vad_threshold": 0.9}, force=True)
+        yield replace(report(rejected, snapshot=fleet.snapshot()), exit_code=0)
         yield _say("Roll back the change.", "rollback stt-worker")
-        yield report(fleet.roll_back(SERVICE))
+        yield report(fleet.roll_back(SERVICE), snapshot=fleet.snapshot())
         yield _show(workers, 0.6)
 
         yield _say(

@@ -4,15 +4,17 @@ import difflib
 import os
 import re
 import time
+from collections import defaultdict
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
 
 from msgspec import Struct
 
-from tars_settings.cli.command import command
+from tars_settings.cli.command import command, is_json
 from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.terminal.style import Line, Span
+from tars_settings.cli.views.common import name_workers
 from tars_settings.cli.views.keys import format_add_command
 from tars_settings.config import ENVIRONMENT_FILE, NAMES, PREFIX, CompleteConfig, FleetConfig
 from tars_settings.connection.address import BrokerAddress
@@ -24,6 +26,7 @@ from tars_settings.connection.runtime import Runtime, resolve_runtime
 from tars_settings.connection.servers import has_several_servers, resolve_servers
 from tars_settings.errors import BrokerError, TarsSettingsError
 from tars_settings.fleet.admin import ROOT_KEY_FILE, load_operator_config
+from tars_settings.fleet.display import Roster
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history import MAX_CLOCK_SKEW_S
 from tars_settings.fleet.snapshot import FleetSnapshot, advise
@@ -33,7 +36,8 @@ from tars_settings.text import list_names, plural
 
 CONNECT_TIMEOUT_S = 5.0
 MAX_WORKER_PROBLEMS = 20
-"""Beyond this, the user is referred to `status`, which groups identical problems."""
+"""Beyond this, the user is referred to `status`."""
+MAX_NAMES = 3
 MAX_SCOPES = 20
 MOSQUITTO_DIRECTORY = Path("/etc/mosquitto")
 
@@ -83,7 +87,7 @@ def _diagnose() -> Iterator[Finding]:
             yield _check_writer_key(fleet)
             yield _check_clock(snapshot)
             yield from (Finding(subject, False, problem) for problem in fleet.problems)
-            problems = list(_worker_findings(snapshot))
+            problems = _worker_findings(snapshot, is_grouped=not is_json())
             yield from problems[:MAX_WORKER_PROBLEMS]
             if more_count := len(problems[MAX_WORKER_PROBLEMS:]):
                 yield Finding(
@@ -93,11 +97,19 @@ def _diagnose() -> Iterator[Finding]:
         yield Finding(subject, False, str(error))
 
 
-def _worker_findings(snapshot: FleetSnapshot) -> Iterator[Finding]:
-    problems = (advice for advice in advise(snapshot, snapshot.workers()) if advice.note.is_problem)
-    yield from dict.fromkeys(
-        Finding(note.worker, False, f"{note}. {advice}" if advice else str(note)) for note, advice in problems
-    )
+def _worker_findings(snapshot: FleetSnapshot, *, is_grouped: bool) -> list[Finding]:
+    """Return the problems of workers. With *is_grouped*, those with the same problem share a finding."""
+    findings: dict[Finding, None] = {}
+    for note, advice in advise(snapshot, snapshot.workers()):
+        if note.is_problem:
+            findings[Finding(note.worker, False, f"{note}. {advice}" if advice else str(note))] = None
+    if not is_grouped:
+        return list(findings)
+    names = defaultdict[str, list[str]](list)
+    for finding in findings:
+        names[finding.text].append(finding.subject)
+    roster = Roster(snapshot.workers())
+    return [Finding(name_workers(roster, some, MAX_NAMES), False, text) for text, some in names.items()]
 
 
 def _check_variables() -> Iterator[Finding]:

@@ -21,13 +21,12 @@ from tars_settings.cli.terminal.style import Line, Span, terminal_width
 from tars_settings.cli.usage import UsageError
 from tars_settings.cli.views.common import (
     describe_loss,
-    describe_temporary_values,
     format_loss,
-    format_temporary_values,
+    format_user,
 )
 from tars_settings.cli.views.history import format_line, format_records
 from tars_settings.fleet.admin import find_lost, find_replacement
-from tars_settings.fleet.display import Timeline, is_by, mask_push, masked_history
+from tars_settings.fleet.display import Timeline, format_key, is_by, mask_push, masked_history
 from tars_settings.fleet.fleet import focused, require_current_key, require_snapshot
 from tars_settings.fleet.history import PastPush
 from tars_settings.fleet.snapshot import FleetSnapshot, Worker
@@ -99,10 +98,8 @@ def _describe_older(count: int) -> Iterator[str]:
         yield f"{plural(count, 'older record')} not shown. Use --since, or pipe the output to a pager."
 
 
-def _describe_scope(snapshot: FleetSnapshot, scope: str) -> Iterator[str | Line | Table]:
-    """Yield the temporary overrides of a service's groups, and the scope's latest revision."""
-    values = describe_temporary_values(snapshot, scope)
-    yield from format_temporary_values(snapshot, [value for value in values if value["scope"].startswith(f"{scope}@")])
+def _describe_scope(snapshot: FleetSnapshot, scope: str) -> Iterator[str | Line]:
+    """Yield the scope's latest revision."""
     if not snapshot.history(scope):
         yield f"Nothing was pushed to {scope}."
         return
@@ -187,9 +184,9 @@ def _find_losses(previous: FleetSnapshot, snapshot: FleetSnapshot, service: str)
 def _describe_event(snapshot: FleetSnapshot, event: str, lost: Assignment) -> Result:
     replacement, now = find_replacement(snapshot, lost), int(snapshot.pushes.now())
     old, new = format_loss(snapshot, lost, replacement)
-    text = (
-        f"{format_time(now)}  {lost.scope}: revision {lost.epoch} by {author(lost)} {event}: {lost.key}: {old} → {new}"
-    )
+    user = author(lost) if event == "revoked" else format_user(snapshot, lost)
+    key = format_key(snapshot, lost.scope, lost.key)
+    text = f"{format_time(now)}  {lost.scope}: revision {lost.epoch} by {user} {event}: {key}: {old} → {new}"
     # Scripts recognise a push by its `epoch` field, so an event must not have one.
     data = {"event": event, "scope": lost.scope, "revision": lost.epoch, "at": now}
     return Result(data | describe_loss(snapshot, lost, replacement), [text])

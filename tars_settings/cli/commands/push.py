@@ -33,7 +33,15 @@ from tars_settings.protocol.temporary import CANCEL_TTL_S
 dry_run_option = option("--dry-run", is_flag=True, help="Show the diff and the affected workers without pushing.")
 
 
-@command("push", example='tars-settings push stt-worker threshold=0.6 --reason "noisy kitchen"')
+@command(
+    "push",
+    example='tars-settings push stt-worker threshold=0.6 --reason "noisy kitchen"',
+    more_examples=[
+        "tars-settings push stt-worker@berlin threshold=0.7",
+        "tars-settings push stt-worker log_level=DEBUG --for 30m",
+        "tars-settings push stt-worker threshold=0.6 --canary berlin --bake 15m",
+    ],
+)
 @service_argument()
 @argument(
     "changes",

@@ -9,7 +9,7 @@ from msgspec import UNSET
 from msgspec.structs import asdict, replace
 
 import tars_settings
-from tars_settings.cli.command import argument, command, option
+from tars_settings.cli.command import argument, command, is_json, option
 from tars_settings.cli.options import (
     key_argument,
     reveal_option,
@@ -21,8 +21,10 @@ from tars_settings.cli.terminal.table import Column, Overflow
 from tars_settings.cli.usage import UsageError
 from tars_settings.cli.views.common import (
     describe_push,
+    format_cell,
     format_description,
     format_type,
+    format_user,
     notes_table,
 )
 from tars_settings.cli.views.settings import (
@@ -34,6 +36,7 @@ from tars_settings.cli.views.settings import (
     format_set_by,
     format_setting,
     override_warnings,
+    rejection_hints,
     rejection_warnings,
     restart_warnings,
     style_setting,
@@ -41,6 +44,7 @@ from tars_settings.cli.views.settings import (
     value_warnings,
 )
 from tars_settings.errors import ObjectionError
+from tars_settings.fleet.display import Roster, format_key
 from tars_settings.fleet.fleet import ask_worker, focused, require_snapshot
 from tars_settings.fleet.queries import format_source
 from tars_settings.fleet.snapshot import (
@@ -64,7 +68,7 @@ from tars_settings.protocol.names import ALL, is_at_or_above, overlap, quote_nam
 from tars_settings.protocol.query import InUse
 from tars_settings.protocol.reasons import format_reason
 from tars_settings.schema.lookup import suggest
-from tars_settings.text import author, list_names, plural, to_text
+from tars_settings.text import list_names, plural, to_text
 
 KEY_COLUMN, VALUE_COLUMN = Column("KEY", "keep"), Column("VALUE", "truncate")
 
@@ -101,7 +105,12 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
     if terms and not settings:
         return Result([], [f"No setting of {service} matches {' '.join(terms)}."])
     simple = [s for s in settings if show_all or terms or s.assignment or not s.info.advanced]
-    hidden_count = len(settings) - len(simple)
+    is_table_in_view = is_terminal() and not is_json()
+    hints = []
+    if hidden_count := len(settings) - len(simple):
+        hints.append(f"Use --all to show {plural(hidden_count, 'advanced setting')}.")
+    if not classes_of(snapshot, service).schemas and any(setting.value == MASK for setting in simple) and not reveal:
+        hints.append("Values are masked until a worker reports which are secret. Use --reveal.")
     return Result(
         [
             {
@@ -117,14 +126,10 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
         ],
         [_settings_table(snapshot, service, simple, reveal=reveal, is_search=bool(terms))],
         [
-            *rejection_warnings(service, simple),
+            *(rejection_hints(service, simple) if is_table_in_view else rejection_warnings(service, simple)),
             *unreported_warnings(simple),
             *disconnected_warnings(snapshot, service, simple),
-            *(
-                [styled(f"Use --all to show {plural(hidden_count, 'advanced setting')}.", "dim")]
-                if hidden_count
-                else []
-            ),
+            *(styled(hint, "dim") for hint in hints),
         ],
     )
 
@@ -151,10 +156,10 @@ def _settings_table(
         others = format_overrides(snapshot, scope, s, overrides[s.info.key.partition(".")[0]], reveal=reveal)
         cells = {
             services: ", ".join(s.services),
-            KEY_COLUMN: s.info.key,
+            KEY_COLUMN: format_key(snapshot, scope, s.info.key),
             VALUE_COLUMN: style_setting(snapshot, scope, s),
             kind: Span(format_type(s.info), "dim"),
-            set_by: format_set_by(scope, s, others, is_compact=is_compact),
+            set_by: format_set_by(snapshot, scope, s, others, is_compact=is_compact),
             description: Span(format_description(s.info), "dim"),
         }
         rows.append([cells[column] for column in columns])
@@ -220,8 +225,12 @@ def get(service: str, key: str, reveal: bool) -> Result:
     for setting in settings:
         if is_at_or_above(setting.info.key, key):
             value = setting.value if setting.info.key == key else _get_entry(snapshot, service, setting, key, notes)
-            return Result(value, [to_text(value).encode()], notes)  # Bytes are not escaped when redirected.
-    rows = [(s.info.key, format_setting(snapshot, service, s) if s in unconfirmed else s.value) for s in settings]
+            text = '""' if value == "" and is_terminal() else to_text(value)
+            return Result(value, [text.encode()], notes)  # Bytes are not escaped when redirected.
+    rows = []
+    for s in settings:
+        text = format_setting(snapshot, service, s) if s in unconfirmed else to_text(s.value)
+        rows.append((s.info.key, text or '""'))
     return Result({s.info.key: s.value for s in settings}, [Table((KEY_COLUMN, "VALUE"), rows)], notes)
 
 
@@ -275,16 +284,17 @@ def explain(service: str, key: str, reveal: bool) -> Result:
         remarks = notes_table("NOTE", (note for note in notes if note.kind not in ("hidden", "local")))
         lines = [*_describe_in_use(snapshot, service, in_use.values(), is_whole=not key), remarks]
         return Result(data, lines, list(disconnected_warnings(snapshot, service, settings)))
+    is_rejection_in_view = is_terminal() and not is_json() and any(note.kind == "refused" for note in notes)
     return Result(
         data,
         [
             *(Line(f"{s.info.key} = ", style_setting(snapshot, service, s)) for s in settings),
             _layers_table(snapshot, service, pushes, settings),
-            notes_table("NOTE", notes),
+            notes_table("NOTE", notes, Roster(snapshot.workers(service))),
         ],
         [
             *class_warnings(settings),
-            *rejection_warnings(service, settings),
+            *(() if is_rejection_in_view else rejection_warnings(service, settings)),
             *unreported_warnings(settings),
             *disconnected_warnings(snapshot, service, settings),
         ],
@@ -326,7 +336,7 @@ def _describe_in_use(
     """Return a worker's response as a table, followed by the values that its sources override."""
     rows, overridden = [], []
     for used in in_use:
-        text = format_value(snapshot, scope, used.key, used.value)
+        text = format_cell(snapshot, scope, used.key, used.value)
         rows.append((used.key, text, Span(format_source(used.source), "dim")))
         for other in used.hides:
             overridden.append(
@@ -339,14 +349,14 @@ def _layers_table(
     snapshot: FleetSnapshot, scope: str, pushes: Sequence[Assignment], settings: Sequence[Setting]
 ) -> Table:
     """Return the table of `explain`: the pushes, and then the defaults."""
-    text = partial(format_value, snapshot, scope)
+    text = partial(format_cell, snapshot, scope)
     columns = [Column("SCOPE", "keep"), KEY_COLUMN, VALUE_COLUMN, Column("BY", "keep"), Column("TIME", "keep")]
     rows: list[list[str | Span]] = [
         [
             Span(push.scope, "active"),
-            push.key,
+            format_key(snapshot, scope, push.key),
             Span(text(push.key, push.value), "strong"),
-            Span(author(push), "dim"),
+            Span(format_user(snapshot, push), "dim"),
             Span(format_time(push.at), "dim"),
             format_reason(push.reason),
         ]

@@ -20,12 +20,14 @@ from tars_settings.cli.views.common import (
     describe_temporary_values,
     format_temporary_values,
     group_notes,
+    name_workers,
     note_style,
 )
 from tars_settings.cli.views.rollout import active_rollouts, describe_rollout, format_rollouts, without_stages
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.servers import has_several_servers
 from tars_settings.fleet.admin import Verdict, load_operator_config
+from tars_settings.fleet.display import Roster
 from tars_settings.fleet.fleet import Fleet, find_gone_workers, focused, require_snapshot
 from tars_settings.fleet.snapshot import Advice, FleetSnapshot, advise, describe_problems
 from tars_settings.protocol.names import ALL, service_of
@@ -76,7 +78,8 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
     shown = [worker | {"state": "frozen"} if worker["worker"] in frozen else worker for worker in workers]
     is_listed = len(workers) <= MAX_LISTED_WORKERS
     no_workers = "There are no workers yet." if service == ALL else f"{service} has no workers."
-    rollouts = active_rollouts(snapshot, service)
+    rollouts, roster = active_rollouts(snapshot, service), Roster(snapshot.workers(service))
+    tables = [_worker_table(shown)] if is_listed else _problem_tables(shown, roster)
     return Result(
         {"workers": workers, "temporary_values": temporary, "problems": problems}
         | {"rollouts": [describe_rollout(snapshot, rollout) for rollout in rollouts]}
@@ -84,8 +87,9 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
         [
             *removal.lines,
             _summarise(workers) if workers else no_workers,
-            *([_worker_table(shown)] if is_listed else [*_problem_tables(shown), *_list_restarts(snapshot, service)]),
-            *_list_advice([it for it in advice if it.text and (is_listed or it.note.is_problem)]),
+            *tables,
+            *([] if is_listed else _list_restarts(snapshot, service, roster)),
+            *_list_advice([it for it in advice if it.text and (is_listed or it.note.is_problem)], roster),
             *format_temporary_values(snapshot, without_stages(temporary, rollouts)),
             *format_rollouts(snapshot, rollouts),
         ],
@@ -149,12 +153,14 @@ def _summarise(workers: Sequence[Mapping[str, Any]]) -> Line:
     )
 
 
-def _list_advice(advice: Sequence[Advice]) -> list[Line]:
+def _list_advice(advice: Sequence[Advice], roster: Roster) -> list[Line]:
     """Return how to clear the listed notes: one line for each remedy, with the workers that it applies to."""
     names = defaultdict[str, set[str]](set)
     for note, text in sorted(advice, key=lambda it: not it.note.is_problem):
         names[text].add(note.worker)
-    lines = [Line(Span(f"{list_names(sorted(it), MAX_NAMES)}:", "strong"), f" {text}.") for text, it in names.items()]
+    lines = []
+    for text, some in names.items():
+        lines.append(Line(Span(f"{name_workers(roster, some, MAX_NAMES)}:", "strong"), f" {text}."))
     if is_terminal() and len(lines) > MAX_ADVICE:
         return [*lines[:MAX_ADVICE], styled(f"and {len(lines) - MAX_ADVICE} more. {PIPE_HINT}", "dim")]
     return lines
@@ -177,11 +183,12 @@ def _worker_rows(worker: Mapping[str, Any]) -> Iterator[tuple[str, Span, Span]]:
     return ((worker["worker"], state, note) for note in notes or [Span("")])
 
 
-def _problem_tables(workers: Sequence[Mapping[str, Any]]) -> list[Table]:
+def _problem_tables(workers: Sequence[Mapping[str, Any]], roster: Roster) -> list[Table]:
     """Return a table of problems by worker, and a table of the affected groups."""
-    problems = group_notes(
-        (worker["worker"], _state(worker), Span(problem, "bad")) for worker in workers for problem in worker["problems"]
-    )
+    rows = []
+    for worker in workers:
+        rows += [(worker["worker"], _state(worker), Span(problem, "bad")) for problem in worker["problems"]]
+    problems = group_notes(rows, roster)
     groups = [(f"{service_of(worker['worker'])}@{group}", worker) for worker in workers for group in worker["groups"]]
     numbers, affected = Counter(name for name, _ in groups), Counter(name for name, w in groups if w["problems"])
     return [
@@ -193,16 +200,14 @@ def _problem_tables(workers: Sequence[Mapping[str, Any]]) -> list[Table]:
     ]
 
 
-def _list_restarts(snapshot: FleetSnapshot, service: str) -> list[Line]:
+def _list_restarts(snapshot: FleetSnapshot, service: str, roster: Roster) -> list[Line]:
     """Return a line for each set of keys that workers use only after a restart."""
     names = defaultdict[str, list[str]](list)
     for worker in snapshot.workers(service):
         if worker.is_online and worker.status.restart:
             names[list_names(worker.status.restart, MAX_NAMES)].append(worker.name)
     return [
-        styled(
-            f"Restart pending for {keys} on {plural(len(some), 'worker')}: {list_names(some, MAX_NAMES)}.", "warning"
-        )
+        styled(f"Restart pending for {keys} on {name_workers(roster, some, MAX_NAMES)}.", "warning")
         for keys, some in names.items()
     ]
 

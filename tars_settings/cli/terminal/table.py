@@ -14,7 +14,7 @@ from tars_settings.cli.terminal.style import Line, Span
 from tars_settings.cli.terminal.wrapping import escape, measure, truncate, wrap
 from tars_settings.text import to_text
 
-PIPE_HINT = "To see all, add `| more`."
+PIPE_HINT = "Pipe the output to see everything."
 GAP = "  "
 UNDER_ROW_INDENT = 4
 MIN_TRUNCATED_WIDTH, AMPLE_TRUNCATED_WIDTH = 16, 24

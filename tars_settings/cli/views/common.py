@@ -2,14 +2,14 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 from tars_settings.cli.terminal.output import Table, format_duration, format_time
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.terminal.table import Column
 from tars_settings.fleet.admin import Replacement
-from tars_settings.fleet.display import ImpactLine
+from tars_settings.fleet.display import ImpactLine, Roster, format_key
 from tars_settings.fleet.history import PastPush, find_open, for_all_at
 from tars_settings.fleet.push import Changes
 from tars_settings.fleet.snapshot import FleetSnapshot, Note, format_value
@@ -19,17 +19,19 @@ from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import format_reason, is_canary
 from tars_settings.protocol.temporary import ends_at
 from tars_settings.schema.model import SettingInfo
-from tars_settings.text import author, to_text
+from tars_settings.text import Authored, author, plural, to_text
 
+FIRST_WRITER = "operator"
+"""The name of the writer key that `init` creates."""
 MAX_IDENTICAL_NOTES = 3
 """If more workers than this have the same note, they are counted instead of listed."""
 WORKER_COLUMN = Column("WORKER", "keep", hides_repeats=True)
 
 
-def notes_table(title: str, notes: Iterable[Note]) -> Table:
+def notes_table(title: str, notes: Iterable[Note], roster: Roster | None = None) -> Table:
     """Return a table of notes by worker. *title* is the heading of the note column."""
     rows = dict.fromkeys((note.worker, Span(str(note), note_style(is_problem=note.is_problem))) for note in notes)
-    return Table((WORKER_COLUMN, title), group_notes(rows))
+    return Table((WORKER_COLUMN, title), group_notes(rows, roster))
 
 
 def impact_lines(impacts: Iterable[ImpactLine]) -> list[Line]:
@@ -48,8 +50,10 @@ def note_style(*, is_problem: bool) -> Style:
     return "bad" if is_problem else "warning"
 
 
-def group_notes(notes: Iterable[tuple[str, *tuple[Span, ...]]]) -> list[tuple[str | Span, ...]]:
-    """Return `(worker, *note)` rows, collapsing many workers with the same note into one name and a count."""
+def group_notes(
+    notes: Iterable[tuple[str, *tuple[Span, ...]]], roster: Roster | None = None
+) -> list[tuple[str | Span, ...]]:
+    """Return `(worker, *note)` rows. Many workers with the same note share a row, named by the *roster*'s groups."""
     workers: defaultdict[tuple[Span, ...], list[str]] = defaultdict(list)
     for worker, *note in notes:
         workers[tuple(note)].append(worker)
@@ -57,10 +61,22 @@ def group_notes(notes: Iterable[tuple[str, *tuple[Span, ...]]]) -> list[tuple[st
     for shared, names in workers.items():
         if len(names) <= MAX_IDENTICAL_NOTES:
             rows += [(name, *shared) for name in names]
+        elif roster and roster.describe(names).is_by_group:
+            rows.append((name_workers(roster, names, MAX_IDENTICAL_NOTES), *shared))
         else:
             rows.append((names[0], *shared))
             rows.append((Span(f"and {len(names) - 1} more", "dim"), *("" for _ in shared[1:]), Span("the same", "dim")))
     return rows
+
+
+def name_workers(roster: Roster, names: Collection[str], limit: int) -> str:
+    """Return up to *limit* workers by name, and more by group, such as `23 workers in lyon`."""
+    if len(names) <= limit:
+        return ", ".join(sorted(names))
+    subject = roster.describe(names)
+    if subject.is_by_group:
+        return f"{subject.detail} in {subject.text}"
+    return str(subject) if subject.detail else plural(len(names), "worker")
 
 
 def describe_push(push: Assignment | PastPush) -> dict[str, Any]:
@@ -68,12 +84,28 @@ def describe_push(push: Assignment | PastPush) -> dict[str, Any]:
     return {name: getattr(push, name) for name in ("scope", "epoch", "writer", "by", "at", "reason", "for_s")}
 
 
-def format_origin(push: Assignment | None) -> str:
+def format_user(snapshot: FleetSnapshot, push: Authored) -> str:
+    """Format the author of a push, without the name of the key that `init` creates.
+
+    The name stays if the user could be taken for another key, because only the key is authenticated.
+    """
+    is_key_name = any(writer.name == push.by for writer in snapshot.pushes.store.trust.writers.values())
+    if push.by and push.writer == FIRST_WRITER and not is_key_name:
+        return push.by
+    return author(push)
+
+
+def format_origin(snapshot: FleetSnapshot, push: Assignment | None) -> str:
     """Format the author and time of a value, or "default" if it was never pushed."""
     if push is None:
         return "default"
     temporary = f", for {format_duration(push.for_s)}" if push.for_s else ""
-    return f"{author(push)}, {format_time(push.at)}{temporary}"
+    return f"{format_user(snapshot, push)}, {format_time(push.at)}{temporary}"
+
+
+def format_cell(snapshot: FleetSnapshot, scope: str, key: str, value: object) -> str:
+    """Format an already masked value as `format_value` does, but so that an empty string is visible."""
+    return format_value(snapshot, scope, key, value) or '""'
 
 
 def format_description(info: SettingInfo) -> str:
@@ -130,13 +162,14 @@ def describe_loss(snapshot: FleetSnapshot, lost: Assignment, replacement: Replac
 def format_loss(snapshot: FleetSnapshot, lost: Assignment, replacement: Replacement) -> tuple[str, str]:
     """Format a value that no longer applies, and its replacement with its origin. Secrets are masked."""
     data, source = describe_loss(snapshot, lost, replacement), replacement.source
-    old = ("(cancelled)" if lost.for_s else "(unset)") if lost.is_unset else to_text(data["value"])
+    old = ("(cancelled)" if lost.for_s else "(unset)") if lost.is_unset else to_text(data["value"]) or '""'
     old += " (temporary)" if lost.for_s and not lost.is_unset else ""
     if source is None:
         return old, "default"
     kind = "canary, " if is_canary(source) else "temporary, " if source.for_s else ""
-    origin = f"by {author(source)}" if source.scope == lost.scope else f"from {source.scope}"
-    return old, f"{to_text(data['replacement']['value'])} ({kind}{origin})"
+    origin = f"by {format_user(snapshot, source)}" if source.scope == lost.scope else f"from {source.scope}"
+    new = to_text(data["replacement"]["value"]) or '""'
+    return old, f"{new} ({kind}{origin})"
 
 
 def _promoted_at(snapshot: FleetSnapshot, value: Assignment) -> int:
@@ -150,9 +183,11 @@ def format_temporary_values(snapshot: FleetSnapshot, values: Sequence[Mapping[st
     """Return a table of temporary overrides, and the commands that cancel them."""
     rows = []
     for v in values:
-        text = format_value(snapshot, v["scope"], v["key"], v["value"])
-        reason = format_reason(v["reason"])
-        rows.append((v["scope"], v["key"], text, format_duration(v["seconds_left"]), v["by"], reason))
+        scope, key = v["scope"], v["key"]
+        push = next(it for it in snapshot.assignments(scope) if (it.key, it.epoch) == (key, v["epoch"]))
+        text, left = format_cell(snapshot, scope, key, v["value"]), format_duration(v["seconds_left"])
+        user, reason = format_user(snapshot, push), format_reason(v["reason"])
+        rows.append((scope, format_key(snapshot, scope, key), text, left, user, reason))
     table = Table(("TEMPORARY OVERRIDE", "KEY", "VALUE", "EXPIRES IN", "BY", "REASON"), rows)
     commands = dict.fromkeys(f"tars-settings rollback {value['scope']} {value['epoch']}" for value in values)
     return [table, f"To cancel now, run: {'; '.join(commands)}"] if values else []

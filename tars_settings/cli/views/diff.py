@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from tars_settings.cli.terminal.style import Line, Span, Style
-from tars_settings.fleet.display import Difference, DiffLine, Formatter, Piece, Role, format_difference
+from tars_settings.fleet.display import Difference, DiffLine, Formatter, Piece, Role, format_differences
 
 MAX_LABEL_WIDTH = 32
 """Values are aligned after labels up to this length."""
@@ -17,7 +17,7 @@ def diff_lines(differences: Sequence[Difference], format_value: Formatter | None
 
     *format_value* is the formatter of `format_difference`.
     """
-    return style_lines([format_difference(difference, format_value) for difference in differences], indent)
+    return style_lines(format_differences(differences, format_value), indent)
 
 
 def style_lines(formatted: Sequence[DiffLine], indent: int) -> list[Line]:

@@ -7,6 +7,7 @@ from itertools import groupby
 from tars_settings.cli.terminal.output import format_time
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.terminal.wrapping import escape, measure
+from tars_settings.cli.views.common import format_user
 from tars_settings.cli.views.diff import style_lines
 from tars_settings.fleet.display import Entry, format_author, format_changes, format_label, format_ttl
 from tars_settings.fleet.history import Rollout, Stage
@@ -50,7 +51,7 @@ def format_line(snapshot: FleetSnapshot, entry: Entry) -> Line:
         Span(entry.scope, "active"),
         ": ",
         action,
-        f" by {format_author(entry)}: ",
+        f" by {format_author(entry, format_user(snapshot, entry))}: ",
         _join(_change_lines(snapshot, entry, is_aligned=False), "; "),
         f" {format_ttl(entry)}" if entry.for_s else "",
         Line(" (", _join(notes, "; "), ")") if notes else "",
@@ -59,7 +60,7 @@ def format_line(snapshot: FleetSnapshot, entry: Entry) -> Line:
 
 def _format_record(snapshot: FleetSnapshot, entry: Entry, width: int) -> Iterator[Line]:
     time = Span(format_time(entry.at).split()[1], "dim")
-    head = Line(time, "  ", Span(entry.scope, "active"), f"  {format_author(entry)}")
+    head = Line(time, "  ", Span(entry.scope, "active"), f"  {format_author(entry, format_user(snapshot, entry))}")
     revision = Span(f"revision {entry.epoch}" if entry.epoch else "", "dim")
     room = width - len(revision.text) - 2
     has_reason_inline = measure(escape(with_reason := Line(head, f": {entry.reason}"))) <= room

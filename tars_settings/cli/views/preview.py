@@ -1,6 +1,6 @@
 """The preview of a push, as text and for `--json`: what changes, and which workers get the change."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from functools import partial
 from typing import Any
 
@@ -11,6 +11,7 @@ from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.terminal.style import Line, Span
 from tars_settings.cli.views.common import describe_rollout_conflicts, impact_lines
 from tars_settings.cli.views.diff import diff_lines
+from tars_settings.fleet.display import Difference, format_key
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.preview import describe_caveats, preview_plan, summarize_impact, with_plan
 from tars_settings.fleet.push import PlannedPush, with_current_names
@@ -24,18 +25,28 @@ def preview(fleet: Fleet, plan: PlannedPush, together_with: Collection[PlannedPu
     effects, formatter = preview_plan(snapshot, plan, together_with), partial(format_value, snapshot, scope)
     lines = [Line(Span(scope, "strong"), "  ", Span(summarize_impact(effects.impact), "dim"))]
     lines += diff_lines(effects.differences, formatter)
-    lines += [Line(Span(f"  = {key}: unchanged", "dim")) for key in effects.unchanged]
+    lines += [Line(Span(f"  = {format_key(snapshot, scope, key)}: unchanged", "dim")) for key in effects.unchanged]
     lines += impact_lines(describe_caveats(snapshot, effects))
     data = {"scope": scope, "changes": _whole_values(fleet, snapshot, plan), **to_builtins(effects)}
     return Result(data, lines, describe_rollout_conflicts(snapshot, scope, with_current_names(snapshot, plan)))
 
 
+def format_plan(snapshot: FleetSnapshot, plan: PlannedPush) -> list[Line]:
+    """Return the scope of a plan with its diff, and without its impact."""
+    return _format_diff(snapshot, plan.scope, preview_plan(snapshot, plan).differences)
+
+
+def _format_diff(snapshot: FleetSnapshot, scope: str, differences: Sequence[Difference]) -> list[Line]:
+    if not differences:
+        return []
+    return [Line(Span(scope, "strong")), *diff_lines(differences, partial(format_value, snapshot, scope))]
+
+
 def with_differences(result: Result, before: FleetSnapshot, plan: PlannedPush) -> Result:
     """Return the report of a push, preceded by what the push has changed since the snapshot *before*."""
-    scope, differences = plan.scope, preview_plan(before, plan).differences
-    lines = [Line(Span(scope, "strong")), *diff_lines(differences, partial(format_value, before, scope))]
+    differences = preview_plan(before, plan).differences
     data = result.data | {"differences": to_builtins(differences)} if isinstance(result.data, dict) else result.data
-    return replace(result, data=data, text=[*(lines if differences else ()), *result.text])
+    return replace(result, data=data, text=[*_format_diff(before, plan.scope, differences), *result.text])
 
 
 def _whole_values(fleet: Fleet, snapshot: FleetSnapshot, plan: PlannedPush) -> list[dict[str, Any]]:

@@ -10,12 +10,13 @@ from msgspec import to_builtins
 
 from tars_settings.cli.terminal.output import format_duration
 from tars_settings.cli.terminal.style import Line, Span, Style
-from tars_settings.fleet.display import mask_rollout
+from tars_settings.cli.views.common import format_cell, format_user
+from tars_settings.fleet.display import format_key, mask_rollout
 from tars_settings.fleet.history import Rollout, Stage, StageState
-from tars_settings.fleet.snapshot import FleetSnapshot, format_value
+from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.limits import LATEST_UNIX_S
 from tars_settings.protocol.reasons import is_canary
-from tars_settings.text import author, plural
+from tars_settings.text import plural
 
 BAR_WIDTH = 24
 _MARKS: dict[StageState, tuple[str, str, Style]] = {
@@ -114,9 +115,12 @@ def format_rollouts(snapshot: FleetSnapshot, rollouts: Sequence[Rollout]) -> lis
     for rollout in rollouts:
         service, stage = rollout.service, next(it for it in reversed(rollout.stages) if it.epoch)
         reason = f": {rollout.reason}" if rollout.reason else ""
-        lines += [Line(), Line(Span(f"Rollout to {service}", "strong"), f" by {author(rollout)}{reason}")]
+        lines += [
+            Line(),
+            Line(Span(f"Rollout to {service}", "strong"), f" by {format_user(snapshot, rollout)}{reason}"),
+        ]
         for key, value in mask_rollout(snapshot, rollout).values.items():
-            lines.append(Line(f"  {key}={format_value(snapshot, service, key, value)}"))
+            lines.append(Line(f"  {format_key(snapshot, service, key)}={format_cell(snapshot, service, key, value)}"))
         lines += format_stages(rollout, now, max(0, stage.bake_ends_at - now), sys.stdout)
         if rollout.state == "stalled":
             left = format_duration(max(0, rollout.expires_at - now))

@@ -1,11 +1,13 @@
 """How `list`, `get` and `explain` present a value that workers may not hold."""
 
 import time
+from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from tars_settings.cli.terminal.output import format_duration
 from tars_settings.cli.terminal.style import Line, Span, Style
-from tars_settings.cli.views.common import format_origin
+from tars_settings.cli.views.common import format_cell, format_origin, format_user, name_workers
+from tars_settings.fleet.display import Roster, describe_local_count
 from tars_settings.fleet.queries import format_source
 from tars_settings.fleet.snapshot import (
     FleetSnapshot,
@@ -15,18 +17,18 @@ from tars_settings.fleet.snapshot import (
     Setting,
     Worker,
     classes_of,
-    format_value,
     list_overrides,
     mask_secrets,
+    scope_usage,
     workers_by_view,
 )
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment, sets_value_at
 from tars_settings.protocol.names import ALL, service_of
-from tars_settings.text import author, list_names, plural
+from tars_settings.text import list_names, plural
 
 MAX_NAMES = 5
-MAX_OVERRIDES, MAX_OVERRIDE_LENGTH = 2, 12
+MAX_OVERRIDES, MAX_OVERRIDE_LENGTH = 3, 12
 """More or longer overrides of a setting are listed by scope, without their values."""
 
 _SUMMARIES: dict[OutlierReason, str] = {
@@ -49,7 +51,7 @@ def format_setting(snapshot: FleetSnapshot, scope: str, setting: Setting) -> str
             return "different"
         if _is_default_unknown(snapshot, scope, setting):
             return MASK if setting.info.secret else "computed"
-    return format_value(snapshot, scope, setting.info.key, setting.value)
+    return format_cell(snapshot, scope, setting.info.key, setting.value)
 
 
 def style_setting(snapshot: FleetSnapshot, scope: str, setting: Setting) -> Span:
@@ -62,7 +64,9 @@ def style_setting(snapshot: FleetSnapshot, scope: str, setting: Setting) -> Span
     return Span(format_setting(snapshot, scope, setting), style)
 
 
-def format_set_by(scope: str, setting: Setting, overrides: Sequence[Span] = (), *, is_compact: bool = False) -> Line:
+def format_set_by(
+    snapshot: FleetSnapshot, scope: str, setting: Setting, overrides: Sequence[Span] = (), *, is_compact: bool = False
+) -> Line:
     """Format the source of a setting's value, followed by the workers and scopes that do not use that value.
 
     The compact form says nothing about a default, and gives the age of a push instead of its time.
@@ -70,18 +74,17 @@ def format_set_by(scope: str, setting: Setting, overrides: Sequence[Span] = (), 
     if setting.source:
         return Line(Span(format_source(setting.source), "warning"))
     push = setting.assignment
-    origin = "" if setting.required and not push else format_origin(push)
+    origin = "" if setting.required and not push else format_origin(snapshot, push)
     if is_compact:
-        origin = _format_recent_origin(scope, push) if push else ""
-    verb = "overridden" if push and not isinstance(setting.value, dict) else "set"
-    local = f"{verb} on {_share(setting.set_locally, setting)}" if setting.set_locally else ""
+        origin = _format_recent_origin(snapshot, scope, push) if push else ""
+    local = describe_local_count(setting.set_locally, setting.local_sources) if setting.set_locally else ""
     if not push and _is_local_everywhere(setting):
         origin, local = "", ", ".join(setting.local_sources) or "local configuration"
     rejected = f"rejected by {_share(setting.refused, setting)}" if setting.refused else ""
     others = [Span(_summarize(it), "warning") for it in setting.outliers if it.reason in _SUMMARIES]
     if not overrides and (indirect := _find_outliers(setting, "override")):
         others.append(Span(f"changed by {list_names(indirect.sources, MAX_OVERRIDES)}", "warning"))
-    spans = [Span(origin, "dim"), Span(local, "warning"), *overrides, *others, Span(rejected, "bad")]
+    spans = [Span(origin, "dim"), *overrides, Span(local, "warning"), *others, Span(rejected, "bad")]
     spans = [span for span in spans if span.text]
     return Line(*(Line(Span("; " if index else "", "dim"), span) for index, span in enumerate(spans)))
 
@@ -93,12 +96,13 @@ def _summarize(outliers: Outliers) -> str:
     return f"{_SUMMARIES[outliers.reason]} on {who}"
 
 
-def _format_recent_origin(scope: str, push: Assignment) -> str:
+def _format_recent_origin(snapshot: FleetSnapshot, scope: str, push: Assignment) -> str:
     age_s = time.time() - push.at
     unit_s = next((unit_s for unit_s in (86400, 3600, 60) if age_s >= unit_s), 0)
     age = f"{format_duration(age_s // unit_s * unit_s)} ago" if unit_s else "just now"
     temporary = f"for {format_duration(push.for_s)}" if push.for_s else ""
-    return ", ".join(filter(None, (author(push), age, temporary, "" if push.scope == scope else push.scope)))
+    inherited_from = "" if push.scope == scope else push.scope
+    return ", ".join(filter(None, (format_user(snapshot, push), age, temporary, inherited_from)))
 
 
 def format_overrides(
@@ -110,17 +114,35 @@ def format_overrides(
     latest = {(it.assignment.scope, it.assignment.key, it.is_rejected): it for it in overrides}
     pushes = [it for it in latest.values() if sets_value_at(it.assignment, key)]
     names = {push.scope: push.scope.removeprefix(f"{service_of(scope)}@") for push, *_ in pushes}
+    counts = _count_overridden(snapshot, scope, setting) if pushes else Counter[str]()
     spans = []
     for push, is_in_effect, is_rejected in pushes[:MAX_OVERRIDES]:
         value = push.value if reveal else mask_secrets(snapshot, push.scope, key, push.value, is_secret=push.is_secret)
-        text = MASK if setting.info.secret and not reveal else format_value(snapshot, push.scope, key, value)
-        if push.key == key and 0 < len(text) <= MAX_OVERRIDE_LENGTH:
-            text = f"{names[push.scope]}: {text}"
-            remark = "rejected by some" if is_in_effect else "rejected"
-            spans.append(Span(f"{text} ({remark})", "bad") if is_rejected else Span(text, "warning"))
+        text = MASK if setting.info.secret and not reveal else format_cell(snapshot, push.scope, key, value)
+        if push.key != key or len(text) > MAX_OVERRIDE_LENGTH:
+            continue
+        name, count = names[push.scope], counts[push.scope]
+        if is_rejected:
+            spans.append(Span(f"{name}: {text} ({'rejected by some' if is_in_effect else 'rejected'})", "bad"))
+        elif not (count and is_in_effect):  # No online worker is known to hold it.
+            spans.append(Span(f"{name}: {text}", "warning"))
+        elif _is_worker(snapshot, push.scope):
+            spans.append(Span(f"{name} keeps {text}", "warning"))
+        else:
+            spans.append(Span(f"{name} keeps {text} ({plural(count, 'worker')})", "warning"))
     if len(spans) < len(pushes):
         return [Span(f"other values pushed to {list_names(list(names.values()), MAX_OVERRIDES)}", "warning")]
     return spans
+
+
+def _count_overridden(snapshot: FleetSnapshot, scope: str, setting: Setting) -> Counter[str]:
+    """Return how many online workers hold the value of each overriding scope."""
+    usage, counts = scope_usage(snapshot, scope), Counter[str]()
+    for share in usage.find_shares(setting.info.key):
+        cause = usage.compare(share.holding, setting)
+        if cause and cause.reason == "override" and share.views[0].is_synced:
+            counts.update(dict.fromkeys(cause.sources, len(list(usage.workers_of(share)))))
+    return counts
 
 
 def rejection_warnings(scope: str, settings: Sequence[Setting]) -> Iterator[str]:
@@ -133,6 +155,19 @@ def rejection_warnings(scope: str, settings: Sequence[Setting]) -> Iterator[str]
                 f"The latest change to {setting.info.key} is rejected by {_share(count, setting)}{names}. "
                 f"For the reason, run: tars-settings status{'' if scope == ALL else f' {scope}'}"
             )
+
+
+def rejection_hints(scope: str, settings: Sequence[Setting]) -> Iterator[str]:
+    """Yield what `rejection_warnings` adds to a table that has `format_set_by` for each setting."""
+    uncounted = []
+    for setting in settings:
+        rejecting = _find_outliers(setting, "rejected")
+        if setting.source or (rejecting and rejecting.count > setting.refused):
+            uncounted.append(setting)
+    if warnings := list(rejection_warnings(scope, uncounted)):
+        yield from warnings
+    elif any(setting.refused for setting in settings):
+        yield f"To see why workers reject a value, run: tars-settings status{'' if scope == ALL else f' {scope}'}"
 
 
 def restart_warnings(settings: Sequence[Setting]) -> Iterator[str]:
@@ -162,12 +197,14 @@ def disconnected_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequenc
         elif view.may_be_running and not view.is_online:
             lost += workers
     if frozen:
-        yield f"Frozen by TARS_SETTINGS_FOLLOW, and may hold other values: {_list_names(frozen)}."
+        yield f"Frozen by TARS_SETTINGS_FOLLOW, and may hold other values: {_list_names(snapshot, scope, frozen)}."
     if lost:
-        yield f"{_list_names(lost)} {'is' if len(lost) == 1 else 'are'} offline, and may hold other values."
+        verb = "is" if len(lost) == 1 else "are"
+        yield f"{_list_names(snapshot, scope, lost)} {verb} offline, and may hold other values."
     if pending:
         verb = "has" if len(pending) == 1 else "have"
-        yield f"{_list_names(pending)} {verb} not acknowledged the latest push, and may hold other values."
+        names = _list_names(snapshot, scope, pending)
+        yield f"{names} {verb} not acknowledged the latest push, and may hold other values."
     yield from _other_process_warnings(snapshot, scope, settings)
     has_stopped = _is_worker(snapshot, scope) and not any(view.may_be_running for view in views)
     if has_stopped and any(setting.assignment for setting in settings):
@@ -180,7 +217,8 @@ def _other_process_warnings(snapshot: FleetSnapshot, scope: str, settings: Seque
     if others and _is_worker(snapshot, scope):
         keys = [setting.info.key for setting in settings if setting.outliers]
         if keys:
-            yield f"Only {scope} was queried. {_list_names(others)} may hold another {list_names(keys, MAX_NAMES)}."
+            names = _list_names(snapshot, scope, others)
+            yield f"Only {scope} was queried. {names} may hold another {list_names(keys, MAX_NAMES)}."
 
 
 def value_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:
@@ -259,8 +297,8 @@ def _find_outliers(setting: Setting, reason: OutlierReason) -> Outliers | None:
     return next((it for it in setting.outliers if it.reason == reason), None)
 
 
-def _list_names(workers: Sequence[Worker]) -> str:
-    return list_names(sorted(worker.name for worker in workers), MAX_NAMES)
+def _list_names(snapshot: FleetSnapshot, scope: str, workers: Sequence[Worker]) -> str:
+    return name_workers(Roster(snapshot.workers(scope)), [worker.name for worker in workers], MAX_NAMES)
 
 
 def _list_workers(outliers: Outliers) -> str:

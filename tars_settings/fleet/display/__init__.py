@@ -2,9 +2,9 @@
 
 from tars_settings.fleet.display.differences import Difference
 from tars_settings.fleet.display.entries import Entry, format_author, format_changes, format_label, format_ttl
-from tars_settings.fleet.display.impacts import ImpactLine, describe_notes
+from tars_settings.fleet.display.impacts import ImpactLine, describe_local_count, describe_notes
 from tars_settings.fleet.display.keys import format_key
-from tars_settings.fleet.display.lines import DiffLine, Formatter, Piece, Role, format_difference
+from tars_settings.fleet.display.lines import DiffLine, Formatter, Piece, Role, format_differences
 from tars_settings.fleet.display.masked_pushes import mask_push, mask_rollout, masked_history
 from tars_settings.fleet.display.roster import Roster
 from tars_settings.fleet.display.timeline import Timeline, is_by
@@ -19,10 +19,11 @@ __all__ = [
     "Role",
     "Roster",
     "Timeline",
+    "describe_local_count",
     "describe_notes",
     "format_author",
     "format_changes",
-    "format_difference",
+    "format_differences",
     "format_key",
     "format_label",
     "format_ttl",

@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from tars_settings.fleet.display.differences import Difference
 from tars_settings.fleet.display.keys import format_key, with_typed_labels
-from tars_settings.fleet.display.lines import DiffLine, Piece, format_difference, value_text
+from tars_settings.fleet.display.lines import DiffLine, Piece, format_differences, value_text
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.snapshot.formatting import format_value
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
@@ -48,9 +48,9 @@ class Entry(Struct, frozen=True):
     rollout: Rollout | None
 
 
-def format_author(entry: Entry) -> str:
-    """Return who made an entry, who re-signed it, and whether the key was removed."""
-    parts = [author(entry)]
+def format_author(entry: Entry, user: str = "") -> str:
+    """Return who made an entry, who re-signed it, and whether the key was removed. *user* is a shorter `author`."""
+    parts = [user if user and not entry.is_revoked else author(entry)]
     parts += [f"re-signed by {name}" for name in entry.signers]
     if entry.is_revoked:
         parts.append("removed")
@@ -74,10 +74,7 @@ def format_ttl(entry: Entry) -> str:
 def format_changes(snapshot: FleetSnapshot, entry: Entry) -> list[DiffLine]:
     """Return an entry's diff, followed by a line for each key that the diff does not mention."""
     formatter = partial(format_value, snapshot, entry.scope)
-    lines = [
-        format_difference(difference, formatter)
-        for difference in with_typed_labels(snapshot, entry.scope, entry.differences)
-    ]
+    lines = format_differences(with_typed_labels(snapshot, entry.scope, entry.differences), formatter)
     changed = KeySet(difference.key for difference in entry.differences)
     for key in (*entry.values, *entry.unset):
         if changed.overlaps(key):

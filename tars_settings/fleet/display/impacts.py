@@ -6,17 +6,21 @@ that reason, because no override of the key affects it.
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
+from functools import partial
+from itertools import chain
 from typing import NamedTuple
 
 from msgspec import UNSET
 
 from tars_settings.fleet.display.differences import DEFAULT
 from tars_settings.fleet.display.keys import format_key
+from tars_settings.fleet.display.lines import value_text
 from tars_settings.fleet.display.roster import Roster
-from tars_settings.fleet.snapshot.formatting import format_line, mask_secrets
+from tars_settings.fleet.snapshot.formatting import format_value, mask_secrets
 from tars_settings.fleet.snapshot.notes import PROBLEMS, Note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, worker_views
 from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.text import plural
 
 MAX_VALUE_LENGTH = 40
 """A longer value is not printed, because it is not part of the change. `--json` has it."""
@@ -30,40 +34,40 @@ class Verb(NamedTuple):
 
 
 VERBS = {
-    "stronger": Verb("keeps {values}", "keep {values}"),
-    "hidden": Verb("sets {assigned} {place}", "set {assigned} {place}"),
-    "unknown": Verb("has no setting {names}", "have no setting {names}"),
-    "restart": Verb("needs a restart to apply {keys}", "need a restart to apply {keys}"),
-    "frozen": Verb("is frozen by TARS_SETTINGS_FOLLOW", "are frozen by TARS_SETTINGS_FOLLOW"),
-    # Only in a result
     "refused": Verb("rejects {names}", "reject {names}"),
     "left": Verb("went offline before acknowledging the push", "went offline before acknowledging the push"),
     "waiting": Verb("has not acknowledged yet", "have not acknowledged yet"),
-    "offline": Verb(
-        "is offline, and will receive it on reconnecting", "are offline, and will receive it on reconnecting"
-    ),
-    "own value": Verb(
-        "has an override for {keys}, which stays in effect", "have overrides for {keys}, which stay in effect"
-    ),
-    # Only in a preview
-    "unreachable": Verb("is offline, and may have local overrides", "are offline, and may have local overrides"),
-    "unreported": Verb("does not report local overrides", "do not report local overrides"),
+    "stronger": Verb("keeps {values}", "keep {values}"),
     "other_new": Verb("gets {values} from {source}", "get {values} from {source}"),
-    "other_old": Verb("now has {values} from {source}", "now have {values} from {source}"),
-    "local": Verb("falls back to {keys} as set {place}", "fall back to {keys} as set {place}"),
-    "local_old": Verb(
-        "now sets {keys} {place}, which the push replaces", "now set {keys} {place}, which the push replaces"
-    ),
-    "merged": Verb("may override entries of {names} {place}", "may override entries of {names} {place}"),
     "retried": Verb(
         "may keep {values} from {source}, where a change was rejected",
         "may keep {values} from {source}, where a change was rejected",
     ),
+    "hidden": Verb("sets {assigned} {place}", "set {assigned} {place}"),
+    "local": Verb("falls back to {keys} as set {place}", "fall back to {keys} as set {place}"),
     "model_default": Verb(
         "resets {keys} to the nested model's own default, because another field is set {place}",
         "reset {keys} to the nested model's own default, because another field is set {place}",
     ),
+    "merged": Verb("may override entries of {names} {place}", "may override entries of {names} {place}"),
+    "unknown": Verb("has no setting {names}", "have no setting {names}"),
+    "other_old": Verb("now has {values} from {source}", "now have {values} from {source}"),
+    "local_old": Verb(
+        "now sets {keys} {place}, which the push replaces", "now set {keys} {place}, which the push replaces"
+    ),
+    "restart": Verb("needs a restart to apply {keys}", "need a restart to apply {keys}"),
+    "frozen": Verb(
+        "is frozen by TARS_SETTINGS_FOLLOW, and receives no live updates",
+        "are frozen by TARS_SETTINGS_FOLLOW, and receive no live updates",
+    ),
+    "unreported": Verb("does not report local overrides", "do not report local overrides"),
+    "unreachable": Verb("is offline, and may have local overrides", "are offline, and may have local overrides"),
+    "offline": Verb("is offline, and gets it on reconnecting", "are offline, and get it on reconnecting"),
+    "own value": Verb(
+        "has an override for {keys}, which stays in effect", "have overrides for {keys}, which stay in effect"
+    ),
 }
+"""By `Note.kind` or `Caveat.kind`, in the order of the lines. `unreachable` stands for the caveat `offline`."""
 _PLACES = {
     "": Verb("locally", "locally"),
     "argument": Verb("in an argument", "in an argument"),
@@ -87,6 +91,8 @@ class Effect(NamedTuple):
     """Their masked value as text. Empty if it is unknown or differs between the workers."""
     message: str = ""
     """Their reason for a rejection."""
+    unconfirmed: int = 0
+    """How many of them are not known to hold `value`, for example because they are offline."""
 
 
 class ImpactLine(NamedTuple):
@@ -118,26 +124,60 @@ class ImpactLine(NamedTuple):
 
 def describe_effects(effects: Sequence[Effect], roster: Roster, changed: Collection[str]) -> list[ImpactLine]:
     """Return one line for each reason and set of workers. If *changed* is a single key, the lines call it "it"."""
+    alike = defaultdict[object, list[Effect]](list)
+    for effect in _merge_group_overrides(_without_local_workers(effects), roster):
+        alike[effect.kind, effect.source, effect.message, effect.workers, effect.unconfirmed].append(effect)
+    lines = [_describe(same, roster, changed) for same in alike.values()]
+    return sorted(lines, key=lambda line: list(VERBS).index(line.kind))
+
+
+def _without_local_workers(effects: Sequence[Effect]) -> list[Effect]:
+    """Remove the workers that set a key locally from the effects that scopes have on that key."""
     local = defaultdict[str, set[str]](set)
     for effect in effects:
         if effect.kind == "hidden":
             local[effect.key].update(effect.workers)
-    alike = defaultdict[object, list[Effect]](list)
+    result = []
     for effect in effects:
         names = set(effect.workers)
         if effect.kind in _SCOPE_KINDS:
             names -= local[effect.key]
         if names:
-            workers = tuple(sorted(names))
-            alike[effect.kind, effect.source, effect.message, workers].append(effect._replace(workers=workers))
-    return [_describe(same, roster, changed) for same in alike.values()]
+            result.append(effect._replace(workers=tuple(sorted(names))))
+    return result
+
+
+def _merge_group_overrides(effects: Sequence[Effect], roster: Roster) -> list[Effect]:
+    """Return one effect for each override of a group, although only some of its workers may confirm the value."""
+    result, by_override = [], defaultdict[tuple[str, str], list[Effect]](list)
+    for effect in effects:
+        if effect.kind == "stronger" and roster.is_group(effect.source):
+            by_override[effect.source, effect.key].append(effect)
+        else:
+            result.append(effect)
+    merged = []
+    for parts in by_override.values():
+        names = tuple(sorted(chain.from_iterable(part.workers for part in parts)))
+        confirmed = [part for part in parts if part.value]
+        if len(confirmed) == 1:
+            merged.append(confirmed[0]._replace(workers=names, unconfirmed=len(names) - len(confirmed[0].workers)))
+        else:
+            merged.append(parts[0]._replace(workers=names, value=""))
+    return merged + result
+
+
+def describe_local_count(count: int, sources: Sequence[str]) -> str:
+    """Return how many workers set a value themselves, such as `2 workers set it in their environment`."""
+    is_plural = count != 1
+    place = _format_place(sources[0] if len(sources) == 1 else "", is_plural=is_plural)
+    return f"{plural(count, 'worker')} {'set' if is_plural else 'sets'} it {place}"
 
 
 def _describe(effects: Sequence[Effect], roster: Roster, changed: Collection[str]) -> ImpactLine:
     """Return the line for effects that differ only in their keys and values."""
     first = effects[0]
     if first.kind == "stronger" and roster.is_group(first.source):
-        subject = roster.describe_group(first.source, first.workers)
+        subject = roster.describe_group(first.source, len(first.workers), first.unconfirmed)
     elif first.kind == "own value":
         subject = roster.describe_scopes(first.workers)
     else:
@@ -226,5 +266,6 @@ def _to_effect(snapshot: FleetSnapshot, scope: str, note: Note, worker: Worker |
                 return effect._replace(source=override.source)
             key = view.own_name(note.key)
             value = mask_secrets(snapshot, override.source, key, override.value)
-            return effect._replace(source=override.source, value=format_line(snapshot, view.service, key, value))
+            text = value_text(key, value, partial(format_value, snapshot, view.service))
+            return effect._replace(source=override.source, value=text)
     return effect

@@ -3,7 +3,8 @@
 import json
 import re
 import unicodedata
-from collections.abc import Callable, Iterator
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Literal
 
 from msgspec import UNSET, Struct
@@ -11,6 +12,7 @@ from msgspec import UNSET, Struct
 from tars_settings.fleet.display.differences import TEMPORARY, Difference, key_of_part
 from tars_settings.fleet.display.words import Passage
 from tars_settings.mask import MASK
+from tars_settings.text import plural
 
 _BLANK_LOOKING = re.compile(
     "[\u034f\u115f\u1160\u17b4\u17b5\u180b-\u180f\u2800\u3164\ufe00-\ufe0f\uffa0\U000e0100-\U000e01ef]"
@@ -47,6 +49,40 @@ class DiffLine(Struct, frozen=True):
     """What follows the label, such as `0.5 (default) → 0.6`."""
     passages: tuple[tuple[Piece, ...], ...] = ()
     """The word diff of a long string, with one item for each changed passage."""
+
+
+def format_differences(differences: Sequence[Difference], formatter: Formatter | None = None) -> list[DiffLine]:
+    """Return the lines of a diff. Where a setting changes, its parts that keep their value are only counted.
+
+    They are not omitted altogether, because their source changes: a pushed field no longer follows the default.
+    """
+    changed = {_field_of(it) for it in differences if not _keeps_value(it)}
+    lines, kept = [], Counter[tuple[str, str]]()
+    for difference in differences:
+        if _keeps_value(difference) and _field_of(difference) in changed:
+            kept[_field_of(difference), _format_sources(difference)] += 1
+        else:
+            lines.append(format_difference(difference, formatter))
+    for (field, sources), count in kept.items():
+        note = Piece("note", f"{plural(count, 'unchanged value')}{sources}")
+        lines.append(DiffLine(field, "=", _escape(field), (note,)))
+    return lines
+
+
+def _field_of(difference: Difference) -> str:
+    return difference.key.partition(".")[0]
+
+
+def _keeps_value(difference: Difference) -> bool:
+    """Return whether only the source of a value changes."""
+    if difference.kind != "changed" or difference.is_secret or difference.is_masked:
+        return False
+    return _literal(difference.old) == _literal(difference.new)
+
+
+def _format_sources(difference: Difference) -> str:
+    sources = difference.old_source, difference.new_source
+    return f" ({' → '.join(it or 'pushed' for it in sources)})" if any(sources) else ""
 
 
 def format_difference(difference: Difference, formatter: Formatter | None = None) -> DiffLine:
@@ -89,9 +125,8 @@ def _describe(difference: Difference, formatter: Formatter | None) -> Iterator[P
         yield Piece("plain", f"{item}moved from index {difference.path[-1]} to {difference.moved_to}")
         return
     if difference.passages:
-        sources = difference.old_source, difference.new_source
         yield Piece("plain", "text changed")
-        yield Piece("note", f" ({' → '.join(it or 'pushed' for it in sources)})" if any(sources) else "")
+        yield Piece("note", _format_sources(difference))
     else:
         old, new = _format_values(difference, formatter)
         before = _side(old, difference.old_source, "inherited" if difference.old_source else "old")
@@ -109,7 +144,7 @@ def _side(text: str, source: str, role: Role) -> tuple[Piece, ...]:
 def _format_values(difference: Difference, formatter: Formatter | None) -> tuple[str, str]:
     """Return the old and the new value in the most readable form that tells them apart. An absent value is empty."""
     old, new = (value_text(key_of_part(difference), value, formatter) for value in (difference.old, difference.new))
-    if old == new:
+    if old == new and not _keeps_value(difference):
         old, new = _literal(difference.old), _literal(difference.new)
     return _distinguish(old, new)
 

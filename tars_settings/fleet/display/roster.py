@@ -18,6 +18,8 @@ class Subject(NamedTuple):
     is_plural: bool
     detail: str = ""
     """What `text` leaves out: the number of workers, their names, or their groups."""
+    is_by_group: bool = False
+    """Whether `text` consists of groups."""
 
     def __str__(self) -> str:
         return f"{self.text} ({self.detail})" if self.detail else self.text
@@ -28,6 +30,7 @@ class Roster:
 
     def __init__(self, workers: Iterable[Worker]) -> None:
         self._workers = {worker.name: worker for worker in workers}
+        self._online = {name for name, worker in self._workers.items() if worker.is_online}
         self._is_one_service = len({worker.service for worker in self._workers.values()}) == 1
         self._members = defaultdict[str, set[str]](set)
         for worker in self._workers.values():
@@ -42,24 +45,27 @@ class Roster:
         """Return a group or worker without its service, unless there are several services."""
         return (scope.partition("@")[2] or scope) if self._is_one_service else scope
 
-    def describe_group(self, scope: str, names: Collection[str]) -> Subject:
-        """Return the subject for workers that are affected because they belong to the group with this scope."""
-        return Subject(self.shorten(scope), is_plural=False, detail=plural(len(names), "worker"))
+    def describe_group(self, scope: str, count: int, unconfirmed: int = 0) -> Subject:
+        """Return the subject for *count* workers that are affected because they belong to the group with this scope."""
+        detail = plural(count, "worker") + (f", {unconfirmed:,} of them unconfirmed" if unconfirmed else "")
+        return Subject(self.shorten(scope), is_plural=False, detail=detail, is_by_group=True)
 
     def describe_scopes(self, scopes: Sequence[str]) -> Subject:
         """Return the subject for groups and workers that may have no known members."""
-        return Subject(list_names(scopes, MAX_NAMES), is_plural=len(scopes) > 1)
+        return Subject(_join(scopes), is_plural=len(scopes) > 1)
 
     def describe(self, names: Collection[str]) -> Subject:
         """Return the subject for some workers. A group is the subject only if all of its workers are among them."""
         ordered, count = sorted(set(names)), plural(len(set(names)), "worker")
         if len(ordered) == 1:
             return Subject(ordered[0], is_plural=False)
-        if self._workers.keys() == set(ordered):
-            return Subject("both workers" if len(ordered) == 2 else f"all {count}", is_plural=True)
+        if self._workers.keys() == set(ordered) and len(ordered) > MAX_NAMES:
+            return Subject(f"all {count}", is_plural=True)
+        if self._online == set(ordered) and len(ordered) > MAX_NAMES:
+            return Subject(f"all {plural(len(ordered), 'online worker')}", is_plural=True)
         if groups := self._find_filled_groups(set(ordered)):
-            text = list_names([self.shorten(group) for group in groups], MAX_NAMES)
-            return Subject(text, is_plural=len(groups) > 1, detail=count)
+            text = _join([self.shorten(group) for group in groups])
+            return Subject(text, is_plural=len(groups) > 1, detail=count, is_by_group=True)
         detail = self._count_by_group(ordered) if len(ordered) > MAX_NAMES else ""
         return Subject(count, is_plural=True, detail=detail or list_names(list(map(self.shorten, ordered)), MAX_NAMES))
 
@@ -85,3 +91,9 @@ class Roster:
             parts.append(f"{counts[group]:,} in {self.shorten(group)}")
             remaining -= self._members[group]
         return "" if remaining else ", ".join(parts)
+
+
+def _join(names: Sequence[str]) -> str:
+    if 1 < len(names) <= MAX_NAMES:
+        return f"{', '.join(names[:-1])} and {names[-1]}"
+    return list_names(names, MAX_NAMES)

@@ -56,10 +56,10 @@ def test_wide_and_combining_characters_align() -> None:
 def test_optional_columns_go_before_values_are_truncated() -> None:
     table = Table((KEY, VALUE, Column("TYPE", "drop")), [("url", "x" * 30, "string")])
     assert fitted(table, 43) == format_plain(table)
-    assert fitted(table, 35)[1:] == ["url  " + "x" * 30, "Not shown: TYPE. To see all, add `| more`."]
+    assert fitted(table, 35)[1:] == ["url  " + "x" * 30, "Not shown: TYPE. Pipe the output to see everything."]
     assert fitted(table, 25)[1:] == [
         "url  " + "x" * 19 + "…",
-        "Not shown: TYPE, the end of long values. To see all, add `| more`.",
+        "Not shown: TYPE, the end of long values. Pipe the output to see everything.",
     ]
 
 
