@@ -404,7 +404,7 @@ def test_no_route_shows_a_secret(outputs: Outputs, pages: list[httpx.Client]) ->
 
 @pytest.mark.usefixtures("kitchen")
 def test_no_preview_shows_a_secret(outputs: Outputs, pages: list[httpx.Client], ann: Person) -> None:
-    assert f"token (stays {MASK})" in outputs.type_both("push app token=hush-planned --dry-run")
+    assert f"keeps {MASK}" in outputs.type_both("push app token=hush-planned --dry-run")
     for line in (
         "push app url=postgresql://shop:hush-new-url@db/shop openai_api_key=hush-new-key --for 1h",
         "push app door_code=hush-new-door safe_code=hush-new-safe fallback=hush-new-fallback",

@@ -45,10 +45,10 @@ def test_the_answer_to_a_push_counts_the_workers_of_the_group(ann: Person, join:
     assert "stays in effect" not in text
     text = ann.type("push", "stt-worker@berlin", "silence_s=5")
     assert "1 of 2 workers applied it" in text
-    assert "stt-worker@kitchen  keeps silence_s = 4, the value of stt-worker@rev-b" in text
+    assert "rev-b keeps 4" in text
     text = ann.type("push", "stt-worker", "silence_s=6")
     assert "1 of 3 workers applied it" in text
-    assert "stt-worker@hall     keeps silence_s = 5, the value of stt-worker@berlin" in text
+    assert "berlin keeps 5" in text
     workers = ann.read("status", "stt-worker@berlin")["workers"]
     assert {worker["worker"]: worker["groups"] for worker in workers} == {
         "stt-worker@hall": ["berlin"],

@@ -44,7 +44,7 @@ VERBS = {
         "may keep {values} from {source}, where a change was rejected",
     ),
     "hidden": Verb("sets {assigned} {place}", "set {assigned} {place}"),
-    "local": Verb("falls back to {keys} as set {place}", "fall back to {keys} as set {place}"),
+    "local": Verb("takes {keys} from {origin} instead", "take {keys} from {origin} instead"),
     "model_default": Verb(
         "resets {keys} to the nested model's own default, because another field is set {place}",
         "reset {keys} to the nested model's own default, because another field is set {place}",
@@ -52,9 +52,7 @@ VERBS = {
     "merged": Verb("may override entries of {names} {place}", "may override entries of {names} {place}"),
     "unknown": Verb("has no setting {names}", "have no setting {names}"),
     "other_old": Verb("now has {values} from {source}", "now have {values} from {source}"),
-    "local_old": Verb(
-        "now sets {keys} {place}, which the push replaces", "now set {keys} {place}, which the push replaces"
-    ),
+    "local_old": Verb("now takes {keys} from {origin}", "now take {keys} from {origin}"),
     "restart": Verb("needs a restart to apply {keys}", "need a restart to apply {keys}"),
     "frozen": Verb(
         "is frozen by TARS_SETTINGS_FOLLOW, and receives no live updates",
@@ -68,11 +66,7 @@ VERBS = {
     ),
 }
 """By `Note.kind` or `Caveat.kind`, in the order of the lines. `unreachable` stands for the caveat `offline`."""
-_PLACES = {
-    "": Verb("locally", "locally"),
-    "argument": Verb("in an argument", "in an argument"),
-    "assignment": Verb("in the application", "in the application"),
-}
+_ORIGINS = {"": "local configuration", "argument": "an argument", "assignment": "the application"}
 _SCOPE_KINDS = ("stronger", "retried", "other_new", "other_old")
 """The kinds whose source is a scope or a default, over which a local value takes precedence."""
 
@@ -191,6 +185,7 @@ def _describe(effects: Sequence[Effect], roster: Roster, changed: Collection[str
         keys="it" if is_implied else names,
         values=_format_values(effects, is_implied=is_implied, is_plural=is_plural),
         assigned=", ".join(_format_assigned(it, is_implied=is_implied) for it in effects),
+        origin=_format_origin(first.source, is_plural=is_plural),
         place=_format_place(first.source, is_plural=is_plural),
         source=_format_source(first.source, is_plural=is_plural),
     )
@@ -219,9 +214,12 @@ def _format_assigned(effect: Effect, *, is_implied: bool) -> str:
     return f"{key} to {effect.value}" if _has_short_value(effect) else key
 
 
+def _format_origin(source: str, *, is_plural: bool) -> str:
+    return _ORIGINS.get(source, f"{'their' if is_plural else 'its'} {source}")
+
+
 def _format_place(source: str, *, is_plural: bool) -> str:
-    place = _PLACES.get(source, Verb(f"in its {source}", f"in their {source}"))
-    return place.many if is_plural else place.one
+    return f"in {_format_origin(source, is_plural=is_plural)}" if source else "locally"
 
 
 def _format_source(source: str, *, is_plural: bool) -> str:

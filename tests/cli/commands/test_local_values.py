@@ -62,14 +62,14 @@ def test_the_status_has_neither_values_nor_entry_names(api: Join, tars_fleet: In
 def test_list_counts_the_workers_with_a_local_value(ann: Person, api: Join) -> None:
     api("one", API_PORT="1025"), api("two")
     assert row(ann, "url") == "set on 2 workers string environment"
-    assert row(ann, "port") == "587 integer above 0 default; set on 1 of 2 workers"
+    assert row(ann, "port") == "587 integer above 0 default; 1 worker sets it in its environment"
     assert row(ann, "tags").startswith("computed")
     assert row(ann, "salt").startswith("**********")
     port = ann.read("list", "api", "port")[0]
     assert (port["value"], port["workers"], port["set_locally"], port["local_sources"]) == (587, 2, 1, ["environment"])
     assert "api@one  has a local value for port: its environment sets it" in ann.type("explain", "api", "port")
     ann.type("push", "api", "port=25")
-    assert row(ann, "port").endswith("overridden on 1 of 2 workers")
+    assert row(ann, "port").endswith("1 worker sets it in its environment")
 
 
 def test_a_default_that_a_local_sibling_discards_is_not_listed_until_it_is_pushed(ann: Person, api: Join) -> None:
@@ -111,7 +111,7 @@ def test_status_and_push_name_the_reported_source(ann: Person, workers: Workers)
     with patch.dict(os.environ, workers.environment("one")), tars_settings.join(settings := Api(url="http://db")):
         workers.wait_for("one", "api")
         settings.port = 7
-        assert "overrides url: an argument sets it" in ann.type("push", "api", "url=other")
+        assert "api@one sets it to http://db in an argument" in ann.type("push", "api", "url=other")
         assert "overrides url: an argument sets it" in ann.type("status")
         assert row(ann, "port").startswith("set on 1 worker integer above 0 assignment")
 

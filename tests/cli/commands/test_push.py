@@ -62,7 +62,7 @@ def test_ctrl_c_does_not_hide_that_the_push_is_published(ann: Person, join: Join
 def test_a_refusal_says_who_why_and_how_to_take_the_push_back(ann: Person, join: Join) -> None:
     kitchen, attic = join("kitchen"), join("attic", OldSttSettings)
     output = ann.type("push", "stt-worker", "vad_threshold=0.9", "--yes", exit_code=1)
-    assert "stt-worker@attic  rejects vad_threshold: Input should be less than or equal to 0.8" in output
+    assert "stt-worker@attic rejects vad_threshold: Input should be less than or equal to 0.8" in output
     assert "tars-settings rollback stt-worker 1" in output
     assert (kitchen.current.vad_threshold, attic.current.vad_threshold) == (0.9, 0.5)
 
@@ -89,8 +89,8 @@ def test_a_worker_that_goes_offline_before_its_answer_is_named(ann: Person, join
     output, _ = process.communicate(timeout=60)
     assert process.returncode == 1
     assert "1 of 2 workers applied it" in output
-    assert "stt-worker@hall   went offline before acknowledging the push" in output
-    assert "stt-worker@attic  is offline, and will receive it when it reconnects" in output
+    assert "stt-worker@hall went offline before acknowledging the push" in output
+    assert "stt-worker@attic is offline, and gets it on reconnecting" in output
     assert "tars-settings rollback stt-worker 1" in output
     assert "went offline before" not in ann.type("push", "stt-worker", "vad_threshold=0.7")
 
@@ -109,7 +109,7 @@ def test_a_worker_that_returns_or_does_not_get_the_push_is_not_named(
 
     with once_the_push_is_stored(disconnect_hall):
         output = ann.run("push", scope, "vad_threshold=0.6", "--timeout", "0.5s").output  # The attic does not answer.
-    assert "stt-worker@attic  has not acknowledged yet" in output
+    assert any("attic" in line and "not acknowledged yet" in line for line in output.splitlines())
     assert "went offline before" not in output
 
 

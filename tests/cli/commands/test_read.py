@@ -104,7 +104,7 @@ def test_list_shows_values_types_and_who_set_them(ann: Person, join: Join) -> No
         "vad_threshold",
         "0.6",
         "number from 0 to 1",
-        f"ann (operator), {datetime.fromtimestamp(pushed_at):%Y-%m-%d %H:%M}",
+        f"ann, {datetime.fromtimestamp(pushed_at):%Y-%m-%d %H:%M}",
         "Speech probability that opens the gate",
     ]
     assert re.split("  +", next_line)[3] == "default"

@@ -93,7 +93,7 @@ def test_a_canary_that_cannot_be_cancelled_is_listed(ann: Person, bob: Person, k
     bob.type("rollback", CANARY)
     owner = Person("owner", ann.state_dir.parent, ann.fleet)
     owner.environment["TARS_SETTINGS_ROOT_KEY"] = (ann.state_dir / "root.key").read_text().strip()
-    assert "0.99 (canary, by ann (operator))" in owner.type("keys", "revoke", "bob")
+    assert "0.99 (canary, by ann)" in owner.type("keys", "revoke", "bob")
     wait_until(lambda: kitchen.current.vad_threshold == 0.99)
 
 
@@ -130,7 +130,7 @@ def test_the_confirmation_shows_a_returning_value(
     ann.type("push", SERVICE, "vad_threshold=0.4")
     bob.type("unset", SERVICE, "vad_threshold")
     shown = ann.type_on_terminal("keys", "revoke", "bob", answers={"Keep all of them": answer})
-    assert "vad_threshold (unset) 0.4 (by ann (operator)) bob" in " ".join(shown.split()).partition("Keep all")[0]
+    assert "vad_threshold (unset) 0.4 (by ann) bob" in " ".join(shown.split()).partition("Keep all")[0]
     settle(ann)
     assert kitchen.current.vad_threshold == value
 
@@ -168,7 +168,7 @@ def test_watch_reports_values_that_change_without_a_push(ann: Person, bob: Perso
     bob.type("push", SERVICE, "silence_s=7.5", "api_key=sesame")
     with watching(ann) as find, watching(ann, "--json") as find_json:
         ann.run("push", SERVICE, "vad_threshold=0.9", "--for", "2s")
-        assert "vad_threshold: 0.9 (temporary) → 0.4 (by ann (operator))" in find(" expired: ")
+        assert "vad_threshold: 0.9 (temporary) → 0.4 (by ann)" in find(" expired: ")
         wait_until(lambda: kitchen.current.vad_threshold == 0.4)
         ann.type("keys", "revoke", "bob")
         assert "api_key: ********** → default" in find(" revoked: ")

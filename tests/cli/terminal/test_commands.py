@@ -125,17 +125,17 @@ def test_list_marks_rejections_and_overrides(ann: Person) -> None:
     ann.type("push", SERVICE, f"{OTHER_KEY}=300")
     shown = on_terminal(ann, f"list {SERVICE}", 120)
     assert re.split("  +", unstyled(shown).splitlines()[0]) == ["KEY", "VALUE", "SET BY"]
-    for text in (f"{BOLD}300", f"{RED}5", f"{RED}rejected by 1 of 2 workers", f"{YELLOW}ground-floor: 900"):
+    for text in (f"{BOLD}300", f"{RED}5", f"{RED}rejected by 1 of 2 workers", f"{YELLOW}ground-floor keeps 900"):
         assert text in shown
     assert "Not shown: TYPE, DESCRIPTION, the end of long values." in shown
     piped = ann.type("list", SERVICE)
-    assert all(text in piped for text in (FILTERS, "DESCRIPTION", "ground-floor: 900"))
+    assert all(text in piped for text in (FILTERS, "DESCRIPTION", "ground-floor keeps 900"))
     assert "\x1b" not in piped
 
 
 def test_list_masks_a_secret_override(ann: Person) -> None:
     assert "sesame" not in ann.type("list", SERVICE) + ann.type("list", "_all")
-    assert "ground-floor: sesame" in ann.type("list", SERVICE, "--reveal")
+    assert "ground-floor keeps sesame" in ann.type("list", SERVICE, "--reveal")
 
 
 def test_list_does_not_present_a_rejected_override_as_applied(ann: Person) -> None:

@@ -54,7 +54,7 @@ class Api(Settings, service="api", env_prefix="APP_", env_nested_delimiter="__")
 
 GROUPS = {"TARS_SETTINGS_GROUPS": "berlin,revb"}
 GAIN = {"APP_AUDIO__GAIN": "9"}
-MODEL_DEFAULT = "reset to the nested model's own default, because the environment sets another of its fields"
+MODEL_DEFAULT = "to the nested model's own default, because another field is set in its environment"
 
 
 @pytest.mark.parametrize(
@@ -65,7 +65,7 @@ MODEL_DEFAULT = "reset to the nested model's own default, because the environmen
             ["api rate=5", "api@berlin rate=7", "api@revb rate=20"],
             "unset api@revb rate",
             0,
-            "rate (will be 7) taken from api@berlin instead",
+            "gets 7 from api@berlin",
             ("rate", 20, 7),
         ),
         (
@@ -73,7 +73,7 @@ MODEL_DEFAULT = "reset to the nested model's own default, because the environmen
             ["api rate=5", "api@berlin rate=7", "api@revb rate=20 --for 1h"],
             "rollback api@revb",
             0,
-            "rate (will be 7) taken from api@berlin instead",
+            "gets 7 from api@berlin",
             ("rate", 20, 7),
         ),
         (
@@ -81,7 +81,7 @@ MODEL_DEFAULT = "reset to the nested model's own default, because the environmen
             ["api rate=5", "api@berlin rate=7"],
             "push api@revb rate=5",
             1,
-            "rate (now 7) currently taken from api@berlin",
+            "now has 7 from api@berlin",
             ("rate", 7, 5),
         ),
         (GROUPS, ["api rate=5", "api@berlin rate=5"], "push api@revb rate=6", 1, "", ("rate", 5, 6)),
@@ -91,7 +91,7 @@ MODEL_DEFAULT = "reset to the nested model's own default, because the environmen
             ["api quotas.a=5", "api@berlin quotas.a=7", "api@revb quotas.a=5"],
             'push api@revb quotas:={"b":2}',
             0,
-            "quotas.a (will be 7) taken from api@berlin instead",
+            "gets quotas.a = 7 from api@berlin",
             ("quotas.a", 5, 7),
         ),
         (
@@ -99,7 +99,7 @@ MODEL_DEFAULT = "reset to the nested model's own default, because the environmen
             ["api audio.gain=2", "api@berlin audio.gain=7"],
             'push api audio:={"device":"x"}',
             0,
-            "audio.gain (will be 7) taken from api@berlin instead",
+            "gets audio.gain = 7 from api@berlin",
             ("audio.gain", 7, 7),
         ),
         (
@@ -107,7 +107,7 @@ MODEL_DEFAULT = "reset to the nested model's own default, because the environmen
             ["api@revb rate=2000 --force"],
             "push api rate=5 limit=3000",
             0,
-            "rate may be overridden by api@revb, where a change was rejected",
+            "may keep another rate from api@revb, where a change was rejected",
             ("rate", 100, 2000),
         ),
         (
@@ -115,7 +115,7 @@ MODEL_DEFAULT = "reset to the nested model's own default, because the environmen
             ["api audio.gain=2 audio.device=y"],
             'push api audio:={"device":"x"}',
             0,
-            "audio.gain taken from the environment instead",
+            "takes audio.gain from its environment instead",
             ("audio.gain", 9, 9),
         ),
         (
@@ -123,7 +123,7 @@ MODEL_DEFAULT = "reset to the nested model's own default, because the environmen
             ["_all audio.gain=4", "api audio.gain=2 audio.device=y"],
             'push api audio:={"device":"x"}',
             0,
-            "audio.gain overridden by the environment",
+            "sets audio.gain in its environment",
             ("audio.gain", 9, 9),
         ),
         (
@@ -131,7 +131,7 @@ MODEL_DEFAULT = "reset to the nested model's own default, because the environmen
             [],
             'push api audio:={"device":"x"}',
             1,
-            "audio.device currently taken from the nested model's own default",
+            "now takes it from its nested model's own default",
             ("audio.device", "default", "x"),
         ),
         (
@@ -139,7 +139,7 @@ MODEL_DEFAULT = "reset to the nested model's own default, because the environmen
             ["api audio.gain=2"],
             "unset api audio",
             0,
-            "audio.gain taken from the environment instead",
+            "takes it from its environment instead",
             ("audio.device", "default", "default"),
         ),
         (
@@ -147,7 +147,7 @@ MODEL_DEFAULT = "reset to the nested model's own default, because the environmen
             ["api audio.device=x"],
             "unset api audio",
             0,
-            f"audio.device {MODEL_DEFAULT}",
+            f"resets it {MODEL_DEFAULT}",
             ("audio.device", "x", "default"),
         ),
     ],
@@ -167,7 +167,7 @@ def test_a_worker_that_deviates_from_the_diff_is_named(
         ann.run("push", *other.split())
     lines = dry_run(ann, *command.split())
     assert f" {count} of 1 worker " in lines[0]
-    assert [line for line in lines if line.startswith("!")] == ([f"! api@w3: {caveat}"] if caveat else [])
+    assert [line for line in lines if line.startswith("!")] == ([f"! api@w3 {caveat}"] if caveat else [])
     assert look_up(live.current.model_dump(), key) == old
     ann.type(*command.split())
     assert look_up(live.current.model_dump(), key) == new
@@ -225,8 +225,8 @@ def test_a_kept_value_is_stated_only_for_workers_that_hold_it(
     ann.run("push", "api@berlin", "quotas.a=5")
     assert [live.current.quotas["a"] for live in workers] == [5, 77]
     lines = dry_run(ann, "push", "api", "quotas.a=6")
-    assert [line for line in lines if "stays" in line] == ["! api@w5: quotas.a (stays 5) overridden by api@berlin"]
-    assert "! api@w4: quotas.a overridden by the environment" in lines
+    assert [line for line in lines if "keeps" in line] == ["! berlin keeps quotas.a = 5 (1 worker)"]
+    assert "! api@w4 sets quotas.a in its environment" in lines
 
 
 @pytest.mark.parametrize(

@@ -117,13 +117,13 @@ def test_a_dry_run_says_who_keeps_another_value(ann: Person, join: Join, workers
     command = "push", "app", "level=2", "voice=joe", "database.pool=6", "limits.a=4"
     wait_until(lambda: "frozen" in ann.type(*command, "--dry-run"))
     assert [line for line in dry_run(ann, *command) if not line.startswith("+")] == [
-        "app 2 of 8 workers would get the full change (1 online, 1 offline)",
+        "app 2 of 8 workers would get the full change",
         "! app@ice: frozen by TARS_SETTINGS_FOLLOW",
         "! app@old: no setting voice",
-        "! 2 workers: level (stays 8) overridden by app@east (app@east-1, app@east-2)",
-        "! app@own: level (stays 9) overridden by a worker override",
-        "! app@env: level overridden by the environment",
-        "! app@env: limits may be overridden by entries from the environment",
+        "! east keeps level = 8 (2 workers)",
+        "! app@own keeps level = 9",
+        "! app@env sets level in its environment",
+        "! app@env may override entries of limits in its environment",
         "! 6 workers: restart needed for database.pool (app@east-1, app@east-2, app@env and 3 more)",
         "! app@gone: offline, so local overrides are unknown",
     ]
@@ -173,7 +173,7 @@ def test_apply_takes_the_other_scopes_of_the_files_into_account(ann: Person, joi
     assert ann.type("apply", file, "--dry-run", exit_code=4).splitlines() == [
         "app  0 of 1 worker would get the full change",
         "  + level: 1 (default) → 2",
-        "  ! app@one: level overridden by a worker override",
+        "  ! app@one keeps its own value",
         "app@one  1 of 1 worker would get the full change",
         "  + level: 1 (default) → 3",
         "",
@@ -197,16 +197,14 @@ def test_the_preview_of_a_large_fleet_is_short(ann: Person, join: Join, tars_fle
     assert dry_run(ann, "push", "app", "level=2") == [
         "app 1,501 of 3,001 workers would get the full change",
         "+ level: 1 (default) → 2",
-        "! 1,500 workers: level overridden by group or worker overrides (app@w0, app@w1, app@w10 and 1497 more)",
+        "! site0, site1, site2 and 2 more keep their own value (1,500 workers)",
         "! 3,000 workers: local overrides are not reported (app@w0, app@w1, app@w10 and 2997 more)",
     ]
 
 
 def test_a_worker_that_overrides_a_value_needs_no_restart(ann: Person, join: Join) -> None:
     join("env", App, APP_DATABASE__POOL="3")
-    assert dry_run(ann, "push", "app", "database.pool=6")[2:] == [
-        "! app@env: database.pool overridden by the environment"
-    ]
+    assert dry_run(ann, "push", "app", "database.pool=6")[2:] == ["! app@env sets it in its environment"]
     assert ann.read("push", "app", "database.pool=6")["restart"] == []
 
 
@@ -214,7 +212,7 @@ def test_a_secret_that_another_scope_keeps_is_masked(ann, join):
     join("one", App)
     ann.type("push", "app@one", "database.password=sesame-1")
     command = "push", "app", "database.password=sesame-2"
-    assert dry_run(ann, *command)[-1].startswith("! app@one: database.password (stays ")
+    assert dry_run(ann, *command)[-1] == "! app@one keeps **********"
     assert "sesame" not in ann.type(*command, "--dry-run") + json.dumps(ann.read(*command, "--dry-run"))
 
 

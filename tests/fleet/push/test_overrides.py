@@ -24,10 +24,10 @@ def test_a_scope_that_keeps_its_own_value_is_named(ann: Person, join: Join) -> N
     ann.type("push", "stt-worker@kitchen", "vad_threshold=0.6")
     text = ann.type("push", "stt-worker", "vad_threshold=0.7")
     assert "0 of 1 worker applied it" in text
-    assert "keeps vad_threshold = 0.6, the value of stt-worker@kitchen" in text
+    assert "stt-worker@kitchen keeps 0.6" in text
     kitchen.close()
     text = ann.type("push", "stt-worker", "vad_threshold=0.75")
-    assert "stt-worker@kitchen  has an override for vad_threshold, which stays in effect" in text
+    assert "stt-worker@kitchen has an override for it, which stays in effect" in text
     assert "has an override" not in ann.type("push", "stt-worker@kitchen", "vad_threshold=0.8")
     ann.type("unset", "stt-worker@kitchen", "vad_threshold")
     assert "has an override" not in ann.type("push", "stt-worker", "vad_threshold=0.9")

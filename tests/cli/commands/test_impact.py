@@ -1,0 +1,114 @@
+"""Each impact of a push is stated once, and by group."""
+
+from collections.abc import Callable
+from datetime import timedelta
+from pathlib import Path
+from typing import Any
+
+import pytest
+from pydantic import BaseModel
+
+from tars_settings import Settings
+from tests.support.command_line import Person
+
+Join = Callable[..., Any]
+
+
+class Retry(BaseModel):
+    wait: timedelta = timedelta(seconds=2)
+    tries: int = 3
+
+
+class App(Settings, service="app", env_prefix="APP_"):
+    poll_s: int = 30
+    prefix: str = ""
+    retry: Retry = Retry()
+    headers: dict[str, str] = {}
+    tables: dict[str, dict[str, int]] = {}
+
+
+def impacts(output: str) -> list[str]:
+    return [line.removeprefix("  ! ") for line in output.splitlines() if line.startswith("  ! ")]
+
+
+@pytest.mark.in_memory
+def test_preview_result_and_list_count_each_worker_for_one_reason(ann: Person, join: Join) -> None:
+    lives = [join(name, App, TARS_SETTINGS_GROUPS="lyon") for name in "ab"]
+    lives += [join(name, App, TARS_SETTINGS_GROUPS="lyon", APP_POLL_S="5") for name in "cd"]
+    lives += [join("e", App)]
+    ann.type("push", "app@lyon", "poll_s=10")
+    group = "lyon keeps 10 (2 workers)"
+
+    preview = ann.type("push", "app", "poll_s=60", "--dry-run")
+    assert impacts(preview) == [group, "2 workers set it in their environment (c, d)"]
+    result = ann.type("push", "app", "poll_s=60")
+    assert impacts(result) == [group, "2 workers set it to 5 in their environment (c, d)"]
+    assert f"{group}; 2 workers set it in their environment" in ann.type("list", "app")
+    assert [live.current.poll_s for live in lives] == [10, 10, 5, 5, 60]
+
+
+@pytest.mark.in_memory
+def test_a_group_is_the_subject_only_if_all_of_its_workers_are_affected(ann: Person, join: Join) -> None:
+    for name in "ab":
+        join(name, App, TARS_SETTINGS_GROUPS="lyon", APP_POLL_S="5")
+    join("c", App)
+    arguments = "push", "app", "poll_s=60", "--dry-run"
+    assert impacts(ann.type(*arguments)) == ["lyon sets it in its environment (2 workers)"]
+    join("d", App, TARS_SETTINGS_GROUPS="lyon")
+    assert impacts(ann.type(*arguments)) == ["2 workers set it in their environment (a, b)"]
+
+
+@pytest.mark.in_memory
+def test_a_diff_counts_unchanged_fields_and_has_keys_as_typed(ann: Person, join: Join) -> None:
+    live = join("a", App)
+    changes = 'retry:={"wait": "PT2S", "tries": 5}', "headers.a.b=c", "tables.a%2Eb.c=1"
+    preview = ann.type("push", "app", *changes, "--dry-run")
+    ann.type("push", "app", *changes)
+    assert (live.current.headers, live.current.tables) == ({"a.b": "c"}, {"a.b": {"c": 1}})
+    for output in preview, ann.type("history", "app"):
+        assert "headers.a.b:" in output
+        assert "tables.a%2Eb.c:" in output  # Without the escape, the key would be ambiguous.
+        assert "1 unchanged value (default → pushed)" in output
+        assert "retry.wait" not in output
+
+
+@pytest.mark.in_memory
+def test_an_empty_string_is_visible_except_to_a_script(ann: Person, join: Join) -> None:
+    join("a", App)
+    assert '""' in ann.type("list", "app", "prefix")
+    assert 'prefix = ""' in ann.type("explain", "app", "prefix")
+    assert ann.run("get", "app", "prefix").stdout == "\n"
+
+
+@pytest.mark.in_memory
+def test_a_rollout_starts_with_its_diff(ann: Person, join: Join) -> None:
+    join("a", App, TARS_SETTINGS_GROUPS="lyon")
+    output = ann.type("push", "app", "poll_s=60", "--canary", "lyon", "--bake", "1s")
+    assert output.startswith("app\n  + poll_s: 30 (default) → 60\n")
+
+
+@pytest.mark.in_memory
+def test_list_suggests_reveal_while_no_worker_has_described_the_settings(ann: Person, join: Join) -> None:
+    ann.type("push", "app", "poll_s=60", "--force")
+    assert "--reveal" in ann.type("list", "app")
+    assert "--reveal" not in ann.type("list", "app", "--reveal")
+    join("a", App)
+    assert "--reveal" not in ann.type("list", "app")
+
+
+def test_doctor_has_one_line_for_workers_with_the_same_problem(ann: Person, join: Join) -> None:
+    join("healthy", App)
+    for name in "abcd":
+        join(name, App, TARS_SETTINGS_GROUPS="lyon").set_problem("disk", "full")
+    ann.type("push", "app", "poll_s=60")  # The acknowledgements carry the problems.
+    (line,) = (line for line in ann.type("doctor", exit_code=3).splitlines() if "disk: full" in line)
+    assert "4 workers in lyon" in line
+    assert ann.run("doctor", "--json").stdout.count("disk: full") == 4
+
+
+def test_the_first_key_is_named_only_if_the_user_has_a_key_name(ann: Person, join: Join, tmp_path: Path) -> None:
+    join("a", App)
+    ann.type("push", "app", "poll_s=60")
+    assert "by ann: " in ann.type("history", "app")
+    ann.type("keys", "add", "ann", Person("bob", tmp_path, ann.fleet).read("keys", "new")["public_key"])
+    assert "by ann (operator): " in ann.type("history", "app")
