@@ -69,7 +69,7 @@ def test_a_frozen_worker_is_reported_as_frozen(ann: Person, workers: Workers) ->
     workers.start("attic", TARS_SETTINGS_FOLLOW="no")
     wait_until(lambda: "stt-worker@attic" in ann.run("status").stdout)
     output = ann.type("push", "stt-worker", "vad_threshold=0.6")
-    assert "stt-worker@attic  is frozen by TARS_SETTINGS_FOLLOW" in output
+    assert "stt-worker@attic is frozen by TARS_SETTINGS_FOLLOW" in output
     assert "offline" not in output + ann.run("status").stdout
     result = ann.read("push", "stt-worker", "vad_threshold=0.7")
     assert result["offline"] == result["frozen"] == ["stt-worker@attic"]

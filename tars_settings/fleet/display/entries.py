@@ -50,7 +50,8 @@ class Entry(Struct, frozen=True):
 
 def format_author(entry: Entry, user: str = "") -> str:
     """Return who made an entry, who re-signed it, and whether the key was removed. *user* is a shorter `author`."""
-    parts = [user if user and not entry.is_revoked else author(entry)]
+    is_key_notable = entry.is_revoked or bool(entry.signers)
+    parts = [user if user and not is_key_notable else author(entry)]
     parts += [f"re-signed by {name}" for name in entry.signers]
     if entry.is_revoked:
         parts.append("removed")

@@ -346,7 +346,7 @@ def test_the_only_operator_can_lose_her_computer_without_losing_a_value(
     assert names(new_computer) == ["anna"]
     pushes = new_computer.read("history", "stt-worker", "--by", "operator")
     assert [push["epoch"] for push in pushes] == [stolen, own]
-    assert "ann, re-signed by anna" in new_computer.type("history", "stt-worker")
+    assert "ann (operator), re-signed by anna" in new_computer.type("history", "stt-worker")
     assert len(new_computer.read("history", "stt-worker", "--by", "anna")) == 3
     assert (kitchen.current.vad_threshold, kitchen.current.api_key.get_secret_value()) == (0.6, "sesame")
 

@@ -225,7 +225,7 @@ def test_a_kept_value_is_stated_only_for_workers_that_hold_it(
     ann.run("push", "api@berlin", "quotas.a=5")
     assert [live.current.quotas["a"] for live in workers] == [5, 77]
     lines = dry_run(ann, "push", "api", "quotas.a=6")
-    assert [line for line in lines if "keeps" in line] == ["! berlin keeps quotas.a = 5 (1 worker)"]
+    assert [line for line in lines if "keeps" in line] == ["! berlin keeps 5 (1 worker)"]
     assert "! api@w4 sets quotas.a in its environment" in lines
 
 

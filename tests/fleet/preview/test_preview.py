@@ -118,14 +118,14 @@ def test_a_dry_run_says_who_keeps_another_value(ann: Person, join: Join, workers
     wait_until(lambda: "frozen" in ann.type(*command, "--dry-run"))
     assert [line for line in dry_run(ann, *command) if not line.startswith("+")] == [
         "app 2 of 8 workers would get the full change",
-        "! app@ice: frozen by TARS_SETTINGS_FOLLOW",
-        "! app@old: no setting voice",
         "! east keeps level = 8 (2 workers)",
         "! app@own keeps level = 9",
         "! app@env sets level in its environment",
         "! app@env may override entries of limits in its environment",
-        "! 6 workers: restart needed for database.pool (app@east-1, app@east-2, app@env and 3 more)",
-        "! app@gone: offline, so local overrides are unknown",
+        "! app@old has no setting voice",
+        "! all 6 online workers need a restart to apply database.pool",
+        "! app@ice is frozen by TARS_SETTINGS_FOLLOW, and receives no live updates",
+        "! app@gone is offline, and may have local overrides",
     ]
     result = ann.read(*command)
     assert (result["applied"], result["frozen"]) == (["app@plain"], ["app@ice"])
@@ -198,7 +198,7 @@ def test_the_preview_of_a_large_fleet_is_short(ann: Person, join: Join, tars_fle
         "app 1,501 of 3,001 workers would get the full change",
         "+ level: 1 (default) → 2",
         "! site0, site1, site2 and 2 more keep their own value (1,500 workers)",
-        "! 3,000 workers: local overrides are not reported (app@w0, app@w1, app@w10 and 2997 more)",
+        "! site0, site1, site2 and 7 more do not report local overrides (3,000 workers)",
     ]
 
 

@@ -139,7 +139,7 @@ def test_a_worker_with_an_old_class_shows_no_secret_of_the_fleet(ann: Person, jo
         in_use = ask_worker(fleet, "door@cellar")
         texts += [str(list_settings(fleet.snapshot(), "door@cellar", in_use)), file.read_text()]
     assert [text for text in texts if "sesame" in text or "4711" in text] == []
-    assert "door@attic sets it to 2 in its environment" in texts[0]
+    assert "door@attic sets code to **********, lock to 2 in its environment" in texts[0]
     (hidden,) = ann.read("explain", "door@attic", "code")["in_use"][0]["hides"][:1]
     assert hidden.startswith('"**********" from fleet, push 1 to door by ann')
     assert ann.read("get", "door@cellar", "code", "--reveal") == "sesame"
