@@ -373,7 +373,7 @@ def test_the_values_end_by_themselves_if_the_computer_of_the_operator_dies(
     process = start("canary,berlin", "--after", "10m")
     wait_until(lambda: canary.current.vad_threshold == 0.9)
     process.kill()
-    assert "Canary for stt-worker" in ann.type("history", "stt-worker")
+    assert "Rollout running; stt-worker@canary revision 1 running" in ann.type("history", "stt-worker")
     (value,) = ann.read("status")["temporary_values"]
     assert value["scope"] == "stt-worker@canary"
     assert 24 * 60 < value["seconds_left"] <= 25 * 60, "two stages and five minutes"

@@ -20,7 +20,7 @@ def test_the_scenario_shows_a_rejection_a_failed_canary_and_recovery_from_a_cras
         output, _ = process.communicate()
     assert process.returncode == 0
     assert "llm-worker   memory-worker   router   stt-worker   tts-worker   wake-word" in output
-    assert re.search(r"stt-worker@attic  \w+ vad_threshold", output)
+    assert re.search(r"stt-worker@attic rejects vad_threshold", output)
     canary = output.partition("--canary canary")[2].partition("An attacker")[0]
     assert re.search(r"stt-worker@office .*background noise", canary)
     assert "Rollout aborted" in canary
