@@ -226,7 +226,7 @@ def test_a_kept_value_is_stated_only_for_workers_that_hold_it(
     assert [live.current.quotas["a"] for live in workers] == [5, 77]
     lines = dry_run(ann, "push", "api", "quotas.a=6")
     assert [line for line in lines if "keeps" in line] == ["! berlin keeps 5 (1 worker)"]
-    assert "! api@w4 sets quotas.a in its environment" in lines
+    assert "! api@w4 sets it in its environment" in lines
 
 
 @pytest.mark.parametrize(
