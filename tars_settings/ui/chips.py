@@ -27,7 +27,7 @@ MAX_SCOPES = 50
 MAX_TEXT_LENGTH = 80
 
 Noun = Literal["worker", "group", "service", "scope"]
-Kind = Literal["rejected", "problem", "kept", "local", "restart", "override", "default", "undefined"]
+Kind = Literal["rejected", "problem", "local", "restart", "override", "default", "undefined"]
 """The kinds of chip, in display order."""
 
 
@@ -43,7 +43,7 @@ class Chip(Struct, frozen=True):
     """The dict entry that is overridden. Empty for the whole setting."""
     has_value: bool = False
     text: str | None = None
-    """The masked value on one line, truncated. None for a null value."""
+    """The masked value on one line, truncated. None for a null value. For a rejection, the value that is kept."""
     noun: Noun = "worker"
     count: int = 0
     names: tuple[str, ...] = ()
@@ -144,10 +144,8 @@ def _with_worker_values(fleet: Fleet, snapshot: FleetSnapshot, facts: _Facts) ->
     for chip in wanted:
         for name in (name for name in facts[chip] if (name, chip.key) in values):
             text = _format_text(snapshot, name, chip.key, values[name, chip.key])
-            if chip.kind == "local":
-                result[chip].remove(name)
-            known = chip if chip.kind == "local" else Chip("kept", chip.key)
-            result[replace(known, has_value=True, text=text)].add(name)
+            result[chip].remove(name)
+            result[replace(chip, has_value=True, text=text)].add(name)
     return {chip: names for chip, names in result.items() if names}
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from tars_settings.errors import PushError
+from tars_settings.errors import PushError, TarsSettingsError
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.preview import KEEPING_KINDS, describe_caveats, preview_plan, summarize_impact, with_plan
 from tars_settings.fleet.push import Changes, PlannedPush, draft_push, parse_edits
@@ -50,6 +50,8 @@ class PreviewAnswer(Struct, frozen=True):
     """Whether the scope has workers, and all of them would get the full change."""
     caveats: Sequence[CaveatAnswer] = ()
     command: Command | None = None
+    refusal: str = ""
+    """Why the rollout would not start, even with `force`. If set, there is no command."""
     error: str = ""
     """Why the push cannot be made. If set, the other fields are empty."""
 
@@ -105,6 +107,15 @@ def describe_exemptions(snapshot: FleetSnapshot, service: str, canary: Sequence[
         workers.update(snapshot.workers(f"{service}@{group}"))
     exemptions = Exemptions().grant(sorted(workers))
     return [CaveatAnswer(it.text, False, len(it.workers), it.workers[:MAX_NAMES]) for it in exemptions]
+
+
+def describe_refusal(fleet: Fleet, service: str, changes: Changes, canary: Sequence[str], bake_s: int) -> str:
+    """Return why a rollout would not start, or an empty string. Invalid values do not count: they can be forced."""
+    try:
+        fleet.check_rollout(service, changes.values, canary=canary, bake_s=bake_s, force=True)
+    except TarsSettingsError as error:
+        return error.message  # The hints are commands for what the page has buttons for.
+    return ""
 
 
 def describe_rollback(snapshot: FleetSnapshot, scope: str, epoch: int) -> RollbackPlan:

@@ -44,6 +44,7 @@ from tars_settings.ui.review import (
     RollbackPlan,
     describe_exemptions,
     describe_preview,
+    describe_refusal,
     describe_rollback,
     parse_changes,
     randomize_secrets,
@@ -154,8 +155,8 @@ class Routes:
     ) -> PreviewAnswer:
         """Preview a `push` or `rollout` request: return its diff, the affected workers and the equivalent CLI command.
 
-        Nothing is pushed or validated. If the application does not reveal secrets, every secret in the request counts
-        as changed. The format of the response is not stable across versions.
+        Nothing is pushed, and values are not validated. If the application does not reveal secrets, every secret in the
+        request counts as changed. The format of the response is not stable across versions.
         """
         snapshot = self._fleet.snapshot(scope)
         try:
@@ -168,6 +169,8 @@ class Routes:
             answer = replace(answer, caveats=[*answer.caveats, *describe_exemptions(snapshot, scope, canary)])
         except (ConfigurationError, PushError) as error:  # An unfinished edit does not belong in the audit log.
             return PreviewAnswer(error=error.message)
+        if canary and (refusal := describe_refusal(self._fleet, scope, changes, canary, bake_s)):
+            return replace(answer, refusal=refusal)
         command = write_command(
             snapshot, scope, replace(changes, reason=reason), canary, bake_s, expect_epoch, force=force
         )

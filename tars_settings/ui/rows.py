@@ -7,7 +7,7 @@ from typing import Any, Literal
 
 from msgspec import Struct
 
-from tars_settings.fleet.queries import format_source
+from tars_settings.fleet.queries import Source, format_source, parse_source
 from tars_settings.protocol.reasons import format_reason
 from tars_settings.schema.json_input import CONTAINERS, has_text_parser, needs_json, non_null_options
 from tars_settings.schema.model import Schema
@@ -41,7 +41,7 @@ class Row(Struct, frozen=True, omit_defaults=True):
     reason: str = ""
     """The reason for the push that set the value, formatted for display."""
     source: str = ""
-    """`SettingAnswer.source`, formatted for display."""
+    """`SettingAnswer.source`, formatted for display. Empty for a secret that nothing sets."""
     masked_text: str = ""
     """For a dict with secrets, the masked dict as JSON. A push omits the entries that are still masked."""
 
@@ -57,12 +57,19 @@ def describe_rows(schema: Schema, settings: Iterable[SettingAnswer], chips: Iter
             tuple(by_key[setting.info.key][:MAX_CHIPS]),
             sum(chip.count for chip in by_key[setting.info.key][MAX_CHIPS:]),
             format_reason(setting.assignment.reason) if setting.assignment else "",
-            format_source(setting.source),
+            _describe_source(setting),
             _to_json(setting.value) if setting.info.secret and isinstance(setting.value, dict) else "",
         )
         for setting in settings
     }
     return {key: row for key, row in rows.items() if row != Row()}
+
+
+def _describe_source(setting: SettingAnswer) -> str:
+    # Workers and operators mask a secret's default differently, which is no sign that the worker has another value.
+    if setting.info.secret and setting.assignment is None and parse_source(setting.source) is Source.DEFAULT:
+        return ""
+    return format_source(setting.source)
 
 
 def _choose_editor(parts: Sequence[Schema], setting: SettingAnswer) -> Editor | None:

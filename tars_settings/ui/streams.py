@@ -16,7 +16,7 @@ import msgspec
 from starlette.concurrency import run_in_threadpool
 from starlette.responses import StreamingResponse
 
-from tars_settings.errors import TarsSettingsError
+from tars_settings.errors import BrokerError, TarsSettingsError
 from tars_settings.fleet.display import masked_history
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.push import PushResult
@@ -138,4 +138,7 @@ def _to_line(get_content: Callable[[], object]) -> bytes:
     try:
         return msgspec.json.encode(get_content()) + b"\n"
     except TarsSettingsError as error:
-        return msgspec.json.encode(describe_error(error)) + b"\n"
+        answer = describe_error(error)
+        if isinstance(error, BrokerError) and error.hint:
+            answer["message"] = error.message  # For the page, which has a button in place of the hint's command.
+        return msgspec.json.encode(answer) + b"\n"

@@ -85,7 +85,7 @@ def test_a_push_is_followed_and_equal_problems_are_one_line(page: Page, report: 
     expect(page.get_by_label("Last push")).to_contain_text("test: rejects wake_words")
     report()
     expect(page.get_by_role("status")).to_have_text("0 of 3,001 workers applied it")
-    expect(row(page, "wake_words").locator(".chip")).to_contain_text(["3,001 workers reject it: "])
+    expect(row(page, "wake_words").locator(".chip")).to_contain_text(["3,001 workers reject it"])
     health = page.get_by_label("Health")
     expect(health.get_by_role("listitem")).to_have_count(1)
     expect(health).to_contain_text("3,001 workers (pi-0, pi-1, pi-10, and 2,998 more)")

@@ -1,17 +1,17 @@
 """Pushes from the page, and the workers' answers to them."""
 
-import json
 import os
 import re
 import signal
-from collections.abc import Iterator
+import threading
+from collections.abc import Callable, Iterator
 from functools import partial
 
 import msgspec
 import pytest
 from playwright.sync_api import Page, expect
 
-from tars_settings import Fleet, PushResult, WorkerKey
+from tars_settings import BrokerError, Fleet, PushResult, WorkerKey
 from tars_settings.ui.answers import describe_result
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.runtimes import change_runtime
@@ -59,15 +59,18 @@ def test_a_value_that_workers_would_refuse_is_pushed_only_on_purpose(page: Page,
     expect(row(page, "vad_threshold")).to_contain_text("must be at most 1")
     expect(push_button(page)).to_be_disabled()
     anyway.click()
-    expect(row(page, "vad_threshold")).to_contain_text("hallway, kitchen, studio reject it: ")
+    expect(row(page, "vad_threshold")).to_contain_text("hallway, kitchen, studio reject it")
     undo(page, "Roll back")
 
 
 def test_a_refusal_is_shown_beside_its_setting_and_can_be_undone(page: Page, fleet: BrokerFleet) -> None:
     with fleet.operator() as operator:
         epoch = operator.push("stt-worker", {"wake_words": ["hey tars", "yo"]}, force=True).epoch
-    expect(row(page, "wake_words")).to_contain_text(re.compile("hallway, kitchen, studio reject it: .*so short"))
-    expect(row(page, "wake_words")).to_contain_text('hallway, kitchen, studio keep ["hey tars"]')
+    chip = row(page, "wake_words").locator(".chip")
+    expect(chip).to_have_text('hallway, kitchen, studio reject it and keep ["hey tars"]')
+    expect(page.get_by_text("so short")).to_have_count(1)
+    page.get_by_label("Details of wake_words").click()
+    expect(chip).to_contain_text("so short")
     open_history(page)
     undo(page, f"Roll back revision {epoch} ")
     page.go_back()
@@ -104,14 +107,51 @@ def test_each_answer_to_a_push_is_explained(page: Page, answer: dict[str, object
     expect(page.get_by_label("Last push")).to_contain_text(note)
 
 
-def test_an_error_replaces_the_answers_to_a_push(page: Page) -> None:
-    progress, error = {"epoch": 99, "waiting": ["stt-worker@hallway"]}, {"error": "revision 99 may be in effect"}
-    body = f"{json.dumps(progress)}\n{json.dumps(error)}\n"
-    page.route("**/api/push", lambda route: route.fulfill(body=body), times=1)
+def test_an_error_replaces_the_answers_to_a_push(page: Page, ann: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    def lose_broker(*_: object, on_progress: Callable[[PushResult], object], **__: object) -> None:
+        on_progress(PushResult("stt-worker", 99, is_stored=False, waiting=("stt-worker@hallway",)))
+        is_shown.wait()
+        raise BrokerError("revision 99 may be in effect", "To roll back, run `tars-settings rollback stt-worker 99`")
+
+    is_shown = threading.Event()
+    monkeypatch.setattr(ann, "push", lose_broker)
     control(page, "silence").fill("7")
     push(page)
+    try:
+        expect(page.get_by_label("Acknowledgements")).to_be_visible()
+    finally:
+        is_shown.set()
     expect(page.get_by_label("Last push")).to_have_text("Revision 99 has a problemrevision 99 may be in effectClose")
     expect(page.get_by_role("form")).to_contain_text("→ 7s")
+
+
+def test_the_result_goes_when_the_next_edit_begins(page: Page) -> None:
+    control(page, "silence").fill("11")
+    push(page)
+    result = page.get_by_label("Last push")
+    expect(result.get_by_role("button", name="Close")).to_be_visible()
+    control(page, "silence").fill("12")
+    expect(page.get_by_role("form")).to_contain_text("11s → 12s")
+    expect(result).to_have_count(0)
+
+
+@pytest.mark.parametrize(
+    "later", [{"is_stored": False}, {"waiting": ("stt-worker@hallway",)}], ids=["broker", "worker"]
+)
+def test_a_finished_push_stays_finished(
+    page: Page, ann: Fleet, ben: Fleet, monkeypatch: pytest.MonkeyPatch, later: dict[str, object]
+) -> None:
+    def follow_push(scope: str, epoch: int) -> PushResult:
+        return PushResult(scope, epoch, **{"is_stored": True, **later})
+
+    monkeypatch.setattr(ann, "follow_push", follow_push)
+    seconds = 20 + ben.last_epoch("stt-worker") % 30
+    control(page, "silence").fill(str(seconds))
+    with page.expect_response(re.compile("api/state.*push=")):
+        push(page)
+    ben.push("stt-worker", {"silence": "PT3S"})
+    expect(control(page, "silence")).to_have_value("3s")
+    assert page.get_by_label("Last push").get_by_role("heading").inner_text() == "3 of 3 workers applied it"
 
 
 @pytest.fixture

@@ -162,7 +162,32 @@ def test_a_canary_rollout_starts_from_the_panel(page: Page, ben: Fleet, workers:
     assert workers["kitchen"].state.settings["vad_threshold"] == 0.5
     ben.refresh()
     assert len(ben.snapshot("stt-worker").rollouts("stt-worker")) == 1
+    expect(page.get_by_label("Last push").locator(".diff")).to_contain_text("→ 0.65")
+    assert page.locator("progress").last.evaluate("bar => bar.position") == 0, "Firefox fills an indeterminate bar"
     ben.abort_rollout("stt-worker")
+    expect(page.get_by_text("Rollout started")).to_have_count(0)
+
+
+def test_a_rollout_that_would_be_refused_is_not_offered(page: Page, ben: Fleet) -> None:
+    ben.push("stt-worker@rev-b", {"vad_threshold": 0.2})
+    control(page, "vad_threshold").fill("0.66")
+    page.get_by_role("radio", name="Canary first").check()
+    form, start = page.get_by_role("form"), page.get_by_role("button", name="Start rollout on rev-b")
+    expect(form).to_contain_text("stt-worker@rev-b overrides vad_threshold, so it cannot be a canary")
+    expect(form).not_to_contain_text("tars-settings")
+    expect(start).to_be_disabled()
+    expect(diff(page)).to_contain_text("→ 0.66")
+    ben.push("stt-worker@rev-b", unset=["vad_threshold"])
+    expect(start).to_be_enabled()
+
+
+def test_on_a_phone_the_diff_is_in_view_before_the_button(page: Page) -> None:
+    set_screen(page, 390, height=700)
+    control(page, "vad_threshold").fill("0.67")
+    expect(diff(page)).to_be_in_viewport(ratio=1)
+    control(page, "microphone.device").fill("a name that is long enough to fill the panel " * 12)
+    expect(diff(page)).to_contain_text("long enough")
+    expect(push_button(page)).not_to_be_in_viewport()
 
 
 def test_edits_cannot_be_pushed_before_their_preview_arrives(page: Page, workers: dict[str, WorkerProcess]) -> None:
@@ -201,7 +226,5 @@ def test_the_panel_is_accessible(page: Page, ben: Fleet, width: int, scheme: str
     control(page, "microphone.gain").fill("2")
     control(page, "microphone.device").fill(text.format("lower"))
     page.get_by_role("radio", name="Canary first").check()
-    if width == 390:
-        page.get_by_role("heading", name="3 changes to stt-worker").click()
     expect(diff(page).locator(".diff-passage ins")).to_have_text("lower")
     assert_accessible(page)

@@ -13,7 +13,7 @@ from pydantic import BaseModel, Field, SecretStr
 from tars_settings import Settings, join
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
-from tars_settings.ui.page_state import check_text
+from tars_settings.ui.page_state import check_text, describe_page
 from tests.support.waiting import wait_until
 from tests.support.web import serve_app
 from tests.ui.actions import (
@@ -42,6 +42,8 @@ class SttSettings(Settings, service="stt-worker", env_prefix="ROWS_"):
     temperature: float = Field(0.8, ge=0, le=2, description="Randomness of the answers")
     model: str = Field("small", description="Larger models are slower", json_schema_extra={"restart": True})
     api_key: SecretStr | None = None
+    password: SecretStr = SecretStr("")
+    pin: SecretStr = SecretStr("1234")
     traits: dict[str, int] = Field({"humor": 75, "id": BIG, "10": 1}, description="Traits, in percent")
     headers: dict[str, str] = {}
     tools: list[Tool] = Field([Tool(name="weather")], description="Tools that the model may call")
@@ -108,6 +110,11 @@ def test_chips_show_other_values_and_link_to_their_scopes(page: Page, fleet: InM
     assert "open-sesame" not in page.evaluate("async () => JSON.stringify((await import('./model.js')).model.state)")
     chips(page, "retry.backoff").get_by_role("link").click()
     expect(control(page, "retry.backoff")).to_have_value("1m30s")
+
+
+def test_an_untouched_secret_has_no_source(fleet: InMemoryFleet) -> None:
+    rows = describe_page(fleet, "stt-worker@nas").rows
+    assert {key for key, it in rows.items() if it.source} == {"temperature"}
 
 
 def test_many_overrides_are_counted_and_listed_on_demand(page: Page, fleet: InMemoryFleet) -> None:
@@ -239,7 +246,7 @@ def test_chips_and_editors_are_accessible(page: Page, fleet: InMemoryFleet, widt
     fleet.push("stt-worker@site-1", {"temperature": 0.9, "model": "long " * 30})
     fleet.push("stt-worker", {"retry.attempts": "many", "headers": {"token": "sesame", "version": "1"}}, force=True)
     set_screen(page, width, scheme, height=1000)
-    expect(row(page, "retry.attempts").locator(".chip.error")).to_contain_text("nas rejects it: ")
+    expect(row(page, "retry.attempts").locator(".chip.error")).to_contain_text("nas rejects it")
     page.get_by_label("Details of temperature").click()
     assert_accessible(page)
 

@@ -8,7 +8,7 @@ import { count, digits, shortName, toLabel } from "./text.js";
 const MAX_CHIPS = 3;
 /** The number of names that a chip in a closed row shows. More are only counted. */
 const MAX_NAMES = 3;
-const TONES = { rejected: "error", problem: "error", kept: "warning", local: "warning", restart: "warning" };
+const TONES = { rejected: "error", problem: "error", local: "warning", restart: "warning" };
 const MASK = /\*{10}/g;
 
 /** @param {Chip} chip */
@@ -63,9 +63,9 @@ function workerChip(info, fact, scope, isOpen, open) {
   const value = fact.has_value && [" ", valueOf(info, fact)];
   const ending = total === 1 ? "s" : "";
   const what = {
-    rejected: [` reject${ending} it: `, quote(detail)],
-    problem: [": ", quote(detail)],
-    kept: [` keep${ending}`, value],
+    // The reason is among the problems at the top of the page, so a closed row does not repeat it.
+    rejected: [` reject${ending} it`, value && [` and keep${ending}`, value], isOpen && [": ", quote(detail)]],
+    problem: isOpen ? [": ", quote(detail)] : [total === 1 ? " has" : " have", " a problem"],
     restart: " · restart pending",
     default: [value, fact.has_value ? " · default" : " · another default"],
     undefined: detail ? [" · named ", quote(detail)] : " · not defined",

@@ -2,9 +2,6 @@
 
 import { fromNow } from "./text.js";
 
-/** The media query for the phone layout. It must match the one at the end of page.css. */
-export const isPhone = matchMedia("(width < 60rem)");
-
 /** Create a virtual element. Children are elements, strings or nested arrays of them. False and null are skipped. */
 export function h(tag, props, ...children) {
   return { tag, props, children: children.flat(Infinity).filter((child) => child != null && child !== false) };
@@ -81,7 +78,9 @@ function update(node, child) {
   const old = node.props ?? {};
   for (const name of Object.keys({ ...old, ...child.props })) {
     const value = child.props[name];
-    if (["value", "checked", "selected"].includes(name) || name.startsWith("on")) {
+    // A bar without the attribute is indeterminate, although its `value` property is 0.
+    const isProperty = name === "value" ? child.tag !== "progress" : ["checked", "selected"].includes(name) || name.startsWith("on");
+    if (isProperty) {
       if (node[name] !== value) node[name] = value ?? null;
     } else if (value !== old[name] && name !== "key") {
       if (value == null || value === false) node.removeAttribute(name);

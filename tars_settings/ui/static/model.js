@@ -11,7 +11,7 @@ import { overlap } from "./text.js";
  * A push of this tab: the request, and as much of the server's response as has arrived.
  * @typedef {Partial<PushAnswer> & {
  *   seenEpoch: number, edits: object, sent: object, isRunning: boolean, isUnanswered?: boolean, error?: string,
- *   can_force?: boolean, canary?: string[],
+ *   can_force?: boolean, canary?: string[], rolloutId?: string, isDismissed?: boolean, message?: string,
  * }} Push
  */
 
@@ -56,7 +56,7 @@ export async function follow() {
     const { selection, push } = at(name);
     const query = new URLSearchParams({ scope: scopeOfPlace(), ...selection });
     // Keep collecting late acknowledgements. While the push is running, `send` receives them.
-    if (push?.is_stored && push.epoch && !push.isRunning && push.scope === name) query.set("push", push.epoch);
+    if (push?.is_stored && push.epoch && !push.isRunning && !push.isDismissed && push.scope === name) query.set("push", push.epoch);
     const controller = new AbortController();
     for (const name of ["hashchange", "refresh", "visibilitychange"]) {
       addEventListener(name, () => controller.abort(), { signal: controller.signal });
@@ -93,12 +93,31 @@ function take(state) {
     const isBrokerBack = former?.problems.length && !state.problems.length;
     if (isBrokerBack && push?.error && !push.epoch) here().push = null;
     if (push?.isUnanswered && !push.is_stored && !push.canary) findUnansweredPush(state, push);
-    if (state.push && state.push.epoch === push?.epoch) Object.assign(push, state.push);
+    if (push && isLaterResult(state, push)) Object.assign(push, state.push);
+    if (push?.rolloutId && !rolloutOf(push)) here().push = null;
     everywhere().forEach(forgetPushedEdits); // The user may have navigated away before the push arrived.
     forgetEqualEdits();
   }
   model.update();
 }
+
+/**
+ * Return whether the state has news of a push. Losing the broker or a worker does not make a finished push pending.
+ * @param {PageState} state
+ * @param {Push} push
+ */
+function isLaterResult({ push: result, disconnected_at: cutOffAt }, push) {
+  if (!result || result.epoch !== push.epoch || !result.is_stored || cutOffAt > 0) return false;
+  const isFinished = push.waiting?.length === 0;
+  return !isFinished || result.waiting.length === 0;
+}
+
+/**
+ * Return the history entry of the rollout that a push has started, as long as that rollout is running.
+ * @param {Push} push
+ */
+export const rolloutOf = ({ rolloutId }) =>
+  model.state.rollouts.find(({ rollout }) => rollout.id === rolloutId && rollout.state === "running");
 
 /**
  * Search the history for a push whose response was lost, since it may have succeeded.
@@ -157,6 +176,14 @@ export function isPushed(key) {
   return Boolean(edits[key]) && push?.edits[key] === edits[key];
 }
 
+/** Clear the side panel of what earlier edits have left there. A running push stays in view. */
+function beginEdit() {
+  const own = here();
+  own.discarded = null;
+  // The push is only hidden, because its edits may still await the state that reflects them.
+  if (own.push && !own.push.isRunning) Object.assign(own.push, { isDismissed: true, can_force: false });
+}
+
 /**
  * Record an edit. `text` is the new input, or null to set the value to null.
  * @param {SettingAnswer} setting
@@ -167,7 +194,7 @@ export function edit(setting, text) {
   const { error, version = versionOf(setting), base = dictText(setting) } = edits[key] ?? {};
   const revealedBase = edits[key]?.revealedBase ?? model.secrets[version];
   const isSecret = setting.info.secret || revealedBase !== undefined;
-  here().discarded = null;
+  beginEdit();
   if (text === currentText(setting)) delete edits[key];
   else check(key, (edits[key] = { text, meaning: text, error, version, base, revealedBase, isSecret }));
   model.update();
@@ -222,6 +249,7 @@ export async function ask(path, body) {
  */
 export function reset(setting) {
   const text = setting.info.differs ? undefined : setting.inherited;
+  beginEdit();
   here().edits[setting.info.key] = { text, isReset: true, ...originOf(setting) };
   model.update();
 }
@@ -265,8 +293,9 @@ export async function startRollout(body) {
   const push = (own.push = { scope: body.scope, canary: body.canary, seenEpoch: body.seen_epoch, edits, sent: edits, isRunning: true });
   model.update();
   try {
-    await request("api/rollout", { body: { ...body, unset: undefined } });
-    push.is_stored = true;
+    const response = await request("api/rollout", { body: { ...body, unset: undefined } });
+    const { id } = await response.json().catch(() => Promise.reject(new Unanswered()));
+    Object.assign(push, { is_stored: true, rolloutId: id });
     for (const [key, edit] of Object.entries(edits)) if (own.edits[key] === edit) delete own.edits[key];
     Object.assign(own.intent, { reason: "", isCanary: false });
   } catch (error) {

@@ -3,7 +3,7 @@
 import { diff } from "./diff.js";
 import { button, focusAfter, h, paragraphs, quietButton } from "./dom.js";
 import { noteOnWorkers } from "./links.js";
-import { here, model, planUndo, undo } from "./model.js";
+import { here, model, planUndo, rolloutOf, undo } from "./model.js";
 import { previewDiff, previewImpact } from "./preview.js";
 
 const UNANSWERED = "The server may not have received this change. If it does not appear in the history shortly, try again.";
@@ -21,7 +21,8 @@ export function closePanels() {
  * Return a short summary of a push's result.
  * @param {import("./model.js").Push} push
  */
-export function resultTitle({ scope, epoch, error, isUnanswered, is_stored: isStored, summary, canary }) {
+export function resultTitle({ scope, epoch, error, isUnanswered, is_stored: isStored, summary, canary, isDismissed }) {
+  if (isDismissed) return "";
   const title = () => {
     if (isUnanswered && !isStored) return "No response";
     if (error) return epoch ? `Revision ${epoch} has a problem` : "Nothing was changed"; // It may still be in effect.
@@ -36,8 +37,11 @@ export function resultTitle({ scope, epoch, error, isUnanswered, is_stored: isSt
  * @param {import("./model.js").Push} push
  */
 export function pushResult(push) {
+  if (push.isDismissed) return null;
   const { scope, epoch, error, isUnanswered, is_stored: isStored, isRunning, applied = [], waiting = [], answers: notes = [], warnings = [] } = push;
-  const entry = model.state.history.find((other) => other.scope === scope && other.epoch === epoch);
+  const entry = push.canary ? rolloutOf(push) : model.state.history.find((other) => other.scope === scope && other.epoch === epoch);
+  // Once a push has a revision, an error's hint is the command for what the Roll back button does.
+  const failure = (epoch && push.message) || error;
   const texts = (isProblem) => notes.filter((note) => note.is_problem === isProblem)
     .map((note) => noteOnWorkers(note, scope));
   return h("section", { key: "result", id: "result", class: "panel", tabindex: -1, "aria-label": "Last push" },
@@ -45,10 +49,10 @@ export function pushResult(push) {
     isRunning && waiting.length > 0
       && h("progress", { max: applied.length + waiting.length, value: applied.length, "aria-label": "Acknowledgements" }),
     !error && entry && diff(entry.diff),
-    paragraphs([isUnanswered && (isStored ? FOUND : UNANSWERED), error, ...texts(true)], "error"),
-    !isRunning && paragraphs([...texts(false), ...warnings]),
+    paragraphs([isUnanswered && (isStored ? FOUND : UNANSWERED), failure, ...texts(true)], "error"),
+    !isRunning && !error && paragraphs([...texts(false), ...warnings]),
     !isRunning && h("div", { class: "actions" },
-      entry?.is_in_force && button("Roll back", () => planUndo(entry)),
+      !push.canary && entry?.is_in_force && button("Roll back", () => planUndo(entry)),
       quietButton("Close", () => focusAfter("main", closePanels))));
 }
 

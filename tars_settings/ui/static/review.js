@@ -1,6 +1,6 @@
 /** The review panel: the pending edits of a scope, what they would do, and the form that pushes them. */
 
-import { button, focusAfter, h, isPhone, paragraphs, quietButton, quote } from "./dom.js";
+import { button, focusAfter, h, paragraphs, quietButton, quote } from "./dom.js";
 import { linkTo } from "./links.js";
 import { discard, here, isConflict, isPushed, isPushStored, model, pushEdits, startRollout } from "./model.js";
 import { editedPlaces } from "./places.js";
@@ -20,7 +20,8 @@ export function pushForm(state) {
   const body = toBody(state, edited);
   const preview = state.can_write ? getPreview(body) : null;
   const problems = edited.filter((setting) => problemOf(setting, edits[setting.info.key]));
-  const isBlocked = !preview?.isLoaded || body.canary?.length === 0 || Boolean(body.canary && body.unset.length);
+  const refusal = preview?.isLoaded && preview.answer.refusal;
+  const isBlocked = !preview?.isLoaded || (Boolean(body.canary) && Boolean(!body.canary.length || refusal || preview.answer.error));
   const push = (force) => focusAfter("result", () => (body.canary ? startRollout : pushEdits)({ ...body, force }));
   const onsubmit = (event) => {
     event.preventDefault();
@@ -35,12 +36,9 @@ export function pushForm(state) {
     model.update();
   };
   const reason = { id: "reason", placeholder: "Reason", "aria-label": "Reason", "aria-keyshortcuts": "Control+S" };
-  const keeps = preview?.isCurrent && preview.answer.caveats?.some((caveat) => caveat.keeps_value);
   return h("form", { key: "form", class: "panel review", "aria-label": "Your changes", onsubmit },
-    h("details", { key: "changes", open: !isPhone.matches },
-      h("summary", {},
-        h("h2", {}, count(edited.length, "change"), " to ", quote(state.scope === "_all" ? "all services" : state.scope)),
-        keeps && h("span", { class: "chip warning" }, "Not for every worker")),
+    h("div", { key: "changes" },
+      h("h2", {}, count(edited.length, "change"), " to ", quote(state.scope === "_all" ? "all services" : state.scope)),
       preview ? plan(preview, state.scope) : h("p", { class: "mono" }, edited.map(({ info }) => info.key).join(", "))),
     problems.map((setting) => h("p", { key: setting.info.key, class: "error" },
       linkTo(state.scope, setting.info.key), problemOf(setting, edits[setting.info.key]))),
@@ -50,12 +48,13 @@ export function pushForm(state) {
         linkTo(override.scope, override.key), ` in ${override.scope}. Your push may cancel it.`)),
     !state.can_write && h("p", { key: "read-only", class: "error" }, "You have read-only access, so you cannot push."),
     strategyFields(state),
+    refusal && !problems.length && h("p", { key: "refusal", class: "error", role: "alert" }, "Cannot start: ", quote(refusal)),
     h("input", { key: "reason", ...reason, value: intent.reason, oninput, maxlength: 1000, autocomplete: "off" }),
     h("div", { key: "actions", class: "actions" },
       h("button", { id: "push", class: "primary", disabled: isBlocked || problems.length > 0 }, actionLabel(state, body)),
       canForce && !isBlocked && quietButton(body.canary ? "Force rollout" : "Force push", () => push(true)),
       quietButton("Discard", () => focusAfter("main", () => discardAll(edited)))),
-    preview && command(preview));
+    preview && !refusal && command(preview));
 }
 
 /**
