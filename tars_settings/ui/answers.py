@@ -9,6 +9,8 @@ from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
 from tars_settings.errors import ObjectionError
+from tars_settings.fleet.display import ImpactLine, describe_notes
+from tars_settings.fleet.preview import KEEPING_KINDS
 from tars_settings.fleet.push import PushResult
 from tars_settings.fleet.snapshot import (
     USAGE_FIELDS,
@@ -136,6 +138,20 @@ class NoteGroup(Struct, frozen=True):
     """Their names, truncated if there are many."""
 
 
+class ImpactAnswer(Struct, frozen=True):
+    """A sentence about workers that a push affects in the same way. The format is not stable across versions."""
+
+    subject: str
+    """A worker, some groups, or a number of workers."""
+    text: str
+    """The rest of the sentence, including any leading space."""
+    is_problem: bool
+    keeps_value: bool
+    """Whether the workers keep another value."""
+    workers: tuple[str, ...]
+    """Their names, truncated if there are many."""
+
+
 class PushAnswer(PushResult, frozen=True):
     """The result of a push, including the workers' acknowledgements."""
 
@@ -150,6 +166,8 @@ class PushAnswer(PushResult, frozen=True):
     answers: tuple[NoteGroup, ...] = ()
     """The reasons why workers did not apply every value."""
     warnings: tuple[str, ...] = ()
+    impact: tuple[ImpactAnswer, ...] = ()
+    """`answers` as the web UI shows them, by group."""
 
 
 def list_workers(snapshot: FleetSnapshot, scope: str) -> list[WorkerAnswer]:
@@ -198,10 +216,30 @@ def list_settings(snapshot: FleetSnapshot, scope: str, in_use: Mapping[str, InUs
     return [_describe_setting(setting, inherited[setting.info.key], schema) for setting in settings]
 
 
-def describe_result(result: PushResult) -> PushAnswer:
+def describe_result(snapshot: FleetSnapshot, result: PushResult) -> PushAnswer:
     """Build the response to a push. The values that overwrote the pushed ones are omitted."""
-    answers = tuple(group_notes(result.notes))
-    return PushAnswer(**result.to_dict(), summary=result.summary, warnings=result.warnings, answers=answers)
+    notes = result.notes
+    keys = {it.key for it in snapshot.assignments(result.scope) if it.epoch == result.epoch}
+    keys.update(it.key for it in result.replaced)
+    lines = describe_notes(snapshot, result.scope, notes, changed=keys)
+    return PushAnswer(
+        **result.to_dict(),
+        summary=result.summary,
+        warnings=result.warnings,
+        answers=tuple(group_notes(notes)),
+        impact=tuple(map(describe_impact, lines)),
+    )
+
+
+def describe_impact(line: ImpactLine) -> ImpactAnswer:
+    """Return a line of a preview or result, split so that the page can make a link of its subject."""
+    return ImpactAnswer(
+        subject=line.subject,
+        text=str(line).removeprefix(line.subject),
+        is_problem=line.is_problem,
+        keeps_value=line.kind in KEEPING_KINDS,
+        workers=line.workers[:MAX_NAMES],
+    )
 
 
 def describe_error(error: Exception) -> dict[str, Any]:

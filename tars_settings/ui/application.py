@@ -84,14 +84,15 @@ def _endpoint(
         await run_in_threadpool(fleet.open)  # Connect lazily, so the application starts without a broker.
         is_writer = await can_write(request)
         can_reveal = reveal_secrets and is_writer
-        routes = Routes(fleet if can_reveal else fleet.for_readers(), reveal_secrets, rollouts, can_write=is_writer)
+        visible = fleet if can_reveal else fleet.for_readers()
+        routes = Routes(visible, reveal_secrets, rollouts, can_write=is_writer)
         run: Callable[..., Any] = partial(operation.function, routes, **arguments)
         if operation.method == "POST":
             run = audited(run, request, arguments, reveals=operation.reveals)
         if operation.has_options:
             run = partial(run, by=request.state.user)
         if operation.response_type is PushAnswer and JSON_LINES in request.headers.get("accept", ""):
-            return stream_push(run)
+            return stream_push(visible, run)
         result = await run_in_threadpool(run)
         if isinstance(result, StreamingResponse) and request.method == "HEAD":
             return Response(headers=result.headers)  # Otherwise the connection blocks until the stream ends.

@@ -7,6 +7,7 @@ from typing import Any, Literal, get_args
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
+from tars_settings.fleet.display import Effect, Roster, describe_effects
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.queries import MAX_ASKED
 from tars_settings.fleet.snapshot import (
@@ -48,6 +49,15 @@ class Chip(Struct, frozen=True):
     count: int = 0
     names: tuple[str, ...] = ()
     """The scopes or workers, truncated if there are many."""
+    holders: int = 0
+    """For an override, the number of workers that are known to use it."""
+    subject: str = ""
+    """For a fact that workers report, who they are, such as `lyon`. It is worded as in a preview."""
+    predicate: str = ""
+    """What they do, such as `set it in their environment`. Empty if the page words it."""
+    aside: str = ""
+    """What `subject` leaves out, such as `23 workers`."""
+    is_plural: bool = False
 
 
 _Facts = Mapping[Chip, set[str]]
@@ -69,11 +79,44 @@ def list_chips(
     reported = _reported_facts(notes, keys) | _local_facts(snapshot, scope, settings)
     facts = _with_worker_values(fleet, snapshot, reported) | _override_facts(snapshot, scope, keys)
     facts |= _class_facts(snapshot, scope, settings)
+    roster = Roster(snapshot.workers(scope) if facts else ())
+    holders = _find_holders(snapshot, scope, settings)
     chips = []
-    for chip, names in facts.items():
-        limit = MAX_SCOPES if chip.kind == "override" else MAX_NAMES
+    for fact, names in facts.items():
+        if fact.kind == "override":
+            key = f"{fact.key}.{fact.entry}" if fact.entry else fact.key
+            workers = set[str]().union(*(holders.get((name, key), ()) for name in names))
+            chip, limit = replace(fact, holders=len(workers)), MAX_SCOPES
+        else:
+            chip, limit = _with_wording(fact, names, roster), MAX_NAMES
         chips.append(replace(chip, count=len(names), names=tuple(sorted(names)[:limit])))
     return sorted(chips, key=lambda chip: (get_args(Kind).index(chip.kind), -chip.count, chip.names))
+
+
+def _with_wording(chip: Chip, names: set[str], roster: Roster) -> Chip:
+    """Return a chip about workers with the words that a preview or result has for them."""
+    subject, predicate = roster.describe(names), ""
+    if chip.kind in ("local", "restart"):
+        effect = Effect("hidden" if chip.kind == "local" else "restart", tuple(names), chip.key, source=chip.detail)
+        predicate = describe_effects([effect], roster, changed=[chip.key])[0].predicate
+    return replace(chip, subject=subject.text, predicate=predicate, aside=subject.detail, is_plural=subject.is_plural)
+
+
+def _find_holders(
+    snapshot: FleetSnapshot, scope: str, settings: Sequence[SettingAnswer]
+) -> dict[tuple[str, str], set[str]]:
+    """Return the workers that use each override, by its scope and the key of the setting or entry."""
+    keys = [it.info.key for it in settings if any(other.reason == "override" for other in it.outliers)]
+    usage, holders = scope_usage(snapshot, scope), defaultdict[tuple[str, str], set[str]](set)
+    for shown in select_settings(snapshot, scope, keys) if keys else ():
+        for share in usage.find_shares(shown.info.key):
+            cause = usage.compare(share.holding, shown)
+            if cause is None or cause.reason != "override" or not share.holding.view.is_synced:
+                continue
+            for origin in share.holding.origins:
+                key = max(origin.key, shown.info.key, key=len)  # The origin may be an entry, or the enclosing model.
+                holders[origin.scope, key].update(worker.name for worker in usage.workers_of(share))
+    return holders
 
 
 def _reported_facts(notes: Iterable[Note], keys: Sequence[str]) -> dict[Chip, set[str]]:
@@ -99,7 +142,7 @@ def _local_facts(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting
     for key in (setting.info.key for setting in settings if setting.set_locally and not setting.source):
         for share in usage.find_shares(key):
             if (source := share.holding.local_source) is not None:
-                facts[Chip("local", key, source or "local")].update(it.name for it in usage.workers_of(share))
+                facts[Chip("local", key, source)].update(it.name for it in usage.workers_of(share))
     return facts
 
 

@@ -161,7 +161,7 @@ def describe_page(
         history=history,
         older_pushes=older,
         rollouts=rollouts,
-        push=describe_result(result) if result else None,
+        push=describe_result(snapshot, result) if result else None,
         temporary=[_describe_temporary(snapshot, value, rollouts) for value in (*overrides, *resets) if value.for_s],
         problems=list(fleet.problems),
         disconnected_at=fleet.disconnected_at,

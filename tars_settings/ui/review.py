@@ -8,8 +8,9 @@ from typing import Any
 from msgspec import Struct
 
 from tars_settings.errors import PushError, TarsSettingsError
+from tars_settings.fleet.display import Roster, format_key
 from tars_settings.fleet.fleet import Fleet, ask_worker
-from tars_settings.fleet.preview import KEEPING_KINDS, describe_caveats, preview_plan, summarize_impact, with_plan
+from tars_settings.fleet.preview import describe_caveats, preview_plan, summarize_impact, with_plan
 from tars_settings.fleet.push import Changes, PlannedPush, draft_push, parse_edits
 from tars_settings.fleet.rollout import Exemptions, parse_groups
 from tars_settings.fleet.snapshot import FleetSnapshot, Worker, masked_settings
@@ -18,24 +19,12 @@ from tars_settings.protocol.names import service_of
 from tars_settings.protocol.status import is_frozen
 from tars_settings.schema.parsing import write_text
 from tars_settings.text import to_text
-from tars_settings.ui.answers import MAX_NAMES
+from tars_settings.ui.answers import MAX_NAMES, ImpactAnswer, describe_impact
 from tars_settings.ui.command import Command
 from tars_settings.ui.differences import DiffLine, describe_differences
 
 _PREDICTIVE_FIELDS = attrgetter("groups", "schemas", "refused", "hidden", "assigned", "restart", "local", "entries")
 """The parts of a worker's status that a preview depends on."""
-
-
-class CaveatAnswer(Struct, frozen=True):
-    """Workers that would not use the new values immediately, or might not, for the same reason."""
-
-    text: str
-    """The message to display after the workers' names."""
-    keeps_value: bool
-    """Whether the workers would keep another value."""
-    count: int
-    workers: tuple[str, ...]
-    """Their names, truncated if there are many."""
 
 
 class PreviewAnswer(Struct, frozen=True):
@@ -48,7 +37,7 @@ class PreviewAnswer(Struct, frozen=True):
     """How many workers would get the full change."""
     is_complete: bool = False
     """Whether the scope has workers, and all of them would get the full change."""
-    caveats: Sequence[CaveatAnswer] = ()
+    caveats: Sequence[ImpactAnswer] = ()
     command: Command | None = None
     refusal: str = ""
     """Why the rollout would not start, even with `force`. If set, there is no command."""
@@ -91,22 +80,24 @@ def describe_preview(snapshot: FleetSnapshot, plan: PlannedPush) -> PreviewAnswe
     """Return the preview of a push, without its command."""
     scope, preview = plan.scope, preview_plan(snapshot, plan)
     impact = preview.impact
-    caveats = [
-        CaveatAnswer(line.predicate, line.kind in KEEPING_KINDS, len(line.workers), line.workers[:MAX_NAMES])
-        for line in describe_caveats(snapshot, preview)
-    ]
+    caveats = [describe_impact(line) for line in describe_caveats(snapshot, preview)]
     diff = describe_differences(snapshot, scope, preview.differences)
     is_complete = 0 < impact.workers == impact.online + impact.offline
-    return PreviewAnswer(diff, preview.unchanged, summarize_impact(impact), is_complete, caveats)
+    unchanged = [format_key(snapshot, scope, key) for key in preview.unchanged]
+    return PreviewAnswer(diff, unchanged, summarize_impact(impact), is_complete, caveats)
 
 
-def describe_exemptions(snapshot: FleetSnapshot, service: str, canary: Sequence[str]) -> list[CaveatAnswer]:
+def describe_exemptions(snapshot: FleetSnapshot, service: str, canary: Sequence[str]) -> list[ImpactAnswer]:
     """Return the problems that a rollout to these groups would excuse, and the canaries that it could not query."""
     workers = set[Worker]()
     for group in parse_groups(service, canary):
         workers.update(snapshot.workers(f"{service}@{group}"))
-    exemptions = Exemptions().grant(sorted(workers))
-    return [CaveatAnswer(it.text, False, len(it.workers), it.workers[:MAX_NAMES]) for it in exemptions]
+    answers = []
+    for exemption in Exemptions().grant(sorted(workers)):
+        subject = Roster(snapshot.workers(service)).describe(exemption.workers)
+        text, names = f": {exemption.text}", exemption.workers[:MAX_NAMES]
+        answers.append(ImpactAnswer(str(subject), text, is_problem=False, keeps_value=False, workers=names))
+    return answers
 
 
 def describe_refusal(fleet: Fleet, service: str, changes: Changes, canary: Sequence[str], bake_s: int) -> str:

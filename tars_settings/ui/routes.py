@@ -211,11 +211,13 @@ class Routes:
         changes = parse_changes(self._fleet, self._fleet.snapshot(scope), scope, values, texts, unset)
         options |= {"unset": changes.unset, "reason": as_free_text(reason), "for_s": for_s, "force": force}
         options |= {"expect_epoch": expect_epoch, "seen_epoch": seen_epoch}
-        return describe_result(self._fleet.push(scope, changes.values, **options))
+        result = self._fleet.push(scope, changes.values, **options)
+        return describe_result(self._fleet.snapshot(), result)
 
     def undo(self, scope: ScopeName, epoch: UndoneEpoch, seen_epoch: SeenEpoch = None, **options: Any) -> PushAnswer:
         """Roll back a push and return the workers' acknowledgements."""
-        return describe_result(self._fleet.roll_back(scope, epoch, seen_epoch=seen_epoch, **options))
+        result = self._fleet.roll_back(scope, epoch, seen_epoch=seen_epoch, **options)
+        return describe_result(self._fleet.snapshot(), result)
 
     def rollout(
         self,

@@ -50,9 +50,9 @@ def stream_events(fleet: Fleet, scope: str) -> StreamingResponse:
     return StreamingResponse(_watch(fleet, read, read(), b":\n\n"), media_type="text/event-stream")
 
 
-def stream_push(push: Callable[..., PushAnswer]) -> StreamingResponse:
+def stream_push(fleet: Fleet, push: Callable[..., PushAnswer]) -> StreamingResponse:
     """Stream the progress of a push as JSON lines. The last line is the result or the error."""
-    return StreamingResponse(_push_progress(push), headers=UNCOMPRESSED, media_type=JSON_LINES)
+    return StreamingResponse(_push_progress(fleet, push), headers=UNCOMPRESSED, media_type=JSON_LINES)
 
 
 async def _watch(
@@ -120,7 +120,7 @@ def _to_event(name: str, data: object) -> bytes:
     return b"event: %s\ndata: %s\n\n" % (name.encode(), msgspec.json.encode(data))
 
 
-def _push_progress(push: Callable[..., PushAnswer]) -> Iterator[bytes]:
+def _push_progress(fleet: Fleet, push: Callable[..., PushAnswer]) -> Iterator[bytes]:
     progress: deque[PushResult] = deque(maxlen=1)
     executor = ThreadPoolExecutor(1)
     running = executor.submit(push, on_progress=progress.append)
@@ -129,7 +129,7 @@ def _push_progress(push: Callable[..., PushAnswer]) -> Iterator[bytes]:
     executor.shutdown(wait=False)
     while wait([running], PROGRESS_INTERVAL_S).not_done:
         if progress:
-            yield _to_line(partial(describe_result, progress.pop()))
+            yield _to_line(lambda: describe_result(fleet.snapshot(), progress.pop()))
     yield _to_line(running.result)
 
 

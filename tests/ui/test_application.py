@@ -239,7 +239,7 @@ def test_a_state_shows_one_moment_whenever_a_colleague_pushes(
     assert [(setting.info.key, state.epoch) for setting in state.settings] == [("volume", 1)]
 
 
-def test_abandoning_the_progress_of_a_push_does_not_wait_for_the_push() -> None:
+def test_abandoning_the_progress_of_a_push_does_not_wait_for_the_push(tars_fleet) -> None:
     """The garbage collector closes the stream of a closed tab, in whichever thread it happens to run."""
     may_end, has_ended = threading.Event(), threading.Event()
 
@@ -249,7 +249,7 @@ def test_abandoning_the_progress_of_a_push_does_not_wait_for_the_push() -> None:
         has_ended.set()
 
     async def read_one_line() -> None:
-        await anext(aiter(streams.stream_push(push).body_iterator))
+        await anext(aiter(streams.stream_push(tars_fleet, push).body_iterator))
 
     with ThreadPoolExecutor(1) as thread:  # Playwright may be running an event loop in this one.
         thread.submit(asyncio.run, read_one_line()).result()

@@ -82,7 +82,7 @@ def test_choosing_a_service_takes_few_calls_and_few_elements(workers: InMemoryFl
 def test_a_push_is_followed_and_equal_problems_are_one_line(page: Page, report: Callable[[], None]) -> None:
     control(page, "wake_words").fill("yo")
     push(page)
-    expect(page.get_by_label("Last push")).to_contain_text("test: rejects wake_words")
+    expect(page.get_by_label("Last push")).to_contain_text("test rejects wake_words")
     report()
     expect(page.get_by_role("status")).to_have_text("0 of 3,001 workers applied it")
     expect(row(page, "wake_words").locator(".chip")).to_contain_text(["3,001 workers reject it"])

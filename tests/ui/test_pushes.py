@@ -59,7 +59,7 @@ def test_a_value_that_workers_would_refuse_is_pushed_only_on_purpose(page: Page,
     expect(row(page, "vad_threshold")).to_contain_text("must be at most 1")
     expect(push_button(page)).to_be_disabled()
     anyway.click()
-    expect(row(page, "vad_threshold")).to_contain_text("hallway, kitchen, studio reject it")
+    expect(row(page, "vad_threshold")).to_contain_text("all 3 workers reject it")
     undo(page, "Roll back")
 
 
@@ -67,7 +67,7 @@ def test_a_refusal_is_shown_beside_its_setting_and_can_be_undone(page: Page, fle
     with fleet.operator() as operator:
         epoch = operator.push("stt-worker", {"wake_words": ["hey tars", "yo"]}, force=True).epoch
     chip = row(page, "wake_words").locator(".chip")
-    expect(chip).to_have_text('hallway, kitchen, studio reject it and keep ["hey tars"]')
+    expect(chip).to_have_text('all 3 workers reject it and keep ["hey tars"]')
     expect(page.get_by_text("so short")).to_have_count(1)
     page.get_by_label("Details of wake_words").click()
     expect(chip).to_contain_text("so short")
@@ -81,11 +81,11 @@ def test_a_refusal_is_shown_beside_its_setting_and_can_be_undone(page: Page, fle
 @pytest.mark.parametrize(
     ("answer", "title", "note"),
     [
-        ({"hidden": [HALLWAY]}, "0 of 1 worker applied it", "hallway: overrides silence: its local configuration"),
-        ({"unknown": [HALLWAY]}, "0 of 1 worker applied it", "hallway: has no setting silence"),
+        ({"hidden": [HALLWAY]}, "0 of 1 worker applied it", "hallway sets silence locally"),
+        ({"unknown": [HALLWAY]}, "0 of 1 worker applied it", "hallway has no setting silence"),
         ({"restart": [HALLWAY]}, "2 of 2 workers applied it, 1 pending a restart", ""),
         ({"restart": [HALLWAY, STUDIO]}, "2 of 2 workers applied it, 2 pending a restart", ""),
-        ({"waiting": ["stt-worker@attic"]}, "2 of 3 workers applied it", "attic: has not acknowledged yet"),
+        ({"waiting": ["stt-worker@attic"]}, "2 of 3 workers applied it", "attic has not acknowledged yet"),
         (
             {"conflicts": ["ops-2"]},
             "2 of 2 workers applied it",
@@ -95,10 +95,12 @@ def test_a_refusal_is_shown_beside_its_setting_and_can_be_undone(page: Page, fle
     ],
     ids=lambda value: next(iter(value)) if isinstance(value, dict) else "",
 )
-def test_each_answer_to_a_push_is_explained(page: Page, answer: dict[str, object], title: str, note: str) -> None:
+def test_each_answer_to_a_push_is_explained(
+    page: Page, ann: Fleet, answer: dict[str, object], title: str, note: str
+) -> None:
     applied = [] if answer.keys() & {"hidden", "unknown", "offline"} else ["stt-worker@hallway", "stt-worker@studio"]
     result = msgspec.json.encode(
-        describe_result(PushResult("stt-worker", 999, is_stored=True, **{"applied": applied, **answer}))
+        describe_result(ann.snapshot(), PushResult("stt-worker", 999, is_stored=True, **{"applied": applied, **answer}))
     )
     page.route("**/api/push", lambda route: route.fulfill(body=result + b"\n"), times=1)
     control(page, "silence").fill("7")
@@ -192,7 +194,7 @@ def test_the_answer_of_a_late_worker_replaces_that_it_has_not_answered(
     push(page)
     result = page.get_by_label("Last push")
     expect(result.get_by_role("button", name="Close")).to_be_visible()
-    expect(result).to_contain_text("hallway: has not acknowledged yet")
+    expect(result).to_contain_text("hallway has not acknowledged yet")
     os.kill(workers["hallway"].pid, signal.SIGCONT)
     expect(page.get_by_role("status")).to_have_text("3 of 3 workers applied it")
     expect(result).not_to_contain_text("has not acknowledged")
@@ -221,5 +223,5 @@ def test_a_push_to_a_group_changes_its_workers(page: Page, workers: dict[str, Wo
         "usb",
     ]
     page.get_by_label("Workers to change").select_option("stt-worker")
-    expect(row(page, "microphone.device")).to_contain_text("rev-b usb")
+    expect(row(page, "microphone.device")).to_contain_text("rev-b keeps usb (1 worker)")
     expect(page.locator("optgroup[label='With overrides']")).to_contain_text("Group rev-b")

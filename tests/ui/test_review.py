@@ -46,8 +46,8 @@ def test_the_panel_shows_the_diff_and_who_keeps_another_value(page: Page, ben: F
     )
     impact = page.get_by_label("Affected workers")
     expect(impact).to_contain_text("1 of 3 workers would get the full change")
-    expect(impact).to_contain_text('kitchen: microphone.device (stays "<b>usb</b>") overridden by a worker override')
-    expect(impact).to_contain_text("studio: language overridden by the environment")
+    expect(impact).to_contain_text('kitchen keeps microphone.device = "<b>usb</b>"')
+    expect(impact).to_contain_text("studio sets language in its environment")
     expect(page.get_by_role("form").locator("img, b")).to_have_count(0)
     ben.push("stt-worker@kitchen", unset=["microphone.device"])
     expect(impact).to_contain_text("2 of 3 workers would get the full change")
@@ -99,7 +99,7 @@ def test_an_outdated_preview_is_never_shown(own_page: Page, ben: Fleet) -> None:
     ben.push("stt-worker@hallway", {"vad_threshold": 0.1})
     expect(diff(page)).to_have_count(0)
     page.unroute("**/api/preview")
-    expect(page.get_by_label("Affected workers")).to_contain_text("hallway: vad_threshold (stays 0.1)")
+    expect(page.get_by_label("Affected workers")).to_contain_text("hallway keeps 0.1")
     ben.push("stt-worker@hallway", unset=["vad_threshold"])
 
 

@@ -100,16 +100,24 @@ def test_chips_show_other_values_and_link_to_their_scopes(page: Page, fleet: InM
     fleet.push("_all", {"log_level": "DEBUG"})
     fleet.push("stt-worker@site-1", {"retry": {"backoff": "PT1M30S"}, "api_key": "open-sesame", "traits.humor": 9})
     fleet.push("stt-worker@site-2", {"log_level": "<b>x</b>", "headers": {"token": "open-sesame"}}, for_s=600)
-    expect(chips(page, "log_level")).to_have_text(["from all services", "site-2 <b>x</b> · temporary"])
-    expect(chips(page, "temperature")).to_have_text(["nas 0.4 · environment"])
+    expect(chips(page, "log_level")).to_have_text(["from all services", "site-2 keeps <b>x</b> (1 worker) · temporary"])
+    expect(chips(page, "temperature")).to_have_text(["nas sets it in its environment: 0.4"])
     expect(chips(page, "model")).to_have_text(["restart"])
-    expect(chips(page, "api_key")).to_have_text(["site-1 ••••••••"])
-    expect(chips(page, "traits")).to_have_text(["site-1 humor=9"])
-    expect(chips(page, "retry.backoff")).to_have_text(["site-1 1m30s"])
+    expect(chips(page, "api_key")).to_have_text(["site-1 keeps •••••••• (1 worker)"])
+    expect(chips(page, "traits")).to_have_text(["site-1 keeps humor=9 (1 worker)"])
+    expect(chips(page, "retry.backoff")).to_have_text(["site-1 keeps 1m30s (1 worker)"])
     expect(chips(page, "retry.attempts")).to_have_count(0)
     assert "open-sesame" not in page.evaluate("async () => JSON.stringify((await import('./model.js')).model.state)")
     chips(page, "retry.backoff").get_by_role("link").click()
     expect(control(page, "retry.backoff")).to_have_value("1m30s")
+
+
+def test_only_the_override_that_a_worker_uses_is_kept(fleet: InMemoryFleet, workers: Any) -> None:
+    for group, level in ("site-1", "A"), ("site-2", "B"):
+        fleet.push(f"stt-worker@{group}", {"log_level": level, "temperature": 1})
+    rows = describe_page(fleet, "stt-worker").rows
+    assert [chip.text for chip in rows["log_level"].chips if chip.holders] == [workers.current.log_level]
+    assert not any(chip.holders for chip in rows["temperature"].chips), "the environment takes precedence"
 
 
 def test_an_untouched_secret_has_no_source(fleet: InMemoryFleet) -> None:

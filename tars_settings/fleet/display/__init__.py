@@ -2,7 +2,13 @@
 
 from tars_settings.fleet.display.differences import Difference
 from tars_settings.fleet.display.entries import Entry, format_author, format_changes, format_label, format_ttl
-from tars_settings.fleet.display.impacts import ImpactLine, describe_local_count, describe_notes
+from tars_settings.fleet.display.impacts import (
+    Effect,
+    ImpactLine,
+    describe_effects,
+    describe_local_count,
+    describe_notes,
+)
 from tars_settings.fleet.display.keys import format_key
 from tars_settings.fleet.display.lines import DiffLine, Formatter, Piece, Role, format_differences
 from tars_settings.fleet.display.masked_pushes import mask_push, mask_rollout, masked_history
@@ -12,6 +18,7 @@ from tars_settings.fleet.display.timeline import Timeline, is_by
 __all__ = [
     "DiffLine",
     "Difference",
+    "Effect",
     "Entry",
     "Formatter",
     "ImpactLine",
@@ -19,6 +26,7 @@ __all__ = [
     "Role",
     "Roster",
     "Timeline",
+    "describe_effects",
     "describe_local_count",
     "describe_notes",
     "format_author",

@@ -26,8 +26,8 @@ export function settingChips(setting, { chips = [], omitted = 0, source }, scope
   const hidden = chips.slice(shown.length).reduce((total, other) => total + other.count, omitted);
   const more = `+${digits(hidden)} more`;
   return [
-    ownChips(setting, source, scope),
-    shown.map((other) => workerChip(setting.info, other, scope, isOpen, open)),
+    ownChips(setting, source, scope, shown.some(({ kind }) => kind === "restart")),
+    shown.map((other) => (other.kind === "override" ? overrideChip : workerChip)(setting.info, other, scope, isOpen, open)),
     hidden > 0 && chip("", isOpen ? more : h("button", { type: "button", onclick: open }, more)),
   ];
 }
@@ -36,7 +36,7 @@ export function settingChips(setting, { chips = [], omitted = 0, source }, scope
  * Render the chips about the value in the field.
  * @param {SettingAnswer} setting
  */
-function ownChips({ info, assignment, required }, source, scope) {
+function ownChips({ info, assignment, required }, source, scope, isRestartPending) {
   const pushed = !source && assignment;
   return [
     source && chip("warning", "from ", quote(source)),
@@ -44,33 +44,54 @@ function ownChips({ info, assignment, required }, source, scope) {
       linkTo(pushed.scope, info.key, `from ${pushed.scope === "_all" ? "all services" : shortName(pushed.scope, scope)}`)),
     pushed && pushed.for_s > 0 && chip("active", "expires ", time(pushed.at + pushed.for_s)),
     required && !assignment && !source && chip("", "required"),
-    info.restart && chip("", "restart"),
+    info.restart && !isRestartPending && chip("", "restart"),
     info.local && chip("", "local only"),
   ].filter(Boolean);
 }
 
 /**
- * Render a chip about other scopes or workers.
+ * Render links to the setting on a chip's scopes or workers.
+ * @param {Chip} fact
+ */
+const links = ({ key, names, count: total }, scope) => [
+  names.map((name, i) => [i > 0 && ", ", linkTo(name.split("~")[0], key, shortName(name, scope))]),
+  total > names.length && ` and ${digits(total - names.length)} more`,
+];
+
+/**
+ * Render a chip about scopes that have a value of their own. Only a value that some worker uses is "kept".
+ * @param {SettingInfo} info
+ * @param {Chip} fact
+ */
+function overrideChip(info, fact, scope, isOpen, open) {
+  const { count: total, noun, holders, detail } = fact;
+  const who = isOpen || total <= MAX_NAMES ? links(fact, scope) : h("button", { type: "button", onclick: open }, count(total, noun));
+  const isCounted = holders > 0 && (noun !== "worker" || holders !== total);
+  return chip("", who, holders > 0 && (total === 1 ? " keeps" : " keep"), " ", valueOf(info, fact),
+    isCounted && ` (${count(holders, "worker")})`, detail && [" · ", quote(detail)]);
+}
+
+/**
+ * Render a chip about what workers report.
  * @param {SettingInfo} info
  * @param {Chip} fact
  */
 function workerChip(info, fact, scope, isOpen, open) {
-  const { kind, names, count: total, noun, detail } = fact;
-  const links = names.map((name, i) => [i > 0 && ", ", linkTo(name.split("~")[0], info.key, shortName(name, scope))]);
-  const who = isOpen || total <= MAX_NAMES
-    ? [links, total > names.length && ` and ${digits(total - names.length)} more`]
-    : h("button", { type: "button", onclick: open }, count(total, noun));
+  const { kind, count: total, detail, subject, predicate, aside, is_plural: isPlural } = fact;
+  const several = isOpen ? subject : h("button", { type: "button", onclick: open }, subject);
   const value = fact.has_value && [" ", valueOf(info, fact)];
-  const ending = total === 1 ? "s" : "";
+  const ending = isPlural ? "" : "s";
   const what = {
-    // The reason is among the problems at the top of the page, so a closed row does not repeat it.
-    rejected: [` reject${ending} it`, value && [` and keep${ending}`, value], isOpen && [": ", quote(detail)]],
-    problem: isOpen ? [": ", quote(detail)] : [total === 1 ? " has" : " have", " a problem"],
-    restart: " · restart pending",
+    rejected: [` reject${ending} it`, value && [` and keep${ending}`, value]],
+    problem: [isPlural ? " have" : " has", " a problem"],
     default: [value, fact.has_value ? " · default" : " · another default"],
     undefined: detail ? [" · named ", quote(detail)] : " · not defined",
-  }[kind] ?? [value, detail && [" · ", quote(detail)]];
-  return chip(TONES[kind] ?? "", who, what);
+  }[kind] ?? [" ", predicate, value && [":", value]];
+  const isCountEnough = isPlural && total <= MAX_NAMES; // A click shows the names.
+  const which = total > 1 && (isOpen ? links(fact, scope) : !isCountEnough && aside);
+  return chip(TONES[kind] ?? "", total === 1 ? links(fact, scope) : several, what, which && [" (", which, ")"],
+    // The reason is among the problems at the top of the page, so a closed row does not repeat it.
+    isOpen && isProblem(fact) && [": ", quote(detail)]);
 }
 
 /**

@@ -40,10 +40,6 @@ export function linkWorkers(names, scope, { key = "", total = names.length } = {
   return [links.map((link, i) => [i > 0 && ", ", link]), total > some.length && `, and ${digits(total - some.length)} more`];
 }
 
-/** Render a note on a group of workers. Each name links to the setting on that worker. */
-export const noteOnWorkers = ({ text, key, count: total, workers }, scope) =>
-  [linkWorkers(workers, scope, { key, total }), `: ${text}`];
-
 /** Focus the setting in the URL fragment. Does nothing until that setting is rendered. */
 export function focusNamedSetting(scope) {
   const [target, key] = place();

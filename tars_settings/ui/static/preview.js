@@ -2,8 +2,9 @@
 
 import { diff } from "./diff.js";
 import { h, paragraphs } from "./dom.js";
-import { linkWorkers } from "./links.js";
+import { linkTo } from "./links.js";
 import { here, model, PAUSE_MS, pause, persist } from "./model.js";
+import { shortName } from "./text.js";
 
 /** The latest response, and what it was requested for. */
 const latest = { request: "", change: "", fingerprint: "", answer: /** @type {Partial<PreviewAnswer>} */ (null) };
@@ -60,5 +61,16 @@ export const previewDiff = ({ diff: lines = [], unchanged = [], error }) => [
 export const previewImpact = ({ summary, is_complete: isComplete, caveats }, scope) => summary
   && h("ul", { class: "impact", "aria-label": "Affected workers" },
     h("li", { class: isComplete ? "complete" : "partial" }, summary),
-    caveats.map(({ text, keeps_value: keepsValue, count, workers }) => h("li", { class: keepsValue && "keeps" },
-      linkWorkers(workers, scope, { total: count }), ": ", h("bdi", {}, text))));
+    caveats.map((line) => impactItem(line, scope)));
+
+/**
+ * Render one sentence of a preview or result. A single worker is a link to its page.
+ * @param {ImpactAnswer} line
+ * @param {string} scope
+ */
+export function impactItem({ subject, text, is_problem: isProblem, keeps_value: keepsValue, workers }, scope) {
+  const isOneWorker = workers.length === 1 && workers[0] === subject;
+  return h("li", { class: isProblem ? "error" : keepsValue && "keeps" },
+    isOneWorker ? linkTo(subject.split("~")[0], "", shortName(subject, scope)) : h("strong", {}, subject),
+    h("bdi", {}, text));
+}

@@ -2,9 +2,8 @@
 
 import { diff } from "./diff.js";
 import { button, focusAfter, h, paragraphs, quietButton } from "./dom.js";
-import { noteOnWorkers } from "./links.js";
 import { here, model, planUndo, rolloutOf, undo } from "./model.js";
-import { previewDiff, previewImpact } from "./preview.js";
+import { impactItem, previewDiff, previewImpact } from "./preview.js";
 
 const UNANSWERED = "The server may not have received this change. If it does not appear in the history shortly, try again.";
 const FOUND = "The server's response was lost, but the history shows that the change was pushed.";
@@ -38,19 +37,20 @@ export function resultTitle({ scope, epoch, error, isUnanswered, is_stored: isSt
  */
 export function pushResult(push) {
   if (push.isDismissed) return null;
-  const { scope, epoch, error, isUnanswered, is_stored: isStored, isRunning, applied = [], waiting = [], answers: notes = [], warnings = [] } = push;
+  const { scope, epoch, error, isUnanswered, is_stored: isStored, isRunning, applied = [], waiting = [], impact = [], warnings = [] } = push;
   const entry = push.canary ? rolloutOf(push) : model.state.history.find((other) => other.scope === scope && other.epoch === epoch);
   // Once a push has a revision, an error's hint is the command for what the Roll back button does.
   const failure = (epoch && push.message) || error;
-  const texts = (isProblem) => notes.filter((note) => note.is_problem === isProblem)
-    .map((note) => noteOnWorkers(note, scope));
+  const isSettled = !isRunning && !error;
+  const lines = [...impact.filter((line) => line.is_problem), ...impact.filter((line) => isSettled && !line.is_problem)];
   return h("section", { key: "result", id: "result", class: "panel", tabindex: -1, "aria-label": "Last push" },
     h("h2", {}, resultTitle(push)),
     isRunning && waiting.length > 0
       && h("progress", { max: applied.length + waiting.length, value: applied.length, "aria-label": "Acknowledgements" }),
     !error && entry && diff(entry.diff),
-    paragraphs([isUnanswered && (isStored ? FOUND : UNANSWERED), failure, ...texts(true)], "error"),
-    !isRunning && !error && paragraphs([...texts(false), ...warnings]),
+    paragraphs([isUnanswered && (isStored ? FOUND : UNANSWERED), failure], "error"),
+    lines.length > 0 && h("ul", { class: "impact" }, lines.map((line) => impactItem(line, scope))),
+    isSettled && paragraphs(warnings),
     !isRunning && h("div", { class: "actions" },
       !push.canary && entry?.is_in_force && button("Roll back", () => planUndo(entry)),
       quietButton("Close", () => focusAfter("main", closePanels))));

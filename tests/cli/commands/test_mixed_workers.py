@@ -238,7 +238,8 @@ def test_a_result_names_the_override_of_an_offline_worker(start, tars_fleet) -> 
     result = tars_fleet.push("api", {"rate": 7, "burst": 1})
     assert [(it.worker, it.key) for it in result.overrides] == [("api@berlin", "rate"), ("api@lyon", "rate")]
     assert result.summary == "1 of 1 worker applied it"
-    assert ["api@berlin", "api@lyon"] in [group.workers for group in describe_result(result).answers]
+    answers = describe_result(tars_fleet.snapshot(), result).answers
+    assert ["api@berlin", "api@lyon"] in [group.workers for group in answers]
     assert start(Old, "b", ["berlin"]).current.rate == 50
 
 

@@ -200,7 +200,7 @@ def test_every_interface_reports_a_worker_that_was_not_queried(ann: Person, join
     result = fleet.push(SERVICE, {"vad_threshold": 0.6})
     assert (result.unvalidated, result.is_ok) == ((WorkerKey(ATTIC, "", DISABLED),), True)
     assert fleet.follow_push(SERVICE, result.epoch) == result
-    assert describe_result(result).warnings == (WARNING.format(DISABLED),)
+    assert describe_result(fleet.snapshot(), result).warnings == (WARNING.format(DISABLED),)
     assert WARNING.format(DISABLED) in ann.type("push", SERVICE, "vad_threshold=0.7")
     assert ann.read("push", SERVICE, "vad_threshold=0.8")["unvalidated"] == [
         {"worker": ATTIC, "key": "", "message": DISABLED}
