@@ -6,7 +6,7 @@ from playwright.sync_api import Page, expect
 
 from tars_settings import Fleet
 from tests.support.fleets import WorkerProcess
-from tests.ui.actions import control, expire_in, push, push_button, row, undo
+from tests.ui.actions import control, expire_in, push, push_button, row
 
 
 def test_discarded_changes_can_be_brought_back(page: Page) -> None:
@@ -70,8 +70,9 @@ def test_of_a_long_text_only_the_changed_words_are_shown(page: Page) -> None:
     expect(passage.locator("del, ins")).to_have_text(["radio", "television"])
     expect(passage).not_to_contain_text("cat")
     page.get_by_role("button", name="Discard", exact=True).click()
-    undo(page, "Roll back")
-    expect(control(page, "microphone.device")).to_have_value("default")
+    page.get_by_label("Reset to default, microphone.device").click()
+    push(page)
+    expect(page.get_by_role("form")).to_have_count(0)
 
 
 def test_edits_are_shown_as_a_command(page: Page) -> None:

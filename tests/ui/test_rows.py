@@ -128,7 +128,9 @@ def test_an_untouched_secret_has_no_source(fleet: InMemoryFleet) -> None:
 def test_many_overrides_are_counted_and_listed_on_demand(page: Page, fleet: InMemoryFleet) -> None:
     for number in range(40):
         fleet.push(f"stt-worker@site-{number}", {"retry.attempts": max(number, 29)}, force=True, timeout_s=0)
-    expect(chips(page, "retry.attempts")).to_have_text(["30 groups 29", "site-30 30", "site-31 31", "+8 more"])
+    expect(chips(page, "retry.attempts")).to_have_text(
+        ["30 groups set 29", "site-30 sets 30", "site-31 keeps 31 (1 worker)", "+8 more"]
+    )
     page.get_by_role("button", name="+8 more").press("Enter")
     expect(chips(page, "retry.attempts").get_by_role("link")).to_have_count(40)
     expect(page.get_by_label("Details of retry.attempts")).to_be_focused()

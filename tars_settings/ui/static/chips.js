@@ -67,7 +67,7 @@ function overrideChip(info, fact, scope, isOpen, open) {
   const { count: total, noun, holders, detail } = fact;
   const who = isOpen || total <= MAX_NAMES ? links(fact, scope) : h("button", { type: "button", onclick: open }, count(total, noun));
   const isCounted = holders > 0 && (noun !== "worker" || holders !== total);
-  return chip("", who, holders > 0 && (total === 1 ? " keeps" : " keep"), " ", valueOf(info, fact),
+  return chip("", who, holders > 0 ? " keep" : " set", total === 1 ? "s " : " ", valueOf(info, fact),
     isCounted && ` (${count(holders, "worker")})`, detail && [" · ", quote(detail)]);
 }
 
