@@ -148,6 +148,8 @@ class ImpactAnswer(Struct, frozen=True):
     is_problem: bool
     keeps_value: bool
     """Whether the workers keep another value."""
+    count: int
+    """The number of affected workers."""
     workers: tuple[str, ...]
     """Their names, truncated if there are many."""
 
@@ -238,6 +240,7 @@ def describe_impact(line: ImpactLine) -> ImpactAnswer:
         text=str(line).removeprefix(line.subject),
         is_problem=line.is_problem,
         keeps_value=line.kind in KEEPING_KINDS,
+        count=len(line.workers),
         workers=line.workers[:MAX_NAMES],
     )
 

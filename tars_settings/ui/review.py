@@ -95,8 +95,15 @@ def describe_exemptions(snapshot: FleetSnapshot, service: str, canary: Sequence[
     answers = []
     for exemption in Exemptions().grant(sorted(workers)):
         subject = Roster(snapshot.workers(service)).describe(exemption.workers)
-        text, names = f": {exemption.text}", exemption.workers[:MAX_NAMES]
-        answers.append(ImpactAnswer(str(subject), text, is_problem=False, keeps_value=False, workers=names))
+        answer = ImpactAnswer(
+            subject=str(subject),
+            text=f": {exemption.text}",
+            is_problem=False,
+            keeps_value=False,
+            count=len(exemption.workers),
+            workers=exemption.workers[:MAX_NAMES],
+        )
+        answers.append(answer)
     return answers
 
 
