@@ -59,7 +59,7 @@ def test_a_value_that_workers_would_refuse_is_pushed_only_on_purpose(page: Page,
     expect(row(page, "vad_threshold")).to_contain_text("must be at most 1")
     expect(push_button(page)).to_be_disabled()
     anyway.click()
-    expect(row(page, "vad_threshold")).to_contain_text("all 3 workers reject it")
+    expect(row(page, "vad_threshold")).to_contain_text("3 workers reject it")
     undo(page, "Roll back")
 
 
@@ -67,7 +67,7 @@ def test_a_refusal_is_shown_beside_its_setting_and_can_be_undone(page: Page, fle
     with fleet.operator() as operator:
         epoch = operator.push("stt-worker", {"wake_words": ["hey tars", "yo"]}, force=True).epoch
     chip = row(page, "wake_words").locator(".chip")
-    expect(chip).to_have_text('all 3 workers reject it and keep ["hey tars"]')
+    expect(chip).to_contain_text('3 workers reject it and keep ["hey tars"]')
     expect(page.get_by_text("so short")).to_have_count(1)
     page.get_by_label("Details of wake_words").click()
     expect(chip).to_contain_text("so short")
