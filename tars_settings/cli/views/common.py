@@ -19,7 +19,7 @@ from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import format_reason, is_canary
 from tars_settings.protocol.temporary import ends_at
 from tars_settings.schema.model import SettingInfo
-from tars_settings.text import Authored, author, plural, to_text
+from tars_settings.text import Authored, author, to_text
 
 FIRST_WRITER = "operator"
 """The name of the writer key that `init` creates."""
@@ -76,7 +76,7 @@ def name_workers(roster: Roster, names: Collection[str], limit: int) -> str:
     subject = roster.describe(names)
     if subject.is_by_group:
         return f"{subject.detail} in {subject.text}"
-    return str(subject) if subject.detail else plural(len(names), "worker")
+    return str(subject)
 
 
 def describe_push(push: Assignment | PastPush) -> dict[str, Any]:

@@ -66,7 +66,10 @@ class Roster:
         if groups := self._find_filled_groups(set(ordered)):
             text = _join([self.shorten(group) for group in groups])
             return Subject(text, is_plural=len(groups) > 1, detail=count, is_by_group=True)
-        detail = self._count_by_group(ordered) if len(ordered) > MAX_NAMES else ""
+        counts = self._count_by_group(ordered) if len(ordered) > MAX_NAMES else {}
+        if len(counts) == 1:
+            return Subject(f"{count} in {next(iter(counts))}", is_plural=True)
+        detail = ", ".join(f"{number:,} in {group}" for group, number in counts.items())
         return Subject(count, is_plural=True, detail=detail or list_names(list(map(self.shorten, ordered)), MAX_NAMES))
 
     def _find_filled_groups(self, names: set[str]) -> list[str]:
@@ -79,18 +82,18 @@ class Roster:
                 covered |= members
         return sorted(groups) if covered == names else []
 
-    def _count_by_group(self, names: Collection[str]) -> str:
-        """Return where workers are, such as `20 in lyon, 5 in oslo`. Empty unless a few groups have them all."""
-        remaining, parts = set(names), list[str]()
+    def _count_by_group(self, names: Collection[str]) -> dict[str, int]:
+        """Return how many of the workers each group has. Empty unless a few groups have them all."""
+        remaining, parts = set(names), dict[str, int]()
         while remaining and len(parts) < MAX_NAMES:
             counts = Counter({group: len(members & remaining) for group, members in self._members.items()})
             # Of two groups that have the same workers, the smaller one says more about them.
             group = min(counts, key=lambda it: (-counts[it], len(self._members[it]), it), default="")
             if not counts[group]:
                 break
-            parts.append(f"{counts[group]:,} in {self.shorten(group)}")
+            parts[self.shorten(group)] = counts[group]
             remaining -= self._members[group]
-        return "" if remaining else ", ".join(parts)
+        return {} if remaining else parts
 
 
 def _join(names: Sequence[str]) -> str:

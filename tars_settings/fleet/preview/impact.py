@@ -117,7 +117,10 @@ def _to_caveats(affected: Mapping[Cause, Sequence[str]]) -> Iterator[Caveat]:
     for cause in sorted(affected, key=lambda it: (*KEEPING_KINDS, it.kind).index(it.kind)):
         by_key[cause.kind, cause.key].append(cause)
     for (kind, key), causes in by_key.items():
-        if kind in ("stronger", "retried", "other_new", "other_old") and len(causes) > MAX_OVERRIDING_SCOPES:
+        variants = {(cause.source, cause.value) for cause in causes if cause.value}
+        sources = {cause.source for cause in causes}
+        is_many = max(len(sources), len(variants)) > MAX_OVERRIDING_SCOPES
+        if kind in ("stronger", "retried", "other_new", "other_old") and is_many:
             yield Caveat(kind, tuple(sorted({name for cause in causes for name in affected[cause]})), key)
             continue
         for cause in causes:

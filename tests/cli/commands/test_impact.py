@@ -48,6 +48,21 @@ def test_preview_result_and_list_count_each_worker_for_one_reason(ann: Person, j
 
 
 @pytest.mark.in_memory
+def test_groups_with_offline_or_locally_set_workers_are_still_named(ann: Person, join: Join) -> None:
+    for group, value in ("lyon", 10), ("oslo", 120):
+        join(f"{group}-0", App, TARS_SETTINGS_GROUPS=group)
+        ann.type("push", f"app@{group}", f"poll_s={value}")
+    for number in range(1, 5):
+        join(f"lyon-{number}", App, TARS_SETTINGS_GROUPS="lyon", APP_POLL_S="5")
+    join("oslo-1", App, TARS_SETTINGS_GROUPS="oslo").close()
+    assert set(impacts(ann.type("push", "app", "poll_s=60", "--dry-run"))) >= {
+        "lyon keeps 10 (1 worker)",
+        "oslo keeps 120 (2 workers, 1 of them unconfirmed)",
+        "4 workers in lyon set it in their environment",
+    }
+
+
+@pytest.mark.in_memory
 def test_a_group_is_the_subject_only_if_all_of_its_workers_are_affected(ann: Person, join: Join) -> None:
     for name in "ab":
         join(name, App, TARS_SETTINGS_GROUPS="lyon", APP_POLL_S="5")
