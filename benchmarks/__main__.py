@@ -47,7 +47,7 @@ def main() -> None:
     print(report)
     if not (arguments.quick or arguments.only or arguments.small):
         RESULTS.write_text(report)
-        print("Wrote benchmarks/results.rst. To update the docs, run: python docs/write_reference.py")
+        print("Wrote benchmarks/results.rst. To update the docs, run: python docs/tools/write_reference.py")
 
 
 if __name__ == "__main__":

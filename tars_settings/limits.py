@@ -1,4 +1,4 @@
-"""Size limits. Those that users can exceed are also documented in `docs/change/values.rst`."""
+"""Size limits. Those that users can exceed are also documented in `docs/reference/values.rst`."""
 
 import sys
 

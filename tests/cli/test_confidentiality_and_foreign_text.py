@@ -91,7 +91,7 @@ def test_a_secret_that_was_pushed_before_the_first_worker_started_is_signed_as_o
 def test_a_setting_that_is_no_secret_any_more_can_be_seen_after_it_was_unset(
     ann: Person, join: Join, tmp_path: Path
 ) -> None:
-    """`docs/program/settings.rst` names these steps."""
+    """`docs/library/settings.rst` names these steps."""
     old = join("old", WrongSettings)
     ann.type("push", "app", "region=eu")
     old.close()

@@ -123,7 +123,7 @@ def test_a_worker_and_an_operator_need_as_many_subscriptions_as_the_manual_says(
 
 def read_number(member: str, number: int) -> int:
     """Return how many subscriptions a member needs by the manual, with a number of groups or of scopes with values."""
-    manual = (Path(__file__).parents[2] / "docs" / "run" / "other-brokers.rst").read_text("utf-8")
+    manual = (Path(__file__).parents[2] / "docs" / "reference" / "brokers.rst").read_text("utf-8")
     match = re.search(rf"- For {member}: (\d+) \+ operators . \((\d+) \+ ", manual)
     assert match
     return int(match[1]) + len(OPERATORS) * (int(match[2]) + number)

@@ -15,7 +15,7 @@ from tars_settings.protocol.names import Topics
 AWS = "https://docs.aws.amazon.com/general/latest/gr/iot-core.html"
 AZURE = "https://learn.microsoft.com/en-us/azure/event-grid/quotas-limits"
 AZURE_MQTT = "https://learn.microsoft.com/en-us/azure/event-grid/mqtt-support"
-BROKERS = "docs/run/other-brokers.rst"
+BROKERS = "docs/reference/brokers.rst"
 
 NAME = "n" * 63
 TOPICS = Topics("system/config")

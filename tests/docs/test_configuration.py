@@ -53,7 +53,7 @@ MEANINGS = {
 
 
 def test_texts_mean_what_the_table_of_values_says(tars_fleet: InMemoryFleet) -> None:
-    rows = re.findall(r"^   \* - ``(.+?)``.*\n     - (.+)", (DOCS / "change/values.rst").read_text(), re.MULTILINE)
+    rows = re.findall(r"^   \* - ``(.+?)``.*\n     - (.+)", (DOCS / "reference/values.rst").read_text(), re.MULTILINE)
     types = TypesSettings.__annotations__.items()
     keys = {type_.__name__ if type(type_) is type else str(type_): key for key, type_ in types}
     found = {}
@@ -166,7 +166,7 @@ def test_ci_can_apply_the_files_of_its_page_with_the_access_rules_of_the_broker(
             key = ann.read("keys", "worker", "stt-worker")["environment"]
             ci = Person("ci", tmp_path, key | {"TARS_SETTINGS_BROKER": broker.url.replace("worker", "ci")})
             ann.type("keys", "add", "ci", ci.read("keys", "new")["public_key"], "stt-worker")
-            (tmp_path / "fleet.yaml").write_text(read_file("change/git-and-ci.rst", "fleet.yaml"))
+            (tmp_path / "fleet.yaml").write_text(read_file("change/gitops.rst", "fleet.yaml"))
             assert "The fleet matches" in ci.type("apply", tmp_path / "fleet.yaml")
             assert ci.read("push", "stt-worker@berlin", "silence_s=3")["applied"] == ["stt-worker@kitchen"]
         with closing(Connection(BrokerAddress.parse(ci.fleet["TARS_SETTINGS_BROKER"]), "stranger")) as connection:

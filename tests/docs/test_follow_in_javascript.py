@@ -10,7 +10,7 @@ from tars_settings import Fleet
 from tests.support.fleets import BrokerFleet
 from tests.support.programs import find_program
 
-SCRIPT = Path(__file__).parents[2] / "docs" / "follow.mjs"
+SCRIPT = Path(__file__).parents[2] / "docs" / "javascript" / "follow.mjs"
 CLOCK = """
 const now = Date.now
 process.on('SIGUSR2', () => { Date.now = () => now() + 3600 * 1000 })

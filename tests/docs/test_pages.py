@@ -14,7 +14,7 @@ from tests.support.brokers import Mosquitto, free_port
 from tests.support.fleets import BrokerFleet
 from tests.support.programs import find_program
 
-FRAMEWORKS = DOCS / "program" / "frameworks.rst"
+FRAMEWORKS = DOCS / "library" / "frameworks.rst"
 SECTIONS = ("Django", "Celery", "FastAPI", "Flask and gunicorn", "asyncio", "Cron jobs and scripts")
 """The sections of this page are independent programs."""
 PROGRAMS = {"Django": "django-admin", "Celery": "celery"}
@@ -24,7 +24,7 @@ PAGES = [
     for page in sorted(DOCS.rglob("*.rst"))
     if any(block.language == "console" for block in read_blocks(page))
     and page != FRAMEWORKS
-    and page.stem != "integrations"  # test_recipes.py runs this page, with a mock webhook server
+    and page.stem != "recipes"  # test_recipes.py runs this page, with a mock webhook server
 ]
 CELERY_QUEUE = """"filesystem://", changes={
     "broker_transport_options": {"data_folder_in": "/home/ann/queue", "data_folder_out": "/home/ann/queue"}
@@ -68,7 +68,7 @@ def test_a_reader_can_follow(page: Path, section: str, tmp_path: Path, monkeypat
 
 def test_the_processes_of_a_pool_do_not_join(broker: Mosquitto, tmp_path: Path) -> None:
     for name in ("site_settings.py", "pool.py"):
-        (tmp_path / name).write_text(read_file("program/frameworks.rst", name))
+        (tmp_path / name).write_text(read_file("library/frameworks.rst", name))
     variables = os.environ | BrokerFleet(broker, tmp_path).environment()
     output = subprocess.check_output([sys.executable, "pool.py"], cwd=tmp_path, env=variables, text=True)
     assert output == "Hello Ann\n"
@@ -77,7 +77,7 @@ def test_the_processes_of_a_pool_do_not_join(broker: Mosquitto, tmp_path: Path) 
 
 def test_celery_does_not_run_without_valid_settings(tmp_path: Path) -> None:
     pytest.importorskip("celery")
-    program = read_file("program/frameworks.rst", "tasks.py").replace("redis://localhost", "memory://")
+    program = read_file("library/frameworks.rst", "tasks.py").replace("redis://localhost", "memory://")
     (tmp_path / "tasks.py").write_text(program)
     command = [sys.executable, "-m", "celery", "-A", "tasks", "worker", "--pool", "solo"]
     done = subprocess.run(command, cwd=tmp_path, env=os.environ | {"MAX_PAGES": "0"}, capture_output=True, text=True)

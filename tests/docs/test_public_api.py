@@ -11,7 +11,7 @@ from tars_settings import Fleet, testing
 from tars_settings.ui import create_app
 from tars_settings.version import VERSION
 
-REFERENCE = runpy.run_path(str(Path(__file__).parents[2] / "docs" / "write_reference.py"))
+REFERENCE = runpy.run_path(str(Path(__file__).parents[2] / "docs" / "tools" / "write_reference.py"))
 EXPORTED = {name: getattr(module, name) for module in (tars_settings, testing) for name in module.__all__}
 
 

@@ -41,7 +41,7 @@ def test_a_pushed_level_changes_logging(tars_fleet: InMemoryFleet) -> None:
         wait_until(lambda: root.level == logging.DEBUG)
 
     try:
-        run_program("program/settings.rst", "with_log_level.py", run)
+        run_program("library/settings.rst", "with_log_level.py", run)
     finally:
         root.setLevel(former)
 
@@ -87,7 +87,7 @@ def test_openfeature_reads_pushed_values(tars_fleet: InMemoryFleet, monkeypatch:
         assert client.get_string_details("old_engine", "unknown").error_message == "there is no setting old_engine"
         wait_until(lambda: events)
 
-    run_program("change/integrations.rst", "with_openfeature.py", run)
+    run_program("recipes.rst", "with_openfeature.py", run)
     api.shutdown()
 
 
@@ -148,7 +148,7 @@ def test_programs_announce_pushes_and_connect_home_assistant(broker: Mosquitto, 
             fleet = {name: str(value) for name, value in dotenv_values(tmp_path / ".env").items()}
             with Workers(fleet, broker, tmp_path) as workers:
                 live = workers.join("kitchen")
-                reader.follow(DOCS / "change" / "integrations.rst")
+                reader.follow(DOCS / "recipes.rst")
 
                 # What Home Assistant would do:
                 device = "tars-settings/stt-worker"

@@ -131,8 +131,8 @@ def test_a_later_worker_has_all_pushed_values_after_the_broker_lost_them(
 def test_a_robot_that_moves_in_keeps_the_values_of_its_containers(
     folder: Path, fleet: BrokerFleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The page `program/from-env-files.rst` has the steps. In old containers, some lines are stronger than `.env`."""
-    (script,) = re.findall(r"exec -T \$service python -c '(.*)' >", (DOCS / "program/from-env-files.rst").read_text())
+    """The page `library/migration.rst` has the steps. In old containers, some lines are stronger than `.env`."""
+    (script,) = re.findall(r"exec -T \$service python -c '(.*)' >", (DOCS / "library/migration.rst").read_text())
     descriptions = json.loads((folder / "settings.json").read_text())
     monkeypatch.setenv("TARS_SETTINGS_WRITER_KEY", str(fleet.writers[0]))
     for service, fields in descriptions.items():

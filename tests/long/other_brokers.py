@@ -1,4 +1,4 @@
-"""A fleet on all brokers of docs/run/other-brokers.rst, with their real waiting times. Run it with `tox -e brokers`."""
+"""A fleet on all brokers of docs/reference/brokers.rst, with their real waiting times. Run it with `tox -e brokers`."""
 
 import itertools
 import os

@@ -1,4 +1,4 @@
-"""The syntax of values in `docs/change/values.rst`. Results are compared by `repr`, because 1 == 1.0 == True."""
+"""The syntax of values in `docs/reference/values.rst`. Results are compared by `repr`, because 1 == 1.0 == True."""
 
 from datetime import date
 from typing import Any

@@ -1,6 +1,6 @@
 """A proxy in front of a real broker, with the documented limits of brokers that the tests cannot run.
 
-The comments name the broker whose page states the rule. `docs/run/other-brokers.rst` has the addresses of these pages.
+The comments name the broker whose page states the rule. `docs/reference/brokers.rst` has the addresses of these pages.
 """
 
 import contextlib

@@ -21,7 +21,7 @@ def run(directory: Path, *arguments: str) -> str:
 
 
 def test_the_examples_of_the_documentation(tmp_path: Path) -> None:
-    examples = [block for block in read_blocks(DOCS / "program/testing.rst") if block.language == "python"]
+    examples = [block for block in read_blocks(DOCS / "library/testing.rst") if block.language == "python"]
     for example in examples:
         (tmp_path / example.caption).write_text(example.text)
     tests = sum(example.text.count("def test_") for example in examples)

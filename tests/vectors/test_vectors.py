@@ -117,7 +117,7 @@ def test_the_next_push_has_this_epoch(case: dict[str, Any]) -> None:
 
 def read_in_javascript(file: Path) -> dict[str, Any]:
     """Return the settings that reader.mjs computes, by the names of the cases."""
-    command = [find_program("node"), DOCS / "reader.mjs", file]
+    command = [find_program("node"), DOCS / "javascript" / "reader.mjs", file]
     output = subprocess.run(command, check=True, capture_output=True, text=True, timeout=30).stdout
     return {result["name"]: result["settings"] for result in map(json.loads, output.splitlines())}
 

@@ -1,4 +1,4 @@
-// Print the settings that a worker computes from the messages in a file: node reader.mjs ../tests/vectors/scopes.json
+// Print the settings that a worker computes from the messages in a file: node reader.mjs ../../tests/vectors/scopes.json
 // This is protocol.rst as a program. It needs the key of a whole fleet, and it does not follow changes of the root key.
 // `follow.mjs` uses it to follow a live fleet.
 import { isUtf8 } from 'node:buffer'

@@ -1,4 +1,4 @@
-"""Generate the reference sections that come from code and benchmarks: `python docs/write_reference.py`.
+"""Generate the reference sections that come from code and benchmarks: `python docs/tools/write_reference.py`.
 
 The pages are committed, so that they can be read on a git host. A test fails if they differ from `make_pages()`.
 """
@@ -72,9 +72,9 @@ ANSWERS = (
     answers.NoteGroup,
     answers.ImpactAnswer,
 )
-BENCHMARK_RESULTS = Path(__file__).parents[1] / "benchmarks" / "results.rst"
-REFERENCE = Path(__file__).parent / "reference"
-BEGIN = ".. Written by docs/write_reference.py until the next comment.\n"
+BENCHMARK_RESULTS = Path(__file__).parents[2] / "benchmarks" / "results.rst"
+REFERENCE = Path(__file__).parents[1] / "reference"
+BEGIN = ".. Written by docs/tools/write_reference.py until the next comment.\n"
 END = ".. End of the written part.\n"
 MADE_BY_USERS = ("Fleet", "InMemoryFleet")
 """The classes whose constructor users call."""
