@@ -76,7 +76,7 @@ def test_all_pages_use_variables_that_exist() -> None:
 
 
 def test_the_compose_file_declares_what_it_uses() -> None:
-    compose = yaml.safe_load(read_file("run/deploy.rst", "compose.yaml"))
+    compose = yaml.safe_load(read_file("run/deployment.rst", "compose.yaml"))
     mounts = [mount.split(":") for service in compose["services"].values() for mount in service["volumes"]]
     assert {source for source, *_ in mounts if not source.startswith(".")} == set(compose["volumes"])
     worker = compose["services"]["stt-worker"]
@@ -85,7 +85,7 @@ def test_the_compose_file_declares_what_it_uses() -> None:
     assert secret in compose["secrets"]
     assert worker["environment"]["TARS_SETTINGS_FLEET_KEY"] == f"/run/secrets/{secret}"
     assert worker["environment"]["TARS_SETTINGS_BROKER"].partition("//")[2] == "broker:1883"
-    assert "persistence_location /mosquitto/data/" in read_file("run/deploy.rst", "mosquitto.conf")
+    assert "persistence_location /mosquitto/data/" in read_file("run/deployment.rst", "mosquitto.conf")
     assert "broker:/mosquitto/data" in compose["services"]["broker"]["volumes"]
 
 
@@ -189,14 +189,14 @@ def test_no_limit_of_a_broker_is_zero() -> None:
 
 
 def test_the_kubernetes_manifest_declares_what_it_uses() -> None:
-    spec = yaml.safe_load(read_file("run/deploy.rst", "stt-worker.yaml"))["spec"]
+    spec = yaml.safe_load(read_file("run/deployment.rst", "stt-worker.yaml"))["spec"]
     pod = spec["template"]["spec"]
     mounts = {mount["name"]: mount["mountPath"] for mount in pod["containers"][0]["volumeMounts"]}
     claims = [claim["metadata"]["name"] for claim in spec["volumeClaimTemplates"]]
     assert mounts.keys() == {*claims, *(volume["name"] for volume in pod["volumes"])}
     variables = {variable["name"]: variable["value"] for variable in pod["containers"][0]["env"]}
     assert variables["TARS_SETTINGS_FLEET_KEY"] == f"{mounts['keys']}/fleet.key"
-    assert "generic stt-worker --from-file=fleet.key\n" in (DOCS / "run/deploy.rst").read_text()
+    assert "generic stt-worker --from-file=fleet.key\n" in (DOCS / "run/deployment.rst").read_text()
 
 
 def test_the_alerts_use_metrics_that_exist() -> None:
@@ -207,6 +207,6 @@ def test_the_alerts_use_metrics_that_exist() -> None:
 def test_the_systemd_unit_stores_settings_in_its_state_directory() -> None:
     unit = ConfigParser(interpolation=None)
     unit.optionxform = str  # type: ignore[assignment,method-assign]
-    unit.read_string(read_file("run/deploy.rst", "stt-worker.service"))
+    unit.read_string(read_file("run/deployment.rst", "stt-worker.service"))
     service = unit["Service"]
     assert service["Environment"] == f"TARS_SETTINGS_STATE_DIR=/var/lib/{service['StateDirectory']}"

@@ -358,7 +358,7 @@ def test_a_value_that_no_variable_can_hold_is_rejected(values: Any, message: str
 
 
 def test_an_application_exits_on_a_change_and_restarts_with_the_new_value(ann: Person, host: Host) -> None:
-    assert "\nRestart=always\n" in read_file("run/deploy.rst", "stt-worker.service")
+    assert "\nRestart=always\n" in read_file("run/deployment.rst", "stt-worker.service")
     script, port = read_file(PAGE, "restart_on_change.py"), free_port()
     process = host.run(script)
     wait_until(lambda: host.served and not host.problems)

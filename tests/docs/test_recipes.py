@@ -67,7 +67,7 @@ def test_systemd_learns_when_a_worker_has_the_newest_values(
         systemd.bind(f"\0{name}" if is_abstract else name)
         systemd.settimeout(60)
         messages: list[bytes] = []
-        run_program("run/deploy.rst", "with_systemd.py", lambda: messages.append(systemd.recv(100)))
+        run_program("run/deployment.rst", "with_systemd.py", lambda: messages.append(systemd.recv(100)))
     assert messages == [b"READY=1"]
 
 
