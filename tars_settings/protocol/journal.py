@@ -36,6 +36,8 @@ from tars_settings.protocol.trust import Writer
 
 Count = Annotated[int, Meta(ge=0, le=MAX_INTEGER)]
 Epoch = Annotated[int, Meta(ge=1, le=MAX_INTEGER)]
+KNOWS_ENTRIES = Raw(b"true")
+"""The only value of a journal's `entries` field that has a meaning (K3)."""
 _PREFIX = ENTRY.encode()
 
 
@@ -127,8 +129,8 @@ class JournalBody(Struct, frozen=True, omit_defaults=True):
     trust: Count
     complete_since: Count
     deltas: tuple[Raw, ...]
-    entries: Any = False
-    """True if the signer can see dict entries (K3). Older versions accept any value here, so this one must too."""
+    entries: Raw = ABSENT
+    """`KNOWS_ENTRIES` if the signer can see dict entries. Older versions skip the field, so it may hold anything."""
 
 
 class Journal(Struct, frozen=True, dict=True):
@@ -155,6 +157,11 @@ class Journal(Struct, frozen=True, dict=True):
         """Whether this version supports the journal's format."""
         return self.line.version == VERSION
 
+    def has_lone_surrogate_in(self, text: bytes) -> bool:
+        """Return whether the delta with this JSON is ineffective because it contains a lone surrogate (J2)."""
+        # In a journal that was not marked, the same byte is only invalid UTF-8, which an unknown field may contain.
+        return self.has_lone_surrogate and MARK in text
+
     @cached_property
     def deltas(self) -> tuple[Delta, ...]:
         """The deltas that have an effect."""
@@ -178,7 +185,11 @@ class Journal(Struct, frozen=True, dict=True):
             return ()
         if not self.is_used:
             return (self.last_epoch,)
-        return tuple(parse_epoch(text) for text, delta in self.deltas_by_text.items() if delta is None or MARK in text)
+        return tuple(
+            parse_epoch(text)
+            for text, delta in self.deltas_by_text.items()
+            if delta is None or self.has_lone_surrogate_in(text)
+        )
 
     @cached_property
     def has_ttls(self) -> bool:
@@ -253,7 +264,8 @@ def parse_journal(
     deltas: dict[bytes, Delta | None] = {}
     for text in map(bytes, body.deltas):  # The last of several identical deltas counts (J3).
         deltas[text] = deltas.pop(text, None) or known.get(text) or parse_delta(text)
-    return Journal(signed, writer.id, body.trust, body.complete_since, deltas, has_lone_surrogate, body.entries is True)
+    knows_entries = body.entries == KNOWS_ENTRIES
+    return Journal(signed, writer.id, body.trust, body.complete_since, deltas, has_lone_surrogate, knows_entries)
 
 
 def parse_epoch(text: bytes) -> int:
@@ -316,12 +328,17 @@ def _with_keys(delta: Delta, convert: Callable[[str], str]) -> Delta:
 
 def collect_deltas(journals: Iterable[Journal], *later: Deltas) -> dict[bytes, Delta | None]:
     """Return the deltas of one writer's concurrent journals, followed by *later* ones, in order (J3)."""
+    ordered = []
+    for journal in sorted(journals, key=attrgetter("id")):
+        for text, delta in journal.deltas_by_text.items():
+            if not journal.has_lone_surrogate_in(text):  # Older versions would skip the whole journal.
+                ordered.append((text, delta))
+    for deltas in later:
+        ordered.extend(deltas.items())
     result: dict[bytes, Delta | None] = {}
-    for deltas in (*(journal.deltas_by_text for journal in sorted(journals, key=attrgetter("id"))), *later):
-        for text, delta in deltas.items():
-            if MARK not in text:  # Older versions would skip the whole journal.
-                result.pop(text, None)  # The last of several identical deltas counts.
-                result[text] = delta
+    for text, delta in ordered:
+        result.pop(text, None)  # The last of several identical deltas counts.
+        result[text] = delta
     return result
 
 

@@ -107,10 +107,13 @@ def parse_json(data: bytes | Raw, content_type: type[T]) -> T | None:
 
 
 def encode_over(content: Struct, previous: bytes) -> bytes:
-    """Encode *content* as JSON, preserving the unknown fields of the *previous* JSON object."""
+    """Encode *content* as JSON, preserving the unknown fields of the *previous* JSON object.
+
+    Readers do not check unknown fields for UTF-8. Invalid bytes in them become U+FFFD.
+    """
     known = msgspec.json.decode(msgspec.json.encode(content), type=dict[str, Raw])
     names = content.__struct_encode_fields__
-    fields = msgspec.json.decode(previous, type=dict[str, Raw]).items()
+    fields = msgspec.json.decode(previous.decode(errors="replace"), type=dict[str, Raw]).items()
     kept = {name: known.get(name, value) for name, value in fields if name in known or name not in names}
     return msgspec.json.encode(kept | known)
 

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from tars_settings.protocol.journal import Delta, Journal, as_stored, encode_delta, stored_keys
 from tars_settings.protocol.last_write import LastWriteIndex
-from tars_settings.protocol.lines import MARK, encode_over
+from tars_settings.protocol.lines import encode_over
 from tars_settings.protocol.merge import Assignment, Period, effective, look_up, put
 from tars_settings.protocol.names import (
     ENTRY,
@@ -73,7 +73,7 @@ def keep_covering(kept: Sequence[Entry], replaced: Iterable[Journal]) -> list[En
 def _prefixed_keys(journals: Iterable[Journal]) -> Iterator[tuple[Delta, str]]:
     for journal in journals:
         for text, delta in journal.deltas_by_text.items() if journal.has_entries else ():
-            if delta and MARK not in text:
+            if delta and not journal.has_lone_surrogate_in(text):
                 yield from ((delta, key) for key in stored_keys(text, delta) if key.startswith(ENTRY))
 
 
@@ -101,7 +101,7 @@ def values_of_old_worker(
         (delta.epoch, journal.writer_id, _as_read(as_stored(text, delta)) if reads_entries else as_stored(text, delta))
         for journal in sorted(journals, key=lambda journal: journal.id)
         for text, delta in journal.deltas_by_text.items()
-        if delta and journal.is_used and MARK not in text
+        if delta and journal.is_used and not journal.has_lone_surrogate_in(text)
     ]
     pushes = [push for push in pushes if writers[push[1]].may_set(scope, *push[2].keys)]
     pushes.sort(key=itemgetter(0, 1))

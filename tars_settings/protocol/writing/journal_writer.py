@@ -11,6 +11,7 @@ from tars_settings.errors import PushError
 from tars_settings.limits import MAX_CONTENT_BYTES, MAX_INTEGER, MAX_JOURNAL_BYTES
 from tars_settings.protocol.crypto import Signer, sealed_size
 from tars_settings.protocol.journal import (
+    KNOWS_ENTRIES,
     Delta,
     Deltas,
     Journal,
@@ -21,6 +22,7 @@ from tars_settings.protocol.journal import (
 )
 from tars_settings.protocol.lines import Line, is_nested_too_deeply, sign_line
 from tars_settings.protocol.names import ENTRY, is_entry, is_key, is_plain, join_names, names_in, to_journal_key
+from tars_settings.protocol.reasons import ABSENT
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import Writer
 from tars_settings.protocol.writing.compaction import Entry, EpochAndKey, compact
@@ -111,7 +113,8 @@ def _ungranted_assignments(writer: Writer, scope: str, deltas: Deltas) -> set[Ep
 def _sign(store: JournalStore, scope: str, signer: Signer, entries: Collection[Entry], complete_since: int) -> Line:
     deltas = tuple(Raw(entry.text) for entry in entries)
     has_dict = any(isinstance(value, dict) for _, delta in entries if delta for value in delta.values.values())
-    body = msgspec.json.encode(JournalBody(scope, store.trust.version, complete_since, deltas, has_dict))
+    flag = KNOWS_ENTRIES if has_dict else ABSENT
+    body = msgspec.json.encode(JournalBody(scope, store.trust.version, complete_since, deltas, entries=flag))
     return sign_line("journal", store.trust.fleet_id, body, [signer])
 
 
