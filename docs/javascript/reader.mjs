@@ -66,13 +66,16 @@ function split(json) {
 const fieldsOf = json => split(json).map(part => part.match(/^"(.*?)"\s*:\s*(.*)$/s).slice(1))
 
 const isCount = text => /^\d+$/.test(text) && Number.isSafeInteger(Number(text))
-const isQuoted = text => text[0] === '"'
+const isQuoted = text => text[0] === '"' && isUtf8(toBytes(text))
 const isDict = text => text[0] === '{'
 const isList = text => text[0] === '['
-const isListOfTexts = text => isList(text) && parse(text).every(isText)
+const isListOfTexts = text => isList(text) && split(text).every(isQuoted)
+const isListOfCounts = text => isList(text) && split(text).every(isCount)
+const isValues = text => isDict(text) && isUtf8(toBytes(text)) && isFinite(parse(text))
 const JOURNAL = { scope: isQuoted, trust: isCount, complete_since: isCount, deltas: isList }
-const DELTA = { epoch: isCount, at: isCount, by: isQuoted, reason: isQuoted, set: isDict, unset: isListOfTexts,
-  for_s: isCount, time: isCount, secret: isListOfTexts, signers: isListOfTexts, after: isCount, order: isCount }
+const DELTA = { epoch: isCount, at: isCount, by: isQuoted, reason: isQuoted, set: isValues, unset: isListOfTexts,
+  for_s: isCount, time: isCount, secret: isListOfTexts, signers: isListOfTexts, after: isCount, order: isCount,
+  merged: isListOfCounts, nonce: isQuoted }
 
 // Return whether an object has some fields, and whether each known field has its type. All of equal names must have it.
 function hasForm(json, types, required) {
@@ -108,11 +111,11 @@ const isMarker = (key, value, others) => /^_entry\.[^.]+(\.[A-Za-z]\w*)*$/.test(
   key.startsWith('_entry.') && others.some(other => !other.startsWith('_entry.') && pathOf(other) === pathOf(key)))
 
 function assignmentsOf(source, knownAt) {
-  const isWellFormed = isUtf8(toBytes(source)) && hasForm(source, DELTA, ['epoch', 'at'])
+  const isWellFormed = isDict(source) && hasForm(source, DELTA, ['epoch', 'at'])
   const { epoch, at, set = {}, unset = [], for_s = 0 } = isWellFormed ? parse(source) : {}
   const changes = [...Object.entries(set), ...unset.map(key => [key])]
   const keys = changes.map(([key]) => key)
-  const isValid = epoch > 0 && isFinite(set) && new Set(keys).size === keys.length && keys.every(isKey)
+  const isValid = epoch > 0 && new Set(keys).size === keys.length && keys.every(isKey)
   const applied = isValid ? changes.filter(([key, value]) => !isMarker(key, value, keys)).map(([key]) => key) : []
   if (!isValid || new Set(applied.map(pathOf)).size < applied.length) return [{ key: source, epoch: 0 }] // Only itself covers it.
   changes.sort(([a], [b]) => namesIn(a).length - namesIn(b).length) // "audio" is applied before "audio.gain".

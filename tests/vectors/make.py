@@ -180,6 +180,7 @@ def trust_documents() -> list[Json]:
     fourth = trust_document(4, NEW_ROOT, root=NEW_ROOT.public_key)
     again = trust_document(3, NEW_ROOT, root=NEW_ROOT.public_key, reason="again")
     extended = trust_document(1, ROOT, colour="red")
+    not_utf8 = trust_document(1, ROOT, colour="\udcff")
     ops_1, ops_2, *_ = TRUST_BODY["writers"]
     same_name, same_key = [ops_1, ops_1 | {"key": OPS_2.public_key}], [ops_1, ops_1 | {"name": "ops-2"}]
     without_grants = {name: value for name, value in ops_2.items() if name != "grants"}
@@ -224,6 +225,7 @@ def trust_documents() -> list[Json]:
         ("`reason` has a byte that is not UTF-8", [[line("trust", TRUST_BODY | {"reason": "\udcff"}, ROOT)]], None),
         ("32 lines are read", [[""] * 31 + [first]], first),
         ("line 33 is not read", [[""] * 32 + [first]], None),
+        ("an unknown field has a byte that is not UTF-8", [[not_utf8]], not_utf8),
     ]
     # A member knows that these roots followed the first one (T7).
     third_root = trust_document(4, NEW_ROOT, STRANGER, root=STRANGER.public_key)
@@ -246,7 +248,7 @@ def trust_documents() -> list[Json]:
 
 
 def line_id(text: str) -> str:
-    return hashlib.sha512(text.partition(',"body":')[2][:-1].encode()).hexdigest()[:32]
+    return hashlib.sha512(to_bytes(text.partition(',"body":')[2][:-1])).hexdigest()[:32]
 
 
 def journal_lines() -> list[Json]:
@@ -295,6 +297,7 @@ def journal_lines() -> list[Json]:
         ("a field is missing", topic, line("journal", {"scope": "stt-worker", "trust": 3}, OPS_1), False),
         ("v is 1", topic, line("journal", body, OPS_1, v=1), False),
         ("v is 3", topic, line("journal", body, OPS_1, v=3), False),
+        ("`entries` overflows a double", topic, line("journal", f'{{"entries":1e400,{to_json(body)[1:]}', OPS_1), True),
     ]
     return [{"name": name, "topic": topic, "line": text, "valid": valid} for name, topic, text, valid in cases]
 

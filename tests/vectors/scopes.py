@@ -598,6 +598,33 @@ USED_UP: list[Case] = [
     ),
 ]
 
+UNUSUAL_JSON: list[Case] = [
+    ("`entries` has a byte that is not UTF-8", [("ops-1", journal(GAIN, entries="\udcff"))], {"gain": 1}),
+    (
+        "unknown fields of a delta are not checked for UTF-8",
+        one(source(1, '"set":{"a":1},"colour":"\udcff"'), source(2, '"set":{"b":2},"\udcc3":0')),
+        {"a": 1, "b": 2},
+    ),
+    ("a `reason` that is not UTF-8 is void", one(GAIN, source(2, '"set":{"gain":2},"reason":"\udcc3"')), {"gain": 1}),
+    (
+        "unknown fields, `rollback` and `rollout` may overflow a double",
+        one(source(1, '"set":{"gain":1},"colour":1e400,"rollback":1e400,"rollout":{"stage":1e400}')),
+        {"gain": 1},
+    ),
+    (
+        "a number overflows in the first of two `set` fields",
+        one(GAIN, source(2, '"set":{"gain":1e400},"set":{"gain":2}')),
+        {"gain": 1},
+    ),
+    (
+        "`nonce` and `merged` must have their types",
+        one(GAIN, push(2, {"gain": 2}, nonce=1), push(3, {"gain": 3}, merged=[-1]), push(4, {"a": 4}, merged=[1])),
+        {"gain": 1, "a": 4},
+    ),
+    ("items of `deltas` that are not objects are void", one("17.5", "null", "[1]", GAIN), {"gain": 1}),
+    ("the prefix of a marker is case-sensitive", one(push(1, {"_ENTRY.gain": 1})), {"_ENTRY": {"gain": 1}}),
+]
+
 TWO_PUSHES = {"ops-1": [push(3, {"gain": 1})], "ops-2": [push(7, {"gain": 1})]}
 EPOCHS: list[tuple[str, Json, str, int]] = [
     ("the first push", {}, "gain", 1),
@@ -646,4 +673,5 @@ CASES = [
     *LONE_SURROGATES,
     *LINES,
     *USED_UP,
+    *UNUSUAL_JSON,
 ]
