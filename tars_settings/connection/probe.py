@@ -1,4 +1,4 @@
-"""The freshness probe: proof that a server returns a message that was retained just now (PROTOCOL section 6, R7).
+"""The freshness probe: proof that a server returns a message that was retained just now (PROTOCOL rule R7).
 
 A cluster node can forward live messages while its retained messages stay frozen. A catch-up on such a node completes,
 so only a write to a new topic reveals the fault. The live copy of that write tells a stale server from a denied write.

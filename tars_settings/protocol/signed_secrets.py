@@ -1,4 +1,4 @@
-"""The secret settings of a scope, as declared in its signed pushes (PROTOCOL section 4)."""
+"""The secret settings of a scope, as declared in its signed pushes (PROTOCOL section 8)."""
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
