@@ -1,6 +1,9 @@
-"""Post each push to a chat webhook and to Grafana.
+"""Post each push to a chat webhook and to Grafana, with secrets masked.
 
 Usage: tars-settings watch --json | python announce.py
+
+Set CHAT to a Slack or Mattermost incoming webhook, GRAFANA to the annotations endpoint, and GRAFANA_TOKEN to an API
+token. To show the annotations on a dashboard, add an annotation query for the tag `settings`.
 """
 
 import json

@@ -1,4 +1,8 @@
-"""Expose selected settings as a Home Assistant device, and push changes made there."""
+"""Expose selected settings as a Home Assistant device, and push changes made there.
+
+Set BROKER to Home Assistant's broker, SERVICE to your service, and KEYS to the settings to expose. Do not expose
+secrets: that broker stores the values in plain text. Needs paho-mqtt 2 or later. Tested with Home Assistant 2025.4.
+"""
 
 import json
 from urllib.parse import unquote, urlsplit

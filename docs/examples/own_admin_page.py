@@ -1,4 +1,7 @@
-"""Custom endpoints that list and change settings. Run with `uvicorn own_admin_page:app`."""
+"""Custom endpoints that list and change settings. Run with `uvicorn own_admin_page:app`.
+
+Add your own authentication: anyone who can reach these endpoints can change settings.
+"""
 
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,26 @@
 """Run an unmodified program, in any language, with the fleet's settings as environment variables. POSIX only.
 
-The supervisor is the worker, so "applied" only means that the supervisor holds a value. Whenever the child is not ready
-with the latest values, the supervisor reports that separately: see `Supervisor._report`.
+After a push, the supervisor stops the child, starts it with the new values and runs a readiness probe. If the child
+exits during startup or does not pass the probe in time, it is restarted with the last values that worked.
+`ChildSettings` describes the variables, `Program` the options, and `supervise` the signals and exit codes.
+
+The supervisor is the worker, so `push`, `get`, `list` and `explain` show its values, and "applied" only means that it
+holds them. It reports the state of the child in the setting `child_status`, and as a problem in `status`:
+
+    child_status                  The child                                       Problem
+    ready                         runs with the latest values                     no
+    restart pending for WEB_PORT  still runs with the previous values             yes, except during a rollout
+    starting                      has not passed the probe yet                    yes, except during a rollout
+    reverted WEB_PORT: ...        failed, and runs with the last working values   yes
+    fails its readiness probe     failed a periodic probe, and is not restarted   yes
+
+A problem takes about a second to appear, so a clean `status` immediately after `push` proves nothing.
+
+A reverted value stays on the broker and is retried at every restart, so changes to other settings fail too until you
+roll it back or correct it.
+
+Detecting a failure takes up to `spread_s + ready_timeout_s + probe_timeout_s + 2 * stop_timeout_s`. The bake time of a
+canary rollout must be comfortably longer, or a bad value can reach all workers.
 """
 
 import json
@@ -34,7 +53,22 @@ log = logging.getLogger("supervisor")
 
 
 class ChildSettings(Settings):
-    """The base class for a child's settings. Each field that you add becomes one environment variable."""
+    """The base class for a child's settings. Each field that you add becomes one environment variable.
+
+    To reuse a pydantic-settings class, inherit from both: `class Web(ChildSettings, AppSettings, service="web")`. If
+    the child uses that class too, each value is validated twice, so validators must be idempotent. Do not mark fields
+    as needing a restart: the supervisor restarts the child after every change.
+
+    All fields are passed, pushed or not, so their defaults replace those of the program:
+
+    - Strings, paths, URLs and secrets are passed as plain text. A NUL character is rejected.
+    - Numbers, booleans, lists, dicts and models are passed as JSON. For a format such as `a,b`, declare a string.
+    - None omits the variable if the default is None. Otherwise, the child would fall back to its default, so None is
+      passed as the class's `env_parse_none_str`, and is rejected if that option is not set.
+
+    Root and other processes of the same user can read secrets in the child's environment. The child does not get the
+    `TARS_SETTINGS_*` variables, but it runs as the same user, so it can read the file that holds the fleet key.
+    """
 
     child_status: str = Field(default="starting", description="State of the child", json_schema_extra={"local": True})
 
@@ -87,17 +121,30 @@ class Program:
     """How to run the child and check its readiness."""
 
     command: Sequence[str]
+    """The child's command line. The child must stay in the foreground."""
     probe: str
-    """A shell command that exits with 0 if the child is ready. It receives the child's environment."""
+    """A shell command that exits with 0 if the child is ready. It receives the child's environment.
+
+    Make it thorough: values that pass it become the fallback.
+    """
     last_working_file: Path
-    """Stores the variables that last passed the probe, including secrets."""
+    """Stores the variables that last passed the probe, including secrets, with mode 600. Use one file per supervisor.
+
+    After a reboot, the latest values are tried first, and these are the fallback.
+    """
     ready_timeout_s: float = 60
+    """The time that a new child has to pass the probe."""
     probe_timeout_s: float = 5
+    """The time that one run of the probe may take."""
     probe_interval_s: float = 10
     """The time between probes once the child is ready."""
     stop_timeout_s: float = 10
+    """The time between SIGTERM and SIGKILL."""
     spread_s: float = 0
-    """The maximum random delay before a restart, so that workers do not all restart together."""
+    """The maximum random delay before a restart, so that workers do not all restart together.
+
+    Several can still be down at once. For a fixed order, use groups and a canary rollout.
+    """
 
 
 class ChildError(Exception):
@@ -109,7 +156,21 @@ class ChildError(Exception):
 
 
 def supervise(model: type[ChildSettings], program: Program) -> NoReturn:
-    """Run the child until it exits or a signal stops the supervisor, then exit. Call this from the main thread."""
+    """Run the child until it exits or a signal stops the supervisor, then exit. Call this from the main thread.
+
+    SIGTERM, SIGINT and SIGHUP send SIGTERM to the child's process group, and SIGKILL after `stop_timeout_s`. No other
+    signal is forwarded. This is not an init system: if the supervisor gets SIGKILL, the child runs until systemd or the
+    container runtime stops it. Use `docker run --init` to reap orphans.
+
+    The supervisor also exits when reverting cannot help: the child exits after passing the probe, or fails to start
+    with no other working values to try. The worker is then offline until systemd or Docker restarts it.
+
+    Exit codes:
+        0: a signal stopped the supervisor.
+        The child's exit code, or 128 + N if signal N killed the child.
+        1: the child did not pass the probe in time.
+        127: the command could not be started.
+    """
     settings = fetch(model)
     with join(settings) as live:
         supervisor = Supervisor(settings, live, program)

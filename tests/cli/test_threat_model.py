@@ -1,4 +1,4 @@
-"""What `docs/reference/security.rst` says, on real fleets. The page names these tests."""
+"""What `docs/reference/security.rst` says, on real fleets."""
 
 import json
 import os
@@ -26,7 +26,6 @@ from tests.support.short_silence import short_silence
 from tests.support.waiting import wait_until
 
 Join = Callable[..., Any]
-ROOT = Path(__file__).parents[2]
 
 
 class Member:
@@ -60,12 +59,6 @@ def member(ann: Person, broker: Mosquitto) -> Member:
 def writer_key(person: Person) -> Signer:
     text = (person.state_dir / "operator.env").read_text()
     return Signer.parse(re.findall("WRITER_KEY='(.*)'", text)[0])
-
-
-def test_the_page_names_these_tests() -> None:
-    named = re.findall(r"``(test_\w+)``", (ROOT / "docs/reference/security.rst").read_text())
-    here = [name for name in globals() if name.startswith("test_") and name != "test_the_page_names_these_tests"]
-    assert sorted(named) == sorted(here)
 
 
 def test_a_broker_changes_nothing(ann: Person, join: Join, broker: Mosquitto) -> None:

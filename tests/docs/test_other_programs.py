@@ -26,7 +26,7 @@ from tests.support.programs import find_program
 
 pytestmark = pytest.mark.posix
 
-PAGE = "run/other-programs.rst"
+PAGE = "recipes.rst"
 SUPERVISOR = DOCS / "examples" / "supervisor.py"
 POLL_INTERVAL_S = 0.1
 
@@ -359,7 +359,7 @@ def test_a_value_that_no_variable_can_hold_is_rejected(values: Any, message: str
 
 def test_an_application_exits_on_a_change_and_restarts_with_the_new_value(ann: Person, host: Host) -> None:
     assert "\nRestart=always\n" in read_file("run/deployment.rst", "stt-worker.service")
-    script, port = read_file(PAGE, "restart_on_change.py"), free_port()
+    script, port = (DOCS / "examples" / "restart_on_change.py").read_text(), free_port()
     process = host.run(script)
     wait_until(lambda: host.served and not host.problems)
     ann.run("push", "web", f"port={port}")  # The worker may exit before it acknowledges.
@@ -375,7 +375,7 @@ def test_a_host_starts_offline_with_baked_settings(ann: Person, hosts: list[Host
         "from tars_settings import Settings\nclass AppSettings(Settings, service='web'):\n    greeting: str = 'hello'\n"
     )
     push(ann, "greeting=baked-greeting")
-    script = read_file(PAGE, "bake.py")
+    script = (DOCS / "examples" / "bake.py").read_text()
     assert builder.run(script).wait(60) == 0
     baked = Path(builder.environment["TARS_SETTINGS_STATE_DIR"])
     assert not any(b"baked-greeting" in path.read_bytes() for path in baked.rglob("*") if path.is_file())

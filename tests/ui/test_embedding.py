@@ -1,6 +1,7 @@
 """The page as a guest: in an application that other people use too, and behind proxies and login pages."""
 
 import json
+import runpy
 import subprocess
 import sys
 import time
@@ -25,7 +26,7 @@ from tars_settings import join
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
 from tars_settings.ui import security as protection
-from tests.docs.reader import DOCS, read_blocks, read_file
+from tests.docs.reader import DOCS
 from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.web import serve_app
@@ -36,7 +37,7 @@ from tests.ui.actions import (
 from tests.ui.conftest import OpenPage
 from tests.ui.robot import TtsSettings
 
-ADMIN_PAGE = DOCS / "change" / "web-ui.rst"
+EXAMPLES = DOCS / "examples"
 DJANGO_SITE = """
 import django
 from django.conf import settings
@@ -213,10 +214,9 @@ def test_pushes_pass_a_proxy_that_replaces_the_host(tab: Page, workers: InMemory
 def test_the_page_is_beside_an_application_that_cannot_mount_it(
     workers: InMemoryFleet, root_path: str, address: str
 ) -> None:
-    site: dict[str, Any] = {"Fleet": lambda: workers, "get_user": lambda _: "ann", "create_app": create_app}
-    site["other_application"] = PlainTextResponse("home")
-    exec(next(block.text for block in read_blocks(ADMIN_PAGE) if "other_application" in block.text), site)
-    browser = TestClient(site["application"], root_path=root_path)
+    mount_ui = runpy.run_path(str(EXAMPLES / "mount_ui.py"))["mount_ui"]
+    application = mount_ui(create_app(workers, lambda _: "ann"), PlainTextResponse("home"))
+    browser = TestClient(application, root_path=root_path)
     assert [browser.get(path).text for path in (f"{root_path}/", f"{address}-of-ann")] == ["home", "home"]
     assert browser.get(address, follow_redirects=False).status_code == 307
     assert browser.get(f"{address}/page.js").status_code == 200
@@ -226,7 +226,7 @@ def test_the_page_is_beside_an_application_that_cannot_mount_it(
 
 def test_a_login_of_django_opens_the_page(tmp_path: Path) -> None:
     pytest.importorskip("django")
-    (tmp_path / "django_login.py").write_text(read_file("change/web-ui.rst", "django_login.py"))
+    (tmp_path / "django_login.py").write_text((EXAMPLES / "django_login.py").read_text())
     (tmp_path / "shop.py").write_text(DJANGO_SITE)
     output = subprocess.check_output([sys.executable, tmp_path / "shop.py"], cwd=tmp_path, text=True)
     assert output.splitlines() == ["ann", "/admin/login/?next=/settings/", "/admin/login/?next=/settings/"]
