@@ -58,12 +58,18 @@ def fetch(model: type[S], timeout_s: float = 5.0, *, arguments: Mapping[str, Any
     """Return a new settings object with the fleet's latest values, and save them in the local cache.
 
     Use it in place of `Settings()`, and pass the result to `join` for live updates. A script needs only `fetch`.
+    It disconnects before it returns, so it is safe to call before a fork.
 
     Blocks for up to *timeout_s*. A host with cached values gives up sooner if connecting fails or takes more than a
     second per server, unless the cache lacks a required value. If the broker does not respond, `fetch` logs a warning
-    and uses the cache, or else the defaults.
+    and uses the cache, or else the defaults. So that a slow network cannot keep a script stale, once `fetch` has given
+    up early, the service's later processes wait for the full timeout, until one connects within a second or joins.
 
-    Temporary overrides are included and logged. They expire in the returned object only if you pass it to `join`.
+    Temporary overrides are included and logged. They expire in the returned object only if you pass it to `join`. To
+    ignore them, discard the result and call the class, which reads the updated cache without them.
+
+    As a safeguard, `fetch` does not connect to a real broker while pytest (8.2 or later) collects tests, or during an
+    `override` of the class. It still reads the local cache.
 
     Args:
         model: The settings class.

@@ -188,7 +188,8 @@ class Live(Generic[S]):
 
         The worker reports a problem if a call raises, or if its coroutine cannot finish: there was no event loop, the
         loop has stopped, the task was cancelled, or the process has forked. The next successful call clears it.
-        A call that runs for more than 60 seconds is also a problem, until it returns.
+        A call that runs for more than 60 seconds is also a problem, until it returns. A canary rollout notices that
+        only if its bake time is longer.
 
         Raises KeyError if the class has no such setting, and RuntimeError before `start`.
         """
@@ -279,6 +280,11 @@ def join(model: type[S] | S) -> Live[S]:
     Given an instance, as in `with tars_settings.join(settings):`, each push updates the changed fields in place. Two
     consecutive reads can then see values from different pushes; read `live.current` for a consistent snapshot.
     Create the instance with `fetch`, so that it holds the fleet's values before the application first reads it.
+    Nested models are updated in place too, so `db = settings.db` stays current. Lists and dicts are replaced, so
+    `hosts = settings.hosts` does not. A push never overwrites a constructor argument.
+
+    Given a class, `live.current` starts with the values in the local cache. On a new host, settings keep their defaults
+    until the worker has connected: call `fetch` first, or `wait_until_ready` after starting.
 
     Raises TypeError if the instance is frozen.
     """

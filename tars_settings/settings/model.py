@@ -96,13 +96,20 @@ class Settings(BaseSettings, _SourceValues):
     Without a service or a fleet key, the class behaves like `BaseSettings`.
 
     Creating an instance reads the fleet's values from the local cache and never uses the network. Invalid pushed values
-    are logged and ignored, so only invalid or missing local values raise an error.
+    are logged and ignored, so only invalid or missing local values raise an error. Temporary overrides are left out,
+    and on a new host there are no pushed values yet: use `fetch` to get both.
 
     A push can change a single field of a nested model, such as `audio.gain`. The other fields of `audio` keep their
     values.
 
     The fields of `live.current` are read-only. Its nested models, lists and dicts are mutable but shared with other
     code, so call `model_copy(deep=True)` before changing them.
+
+    A worker runs your own `__init__` each time it rebuilds the object. In two cases it skips `__init__` and reports a
+    problem, but still receives pushes:
+
+    - `__init__` has required arguments, and you pass the class to `join`. Pass an instance instead.
+    - `__init__` belongs to a base class that is listed after `Settings`. Write `class AppSettings(Mixin, Settings)`.
     """
 
     __slots__ = ("__arguments__", "__called_with__", "__copied__", "__copied_local__", "__provenance__", STEP)

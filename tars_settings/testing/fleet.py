@@ -40,10 +40,15 @@ class InMemoryFleet(Fleet):
     """A new, empty fleet in this process's memory, with the operator API of `Fleet`.
 
     Use it as `with InMemoryFleet() as fleet:`. While it is open, the `TARS_SETTINGS_*` environment variables point to
-    it, so `join`, `fetch` and `Fleet` use it. Closing it also closes all settings that joined it.
+    it, so `join`, `fetch` and `Fleet` use it. If several fleets are open, they use the one that was opened last.
+    Closing it also closes all settings that joined it, and deletes its temporary directory under `TMPDIR`.
+
+    The operator, and workers that you start with `tars_settings.join`, run on the simulated host `test`. If the code
+    under test pushes through its own `Fleet`, call `refresh` to see those pushes here.
 
     By default, pushes to a scope get the revisions 1, 2, 3, however slow the test is. With *manual_clock*, time moves
-    only when you call `advance`, and revisions are derived from that clock as in production.
+    only when you call `advance`, and revisions are derived from that clock as in production: a push 600 seconds
+    after revision 1 gets revision 601, and one without any delay gets the next number.
     """
 
     def __init__(self, *, manual_clock: bool = False) -> None:
@@ -92,7 +97,11 @@ class InMemoryFleet(Fleet):
         self._files.cleanup()
 
     def environment(self, instance: str, groups: Iterable[str] = ()) -> dict[str, str]:
-        """Return the `TARS_SETTINGS_*` variables of a worker on the host *instance*."""
+        """Return the `TARS_SETTINGS_*` variables of a worker on the host *instance*.
+
+        If you add them to `os.environ`, `Settings()` and `fetch` behave as on that host. They work only in this
+        process.
+        """
         if isinstance(groups, str):
             raise TypeError(f"groups must be a list of names, not a string: use [{groups!r}]")
         variables = {
@@ -129,7 +138,8 @@ class InMemoryFleet(Fleet):
     def push(self, scope: str, values: Mapping[str, Any] | None = None, **options: Any) -> PushResult:
         """Change settings as `Fleet.push` does. When this returns, `live.current` holds the new values.
 
-        The service need not have workers yet. Workers that join later receive the values.
+        The service need not have workers yet. Workers that join later receive the values. A stuck worker raises no
+        error, but is listed in the result's `waiting`.
         """
         self._wait_for_workers()
         return super().push(scope, values, **{"force": not self.workers(scope), **options})
@@ -148,6 +158,8 @@ class InMemoryFleet(Fleet):
     def advance(self, seconds: float) -> None:
         """Move the fleet's clocks forward, and block until all workers have expired what is due and reported it.
 
+        This works with or without *manual_clock*, and does not affect `time.time()` in your own code.
+
         Raises ValueError if *seconds* is negative or not finite, and TimeoutError as `settle` does.
         """
         if not 0 <= seconds < math.inf:
@@ -160,6 +172,9 @@ class InMemoryFleet(Fleet):
 
     def settle(self) -> None:
         """Block until every message is handled, saved and reported, including those of workers that were closed.
+
+        Call it after `live.close()` or `live.set_problem()`, before you check the worker's status. `push`, `roll_back`,
+        `advance` and `join` already wait.
 
         This does not wait for `on_change` callbacks. Raises TimeoutError if the fleet is still busy after 10 seconds.
         """

@@ -27,6 +27,9 @@ def override(model: type[Settings], values: Mapping[str, Any] | None = None, /, 
     including existing ones. `watch` iterators and `on_change` callbacks see the change. For a nested setting such as
     `audio.gain`, pass `audio__gain`, or use the dotted key in *values*.
 
+    Overrides are process-wide, so do not use them in tests that run in parallel threads. The decorator supports only
+    synchronous functions: in an `async def`, use a `with` block.
+
     Example::
 
         with override(SttSettings, vad_threshold=0.9, audio__gain=3):
