@@ -15,6 +15,7 @@ from tests.support.fleets import BrokerFleet
 from tests.support.programs import find_program
 
 FRAMEWORKS = DOCS / "library" / "frameworks.rst"
+TESTING = DOCS / "library" / "testing.rst"
 SECTIONS = ("Django", "Celery", "FastAPI", "Flask and gunicorn", "asyncio", "Cron jobs and scripts")
 """The sections of this page are independent programs."""
 PROGRAMS = {"Django": "django-admin", "Celery": "celery"}
@@ -23,7 +24,7 @@ PAGES = [
     (page, "")
     for page in sorted(DOCS.rglob("*.rst"))
     if any(block.language == "console" for block in read_blocks(page))
-    and page != FRAMEWORKS
+    and page not in (FRAMEWORKS, TESTING)
     and page.stem != "recipes"  # test_recipes.py runs this page, with a mock webhook server
 ]
 CELERY_QUEUE = """"filesystem://", changes={
@@ -64,6 +65,8 @@ def test_a_reader_can_follow(page: Path, section: str, tmp_path: Path, monkeypat
                 # Guides continue with the fleet and the worker of the first page.
                 reader.follow(DOCS / "quickstart.rst", until="tars-settings push")
             reader.follow(page, section=section)
+            if section == "Django":  # Its tests continue with the same project.
+                reader.follow(TESTING, section=section)
 
 
 def test_the_processes_of_a_pool_do_not_join(broker: Mosquitto, tmp_path: Path) -> None:
@@ -75,11 +78,28 @@ def test_the_processes_of_a_pool_do_not_join(broker: Mosquitto, tmp_path: Path) 
     assert broker.log.count(" as site-") == 2, "only the parent connects: for `fetch`, and for `join`"
 
 
+def test_the_conftest_keeps_a_test_client_away_from_the_fleet(broker: Mosquitto, tmp_path: Path) -> None:
+    variables = BrokerFleet(broker, tmp_path).environment()
+    (tmp_path / ".env").write_text("".join(f"{name}={value}\n" for name, value in variables.items()))
+    (tmp_path / "app.py").write_text(read_file("library/frameworks.rst", "app.py"))
+    (tmp_path / "conftest.py").write_text(read_file("library/testing.rst", "conftest.py"))
+    (tmp_path / "test_plain.py").write_text(
+        "from app import app\n"
+        "from fastapi.testclient import TestClient\n"
+        "def test_a_request():\n"
+        "    with TestClient(app) as client:\n"
+        "        assert client.get('/is-speech?probability=0.7').json() is True\n"
+    )
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "TARS_"))}
+    subprocess.run([sys.executable, "-m", "pytest", "-q"], cwd=tmp_path, env=environment, check=True)
+    assert " as speech-api-" not in broker.log
+
+
 def test_celery_does_not_run_without_valid_settings(tmp_path: Path) -> None:
     pytest.importorskip("celery")
     program = read_file("library/frameworks.rst", "tasks.py").replace("redis://localhost", "memory://")
     (tmp_path / "tasks.py").write_text(program)
     command = [sys.executable, "-m", "celery", "-A", "tasks", "worker", "--pool", "solo"]
-    done = subprocess.run(command, cwd=tmp_path, env=os.environ | {"MAX_PAGES": "0"}, capture_output=True, text=True)
+    done = subprocess.run(command, cwd=tmp_path, env=os.environ | {"MAX_PAGES": "many"}, capture_output=True, text=True)
     assert done.returncode == 1
     assert "max_pages" in done.stderr

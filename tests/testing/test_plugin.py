@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.docs.reader import DOCS, read_blocks
+from tests.docs.reader import DOCS, read_blocks, read_file
 
 
 def run(directory: Path, *arguments: str) -> str:
@@ -21,7 +21,9 @@ def run(directory: Path, *arguments: str) -> str:
 
 
 def test_the_examples_of_the_documentation(tmp_path: Path) -> None:
-    examples = [block for block in read_blocks(DOCS / "library/testing.rst") if block.language == "python"]
+    programs = [block for block in read_blocks(DOCS / "library/testing.rst") if block.language == "python"]
+    examples = [block for block in programs if block.caption != "mysite/tests.py"]  # test_pages.py runs Django's
+    (tmp_path / "app.py").write_text(read_file("library/frameworks.rst", "app.py"))
     for example in examples:
         (tmp_path / example.caption).write_text(example.text)
     tests = sum(example.text.count("def test_") for example in examples)
