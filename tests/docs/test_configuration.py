@@ -76,7 +76,7 @@ def test_all_pages_use_variables_that_exist() -> None:
 
 
 def test_the_compose_file_declares_what_it_uses() -> None:
-    compose = yaml.safe_load(read_file("run/deployment.rst", "compose.yaml"))
+    compose = yaml.safe_load((DOCS / "examples/compose.yaml").read_text())
     mounts = [mount.split(":") for service in compose["services"].values() for mount in service["volumes"]]
     assert {source for source, *_ in mounts if not source.startswith(".")} == set(compose["volumes"])
     worker = compose["services"]["stt-worker"]
@@ -85,7 +85,8 @@ def test_the_compose_file_declares_what_it_uses() -> None:
     assert secret in compose["secrets"]
     assert worker["environment"]["TARS_SETTINGS_FLEET_KEY"] == f"/run/secrets/{secret}"
     assert worker["environment"]["TARS_SETTINGS_BROKER"].partition("//")[2] == "broker:1883"
-    assert "persistence_location /mosquitto/data/" in read_file("run/deployment.rst", "mosquitto.conf")
+    assert "persistence_location /mosquitto/data/" in (DOCS / "examples/mosquitto.conf").read_text()
+    assert "max_queued_messages 100000" in (DOCS / "examples/mosquitto.conf").read_text()
     assert "broker:/mosquitto/data" in compose["services"]["broker"]["volumes"]
 
 
@@ -189,7 +190,7 @@ def test_no_limit_of_a_broker_is_zero() -> None:
 
 
 def test_the_kubernetes_manifest_declares_what_it_uses() -> None:
-    spec = yaml.safe_load(read_file("run/deployment.rst", "stt-worker.yaml"))["spec"]
+    spec = yaml.safe_load((DOCS / "examples/stt-worker.yaml").read_text())["spec"]
     pod = spec["template"]["spec"]
     mounts = {mount["name"]: mount["mountPath"] for mount in pod["containers"][0]["volumeMounts"]}
     claims = [claim["metadata"]["name"] for claim in spec["volumeClaimTemplates"]]

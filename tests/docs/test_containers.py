@@ -10,7 +10,7 @@ from typing import NamedTuple
 import pytest
 import yaml
 
-from tests.docs.reader import read_file
+from tests.docs.reader import DOCS
 from tests.support.brokers import Mosquitto
 from tests.support.containers import container
 from tests.support.fleets import BrokerFleet
@@ -40,16 +40,16 @@ class Deployment(NamedTuple):
 
 
 def read_compose_file() -> Deployment:
-    worker = yaml.safe_load(read_file("run/deployment.rst", "compose.yaml"))["services"]["stt-worker"]
+    worker = yaml.safe_load((DOCS / "examples/compose.yaml").read_text())["services"]["stt-worker"]
     assert worker["read_only"]
     (volume,) = (mount.split(":")[1] for mount in worker["volumes"])
     # A new volume belongs to the owner of the directory that it covers.
-    (owner,) = re.findall(rf"install -d -o (\d+) {volume}\n", read_file("run/deployment.rst", "Dockerfile"))
+    (owner,) = re.findall(rf"install -d -o (\d+) {volume}\n", (DOCS / "examples/Dockerfile").read_text())
     return Deployment(int(worker["user"]), worker["environment"], volume, f"mode=755,uid={owner}")
 
 
 def read_kubernetes_manifest() -> Deployment:
-    pod = yaml.safe_load(read_file("run/deployment.rst", "stt-worker.yaml"))["spec"]["template"]["spec"]
+    pod = yaml.safe_load((DOCS / "examples/stt-worker.yaml").read_text())["spec"]["template"]["spec"]
     (worker,) = pod["containers"]
     assert worker["securityContext"]["readOnlyRootFilesystem"]
     (volume,) = (mount["mountPath"] for mount in worker["volumeMounts"] if not mount.get("readOnly"))

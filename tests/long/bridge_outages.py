@@ -10,11 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.docs.reader import read_blocks
+from tests.docs.reader import DOCS, read_blocks
 from tests.support.certificates import Authority
 from tests.support.clusters import Cluster, Link, add_standby, bridged_mosquittos, secure_mosquitto
 from tests.support.failover_trial import IDLE_SERVICE, SERVICE, Trial
-from tests.support.other_brokers import PAGE
 from tests.support.watch_service import WatchService
 
 pytestmark = [pytest.mark.timeout(600), pytest.mark.new_interpreter]
@@ -158,7 +157,7 @@ def test_an_old_cache_does_not_undo_pushes_after_both_brokers_are_wiped(is_watch
 
 def test_the_procedure_keeps_the_settings_of_an_existing_fleet(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    first_step, *_, last_step = read_blocks(PAGE, "Two bridged mosquitto instances")
+    first_step, *_, last_step = read_blocks(DOCS / "run/high-availability.rst", "Set up the pair")
     with (
         secure_mosquitto(Authority(tmp_path).issue()) as one,
         Trial(Cluster([one], one.url), tmp_path, workers=2) as trial,

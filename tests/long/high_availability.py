@@ -1,4 +1,4 @@
-"""The full failover trial for the setups of docs/run/high-availability.rst. Run it with `tox -e brokers`.
+"""The full failover trial for the mosquitto pair and the NATS cluster. Run it with `tox -e brokers`.
 
 It prints the failover times. If TRIAL_LOG names a file, every command and its output is appended to that file.
 """

@@ -30,7 +30,7 @@ def install_aedes(directory: Path) -> None:
     (directory / "package.json").write_text("{}")  # Otherwise npm looks for a project in the parent directories.
     command = [find_program(program), *arguments, "--no-audit", "--no-fund", "--no-update-notifier"]
     subprocess.run(command, cwd=directory, check=True)
-    (directory / "node.mjs").write_text(_read_only_block("javascript"))
+    shutil.copy(DOCS / "examples" / "node.mjs", directory)
 
 
 def _read_only_block(language: str) -> str:

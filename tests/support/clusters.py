@@ -1,4 +1,4 @@
-"""The setups of docs/run/high-availability.rst, built from the page's own configuration files."""
+"""The mosquitto pair and the NATS cluster, built from the configuration files in the manual."""
 
 import socket
 import threading
