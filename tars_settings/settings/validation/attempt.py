@@ -22,7 +22,7 @@ from tars_settings.protocol.merge import (
 from tars_settings.protocol.names import is_at_or_above, keys_above, names_in, quote_name
 from tars_settings.protocol.status import Refusal
 from tars_settings.settings.constructor import Call, run_init
-from tars_settings.settings.fields import fields_of, key_at, variables
+from tars_settings.settings.fields import fields_of, is_secret, key_at, path_to, variables
 from tars_settings.settings.provenance import LocalValues, Provenance
 from tars_settings.settings.redact import ErrorId, Redactor, error_id
 from tars_settings.settings.state.assigned import active, overridden_leaves
@@ -110,7 +110,10 @@ class Attempt(Generic[S]):
         service, names = model.model_config.get("service"), variables(model, problem.key)
         if not (problem.is_missing and service and names):
             return ""
-        return f": set {names[0]}, or run `tars-settings push {service} {problem.key}=...`"
+        # Without a value, `push` prompts for it, which keeps a secret out of the shell history.
+        has_secret = any(is_secret(field.annotation) for field in path_to(model, problem.key)[-1:])
+        argument = problem.key if has_secret else f"{problem.key}=..."
+        return f": set {names[0]}, or run `tars-settings push {service} {argument}`"
 
     @property
     def missing(self) -> list[str]:

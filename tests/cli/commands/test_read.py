@@ -15,7 +15,7 @@ from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
-from pydantic import AliasChoices, Field, ValidationError
+from pydantic import AliasChoices, Field, SecretStr, ValidationError
 
 from tars_settings import Fleet, PushResult, Settings, fetch, join
 from tars_settings.fleet import observer
@@ -340,6 +340,14 @@ def test_a_renamed_setting_has_its_value_and_can_be_removed(tars_fleet: InMemory
         with join(OldSettings):  # While releases differ, both names are settings.
             tars_fleet.push("app", {"volume": 4})
             assert (ann.read("get", "app", "volume"), live.current.level) == (4, 4)
+
+
+def test_the_hint_for_a_missing_secret_keeps_it_off_the_command_line(tars_fleet: InMemoryFleet) -> None:
+    class BotSettings(Settings, service="bot"):
+        token: SecretStr
+
+    with pytest.raises(ValidationError, match="run `tars-settings push bot token`"):
+        BotSettings()
 
 
 def test_a_value_that_is_missing_says_how_to_push_it(tars_fleet: InMemoryFleet) -> None:
