@@ -34,3 +34,4 @@ def full_disk(live: Live[Any]) -> AbstractContextManager[object]:
 def plan_without_backoff(schedule: Schedule, topic: str, now_s: float, delay_s: float = 0.0) -> None:
     """A replacement for `Schedule.plan`, with which a member repairs a topic again at once."""
     schedule._planned.setdefault(topic, (now_s, now_s + delay_s))
+    schedule._next_s = None

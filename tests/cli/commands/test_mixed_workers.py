@@ -157,7 +157,7 @@ def test_a_rejection_under_an_old_name_is_shown_under_the_new_one(ann, start, ta
     tars_fleet.push("api", {"burst": 70})
     assert start(New, "a").current.peak == 5
     assert [note["worker"] for note in ann.read("explain", "api", "peak")["workers"]] == ["api@a"]
-    assert ("rejected", None, ("api@a",)) in chips(tars_fleet, "api", "peak")
+    assert ("rejected", "5", ("api@a",)) in chips(tars_fleet, "api", "peak")
 
 
 def test_a_removed_override_is_not_shown(ann, start, tars_fleet) -> None:
