@@ -151,9 +151,12 @@ def _format_error(error: Any, for_shell: bool) -> str:
             examples = _EXPECTED | _IN_SHELL if for_shell else _EXPECTED
             expected = next((text for kind, text in examples.items() if line["type"].startswith(kind)), "")
             message = f"must be {expected}" if expected else message
-        place = [f"item {part + 1}" if isinstance(part, int) else part for part in line["loc"] if part != "|"]
+        path = [part for part in line["loc"] if part != "|"]
+        place = [f"item {part + 1}" if isinstance(part, int) else f"entry {part!r}" for part in path]
         if line["type"] == "missing":
-            message = f"{place.pop()} is missing"
+            message = "is missing"
+        elif place and message == line["msg"]:  # Pydantic's own sentence has its own subject.
+            place[-1] += ":"
         if not line["type"].startswith("none"):
-            texts.append(": ".join([*map(str, place), message]))
+            texts.append(f"{', '.join(place)} {message}".lstrip())
     return " or ".join(dict.fromkeys(texts))

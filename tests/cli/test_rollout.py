@@ -271,7 +271,7 @@ def test_a_refusal_stops_it(ann: Person, join: Join) -> None:
         join(room, OldSttSettings, TARS_SETTINGS_GROUPS="canary")
     join("hall")
     text = ann.type("push", "stt-worker", VALUE, "--first", "canary", "--yes", exit_code=1)
-    assert "stt-worker@kitchen  rejects vad_threshold: Input should be less than or equal to 0.8" in text
+    assert "2 workers in canary  rejects vad_threshold: Input should be less than or equal to 0.8" in text
     assert ann.read("history", "stt-worker") == []
     reason = "take back push 1: stt-worker@attic rejects vad_threshold"
     assert ann.read("history", "stt-worker@canary")[0]["reason"] == reason, "the message could quote a secret"

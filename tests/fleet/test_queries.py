@@ -192,7 +192,7 @@ def test_what_a_validator_in_python_refuses_is_not_pushed(ann: Person, join: Joi
     assert ann.read("history", "stt-worker") == []
     assert ann.read("push", "stt-worker", "model=large")["applied"] == ["stt-worker@kitchen"]
     output = ann.type("push", "stt-worker", "model=huge", "--yes", exit_code=1)
-    assert "stt-worker@kitchen  rejects model: there is no model huge" in output
+    assert "stt-worker@kitchen rejects model: there is no model huge" in output
     assert "would reject" not in output, "with --yes, no worker tries the value first"
 
 

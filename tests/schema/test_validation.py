@@ -48,9 +48,9 @@ def test_a_value_must_meet_the_constraints(part: Schema, valid: Any, invalid: An
     [
         (Schema(any_of=(INTEGER, NULL)), "x", f"{NO_INTEGER}, not 'x'"),
         (Schema(any_of=(INTEGER, Schema("boolean"))), 1.5, f"{NO_INTEGER} or must be true or false"),
-        (Schema("array", items=INTEGER), [1, "x"], f"item 2: {NO_INTEGER}"),
-        (Schema("array", items=MODEL), [{"x": 1, "y": "x"}], f"item 1: y: {NO_INTEGER}"),
-        (Schema("object", properties={"x": TEXT}, required=("x",)), {}, "x is missing"),
+        (Schema("array", items=INTEGER), [1, "x"], f"item 2 {NO_INTEGER}"),
+        (Schema("array", items=MODEL), [{"x": 1, "y": "x"}], f"item 1, entry 'y' {NO_INTEGER}"),
+        (Schema("object", properties={"x": TEXT}, required=("x",)), {}, "entry 'x' is missing"),
         (INTEGER, "", NO_INTEGER),
         (INTEGER, "x" * 40, f"{NO_INTEGER}, not '{'x' * 40}'"),
         (INTEGER, "x" * 41, NO_INTEGER),

@@ -16,6 +16,8 @@ from tars_settings.cli.terminal.output import Result, Table, format_time, is_ter
 from tars_settings.cli.terminal.style import Line, Span, styled
 from tars_settings.cli.terminal.table import PIPE_HINT, Column
 from tars_settings.cli.views.common import (
+    MAX_REPEATED_LENGTH,
+    SAME_NOTE,
     WORKER_COLUMN,
     describe_temporary_values,
     format_temporary_values,
@@ -167,8 +169,20 @@ def _list_advice(advice: Sequence[Advice], roster: Roster) -> list[Line]:
 
 
 def _worker_table(workers: Sequence[Mapping[str, Any]]) -> Table:
-    """Return a table with a row for each note on a worker, and at least one row per worker."""
-    return Table((WORKER_COLUMN, STATE_COLUMN, "NOTE"), [row for worker in workers for row in _worker_rows(worker)])
+    """Return a table with a row for each note on a worker, and at least one row per worker.
+
+    A terminal does not repeat the long notes of the worker above.
+    """
+    rows: list[tuple[str, Span, Span]] = []
+    previous: Sequence[str] = ()
+    for worker in workers:
+        own, notes = list(_worker_rows(worker)), worker["notes"]
+        is_long = sum(map(len, notes)) > MAX_REPEATED_LENGTH
+        if is_long and notes == previous and worker["state"] != "offline" and is_terminal():
+            own = [(worker["worker"], _state(worker), SAME_NOTE)]
+        rows += own
+        previous = notes if worker["state"] != "offline" else ()
+    return Table((WORKER_COLUMN, STATE_COLUMN, "NOTE"), rows)
 
 
 def _worker_rows(worker: Mapping[str, Any]) -> Iterator[tuple[str, Span, Span]]:

@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
-from tars_settings.cli.terminal.output import Table, format_duration, format_time
+from tars_settings.cli.terminal.output import Table, format_duration, format_time, is_terminal
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.terminal.table import Column
 from tars_settings.fleet.admin import Replacement
@@ -25,6 +25,9 @@ FIRST_WRITER = "operator"
 """The name of the writer key that `init` creates."""
 MAX_IDENTICAL_NOTES = 3
 """If more workers than this have the same note, they are counted instead of listed."""
+MAX_REPEATED_LENGTH = 40
+"""A terminal shows a longer note only for the first of its workers."""
+SAME_NOTE = Span("the same", "dim")
 WORKER_COLUMN = Column("WORKER", "keep", hides_repeats=True)
 
 
@@ -53,19 +56,23 @@ def note_style(*, is_problem: bool) -> Style:
 def group_notes(
     notes: Iterable[tuple[str, *tuple[Span, ...]]], roster: Roster | None = None
 ) -> list[tuple[str | Span, ...]]:
-    """Return `(worker, *note)` rows. Many workers with the same note share a row, named by the *roster*'s groups."""
+    """Return `(worker, *note)` rows. Workers with the same note share a row if they are many, or fill a group."""
     workers: defaultdict[tuple[Span, ...], list[str]] = defaultdict(list)
     for worker, *note in notes:
         workers[tuple(note)].append(worker)
     rows: list[tuple[str | Span, ...]] = []
     for shared, names in workers.items():
-        if len(names) <= MAX_IDENTICAL_NOTES:
-            rows += [(name, *shared) for name in names]
-        elif roster and roster.describe(names).is_by_group:
-            rows.append((name_workers(roster, names, MAX_IDENTICAL_NOTES), *shared))
+        first, *others = names
+        if roster and others and (members := roster.describe_members(names)):
+            rows.append((members, *shared))
+            continue
+        rows.append((first, *shared))
+        if len(names) > MAX_IDENTICAL_NOTES:
+            rows.append((Span(f"and {len(others)} more", "dim"), *("" for _ in shared[1:]), SAME_NOTE))
+        elif is_terminal() and len(shared[-1].text) > MAX_REPEATED_LENGTH:
+            rows += [(name, *shared[:-1], SAME_NOTE) for name in others]
         else:
-            rows.append((names[0], *shared))
-            rows.append((Span(f"and {len(names) - 1} more", "dim"), *("" for _ in shared[1:]), Span("the same", "dim")))
+            rows += [(name, *shared) for name in others]
     return rows
 
 

@@ -17,6 +17,7 @@ from tars_settings.fleet.snapshot import (
     Setting,
     Worker,
     classes_of,
+    is_same,
     list_overrides,
     mask_secrets,
     scope_usage,
@@ -123,13 +124,21 @@ def format_overrides(
             continue
         name, count = names[push.scope], counts[push.scope]
         if is_rejected:
-            spans.append(Span(f"{name}: {text} ({'rejected by some' if is_in_effect else 'rejected'})", "bad"))
-        elif not (count and is_in_effect):  # No online worker is known to hold it.
-            spans.append(Span(f"{name}: {text}", "warning"))
-        elif _is_worker(snapshot, push.scope):
-            spans.append(Span(f"{name} keeps {text}", "warning"))
-        else:
-            spans.append(Span(f"{name} keeps {text} ({plural(count, 'worker')})", "warning"))
+            spans.append(Span(f"{name} sets {text} ({'rejected by some' if is_in_effect else 'rejected'})", "bad"))
+            continue
+        is_same_value = value != MASK and text != MASK and is_same(value, setting.value)
+        verb = "also sets" if is_same_value else "keeps"
+        details = ["temporary"] if push.for_s else []
+        if not is_in_effect:
+            verb = "sets"
+            details.append("overridden")
+        elif not count:  # No online worker is known to hold it.
+            verb = "also sets" if is_same_value else "sets"
+            details.append("unconfirmed")
+        elif not _is_worker(snapshot, push.scope):
+            details.append(plural(count, "worker"))
+        detail = f" ({', '.join(details)})" if details else ""
+        spans.append(Span(f"{name} {verb} {text}{detail}", "warning"))
     if len(spans) < len(pushes):
         return [Span(f"other values pushed to {list_names(list(names.values()), MAX_OVERRIDES)}", "warning")]
     return spans

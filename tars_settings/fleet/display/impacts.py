@@ -20,6 +20,7 @@ from tars_settings.fleet.snapshot.formatting import format_value, mask_secrets
 from tars_settings.fleet.snapshot.notes import PROBLEMS, Note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, worker_views
 from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.merge import look_up, merge
 from tars_settings.text import plural
 
 MAX_VALUE_LENGTH = 40
@@ -52,8 +53,13 @@ VERBS = {
     "merged": Verb("may override entries of {names} {place}", "may override entries of {names} {place}"),
     "unknown": Verb("has no setting {names}", "have no setting {names}"),
     "other_old": Verb("now has {values} from {source}", "now have {values} from {source}"),
+    "rejected_old": Verb("rejects the current value of {names}", "reject the current value of {names}"),
     "local_old": Verb("now takes {keys} from {origin}", "now take {keys} from {origin}"),
     "restart": Verb("needs a restart to apply {keys}", "need a restart to apply {keys}"),
+    "may restart": Verb(
+        "may need a restart to apply {keys}, unless it started with the new value",
+        "may need a restart to apply {keys}, unless they started with the new value",
+    ),
     "frozen": Verb(
         "is frozen by TARS_SETTINGS_FOLLOW, and receives no live updates",
         "are frozen by TARS_SETTINGS_FOLLOW, and receive no live updates",
@@ -65,7 +71,10 @@ VERBS = {
         "has an override for {keys}, which stays in effect", "have overrides for {keys}, which stay in effect"
     ),
 }
-"""By `Note.kind` or `Caveat.kind`, in the order of the lines. `unreachable` stands for the caveat `offline`."""
+"""By `Note.kind` or `Caveat.kind`, in the order of the lines.
+
+`unreachable` stands for the caveat `offline`, and `may restart` for an uncertain `restart`.
+"""
 _ORIGINS = {"": "local configuration", "argument": "an argument", "assignment": "the application"}
 _SCOPE_KINDS = ("stronger", "retried", "other_new", "other_old")
 """The kinds whose source is a scope or a default, over which a local value takes precedence."""
@@ -142,10 +151,10 @@ def _without_local_workers(effects: Sequence[Effect]) -> list[Effect]:
 
 
 def _merge_group_overrides(effects: Sequence[Effect], roster: Roster) -> list[Effect]:
-    """Return one effect for each override of a group, although only some of its workers may confirm the value."""
+    """Return one effect for each override of a service or group, although only some workers may confirm the value."""
     result, by_override = [], defaultdict[tuple[str, str], list[Effect]](list)
     for effect in effects:
-        if effect.kind == "stronger" and roster.is_group(effect.source):
+        if effect.kind == "stronger" and roster.is_shared(effect.source):
             by_override[effect.source, effect.key].append(effect)
         else:
             result.append(effect)
@@ -170,8 +179,10 @@ def describe_local_count(count: int, sources: Sequence[str]) -> str:
 def _describe(effects: Sequence[Effect], roster: Roster, changed: Collection[str]) -> ImpactLine:
     """Return the line for effects that differ only in their keys and values."""
     first = effects[0]
-    if first.kind == "stronger" and roster.is_group(first.source):
+    if first.kind == "stronger" and roster.is_shared(first.source):
         subject = roster.describe_group(first.source, len(first.workers), first.unconfirmed)
+    elif first.kind == "stronger":  # A group in this line would be read as the overriding scope.
+        subject = roster.describe(first.workers, by_group=False)
     elif first.kind == "own value":
         subject = roster.describe_scopes(first.workers)
     else:
@@ -235,9 +246,10 @@ def describe_notes(
     workers = {worker.name: worker for worker in snapshot.workers(scope)}
     found = defaultdict[Effect, list[Effect]](list)
     for note in notes:
-        effect = _to_effect(snapshot, scope, note, workers.get(note.worker))
-        is_own = effect.kind == "stronger" and effect.source == note.worker.partition("~")[0]
-        found[effect._replace(workers=(), value="", source="" if is_own else effect.source)].append(effect)
+        worker = workers.get(note.worker)
+        for effect in _to_entry_effects(snapshot, scope, note, worker) or [_to_effect(snapshot, scope, note, worker)]:
+            is_own = effect.kind == "stronger" and effect.source == note.worker.partition("~")[0]
+            found[effect._replace(workers=(), value="", source="" if is_own else effect.source)].append(effect)
     effects = []
     for shared, each in found.items():
         values = {it.value for it in each}
@@ -245,6 +257,23 @@ def describe_notes(
         value = values.pop() if len(values) == 1 else ""
         effects.append(shared._replace(workers=names, value=value))
     return describe_effects(effects, Roster(workers.values()), [format_key(snapshot, scope, key) for key in changed])
+
+
+def _to_entry_effects(snapshot: FleetSnapshot, scope: str, note: Note, worker: Worker | None) -> list[Effect]:
+    """Return one effect for each entry that overrides an unset. Empty for other notes, and if there is a secret."""
+    if note.kind != "stronger" or worker is None:
+        return []
+    view = worker_views(snapshot).of(worker)
+    entries = view.find_kept_entries(scope, note.key)
+    whole = look_up(merge(entries), note.key)
+    if not entries or mask_secrets(snapshot, scope, note.key, whole) != whole:
+        return []
+    formatter, effects = partial(format_value, snapshot, view.service), []
+    for entry in entries:
+        is_held = not any(holding.obstacle for holding in view.holdings(entry.key))
+        text = value_text(entry.key, entry.value, formatter) if is_held else ""
+        effects.append(Effect(note.kind, (note.worker,), format_key(snapshot, scope, entry.key), entry.scope, text))
+    return effects
 
 
 def _to_effect(snapshot: FleetSnapshot, scope: str, note: Note, worker: Worker | None) -> Effect:

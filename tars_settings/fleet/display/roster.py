@@ -31,7 +31,7 @@ class Roster:
     def __init__(self, workers: Iterable[Worker]) -> None:
         self._workers = {worker.name: worker for worker in workers}
         self._online = {name for name, worker in self._workers.items() if worker.is_online}
-        self._is_one_service = len({worker.service for worker in self._workers.values()}) == 1
+        self._services = {worker.service for worker in self._workers.values()}
         self._members = defaultdict[str, set[str]](set)
         for worker in self._workers.values():
             for group in worker.group_scopes:
@@ -41,12 +41,16 @@ class Roster:
         """Return whether any of the workers belongs to a group with this scope."""
         return scope in self._members
 
+    def is_shared(self, scope: str) -> bool:
+        """Return whether a scope is the service or a group of any of the workers."""
+        return scope in self._services or self.is_group(scope)
+
     def shorten(self, scope: str) -> str:
         """Return a group or worker without its service, unless there are several services."""
-        return (scope.partition("@")[2] or scope) if self._is_one_service else scope
+        return (scope.partition("@")[2] or scope) if len(self._services) == 1 else scope
 
     def describe_group(self, scope: str, count: int, unconfirmed: int = 0) -> Subject:
-        """Return the subject for *count* workers that are affected because they belong to the group with this scope."""
+        """Return the subject for *count* workers that are affected because they belong to this service or group."""
         detail = plural(count, "worker") + (f", {unconfirmed:,} of them unconfirmed" if unconfirmed else "")
         return Subject(self.shorten(scope), is_plural=False, detail=detail, is_by_group=True)
 
@@ -54,7 +58,7 @@ class Roster:
         """Return the subject for groups and workers that may have no known members."""
         return Subject(_join(scopes), is_plural=len(scopes) > 1)
 
-    def describe(self, names: Collection[str]) -> Subject:
+    def describe(self, names: Collection[str], *, by_group: bool = True) -> Subject:
         """Return the subject for some workers. A group is the subject only if all of its workers are among them."""
         ordered, count = sorted(set(names)), plural(len(set(names)), "worker")
         if len(ordered) == 1:
@@ -63,14 +67,21 @@ class Roster:
             return Subject(f"all {count}", is_plural=True)
         if self._online == set(ordered) and len(ordered) > MAX_NAMES:
             return Subject(f"all {plural(len(ordered), 'online worker')}", is_plural=True)
-        if groups := self._find_filled_groups(set(ordered)):
+        if by_group and (groups := self._find_filled_groups(set(ordered))):
             text = _join([self.shorten(group) for group in groups])
             return Subject(text, is_plural=len(groups) > 1, detail=count, is_by_group=True)
-        counts = self._count_by_group(ordered) if len(ordered) > MAX_NAMES else {}
+        counts = self._count_by_group(ordered) if by_group and len(ordered) > MAX_NAMES else {}
         if len(counts) == 1:
             return Subject(f"{count} in {next(iter(counts))}", is_plural=True)
         detail = ", ".join(f"{number:,} in {group}" for group, number in counts.items())
         return Subject(count, is_plural=True, detail=detail or list_names(list(map(self.shorten, ordered)), MAX_NAMES))
+
+    def describe_members(self, names: Collection[str]) -> str:
+        """Return a text such as `3 workers in lyon` if the workers fill groups, or are many in one. Otherwise empty."""
+        groups = [self.shorten(group) for group in self._find_filled_groups(set(names))]
+        if not groups and len(names) > MAX_NAMES and len(counts := self._count_by_group(names)) == 1:
+            groups = list(counts)
+        return f"{plural(len(names), 'worker')} in {_join(groups)}" if groups else ""
 
     def _find_filled_groups(self, names: set[str]) -> list[str]:
         """Return groups that together consist of exactly these workers. Empty if there are none."""

@@ -8,7 +8,7 @@ from tars_settings.fleet.display.impacts import Effect, ImpactLine, describe_eff
 from tars_settings.fleet.display.keys import format_key
 from tars_settings.fleet.display.lines import value_text
 from tars_settings.fleet.display.roster import Roster
-from tars_settings.fleet.preview.impact import Impact
+from tars_settings.fleet.preview.impact import Caveat, Impact
 from tars_settings.fleet.preview.preview import Preview
 from tars_settings.fleet.snapshot.formatting import format_value
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
@@ -28,8 +28,15 @@ def describe_caveats(snapshot: FleetSnapshot, preview: Preview) -> list[ImpactLi
     typed = partial(format_key, snapshot, preview.scope)
     effects = []
     for caveat in preview.impact.caveats:
-        kind = "unreachable" if caveat.kind == "offline" else caveat.kind
         value = "" if caveat.value is UNSET else value_text(caveat.key, caveat.value, formatter)
-        effects.append(Effect(kind, caveat.workers, typed(caveat.key), caveat.source, value))
+        effects.append(Effect(_effect_kind(caveat), caveat.workers, typed(caveat.key), caveat.source, value))
     changed = {difference.key for difference in preview.differences}.union(preview.unchanged)
     return describe_effects(effects, Roster(snapshot.workers(preview.scope)), list(map(typed, changed)))
+
+
+def _effect_kind(caveat: Caveat) -> str:
+    if caveat.kind == "offline":
+        return "unreachable"
+    if caveat.kind == "restart" and caveat.is_uncertain:
+        return "may restart"
+    return caveat.kind

@@ -17,7 +17,7 @@ from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL
 
 MAX_OVERRIDING_SCOPES = 3
-"""If more scopes than this override a key, they share one `Caveat`."""
+"""If more scopes than this override a key, those of single workers share one `Caveat`, or else all do."""
 
 
 class Caveat(Struct, frozen=True, omit_defaults=True):
@@ -35,6 +35,7 @@ class Caveat(Struct, frozen=True, omit_defaults=True):
     - `merged`: a local source sets entries of the same dict, and workers do not report which.
     - `retried`: an override may take precedence, depending on whether this push makes a rejected change to it valid.
     - `other_old`: they get the new value, but have another one now, from another scope or their own default.
+    - `rejected_old`: they reject the old value in the diff, and so have another one now.
     - `local_old`: the push replaces a value from a local source, or one that the application has assigned.
     - `offline`: they get the push when they reconnect, and do not report their classes or local settings until then.
     - `unreported`: they do not report their local settings, as before version 0.5.0.
@@ -47,6 +48,8 @@ class Caveat(Struct, frozen=True, omit_defaults=True):
     """The overriding scope, or the kind of local source. Empty if it is unknown or differs between the workers."""
     value: Any = UNSET
     """The masked value that they have from the scope in `source`, if they are known to hold one such value."""
+    is_uncertain: bool = False
+    """For `restart`: one is already pending, and the push ends it if it restores the value that they started with."""
 
 
 class Impact(Struct, frozen=True):
@@ -117,12 +120,26 @@ def _to_caveats(affected: Mapping[Cause, Sequence[str]]) -> Iterator[Caveat]:
     for cause in sorted(affected, key=lambda it: (*KEEPING_KINDS, it.kind).index(it.kind)):
         by_key[cause.kind, cause.key].append(cause)
     for (kind, key), causes in by_key.items():
-        variants = {(cause.source, cause.value) for cause in causes if cause.value}
-        sources = {cause.source for cause in causes}
-        is_many = max(len(sources), len(variants)) > MAX_OVERRIDING_SCOPES
-        if kind in ("stronger", "retried", "other_new", "other_old") and is_many:
-            yield Caveat(kind, tuple(sorted({name for cause in causes for name in affected[cause]})), key)
-            continue
-        for cause in causes:
+        named = causes
+        if kind in ("stronger", "retried", "other_new", "other_old") and _are_many(causes):
+            shared = [cause for cause in causes if not _is_own_scope(cause.source, affected[cause])]
+            named = [] if _are_many(shared) else shared
+        for cause in named:
             value = json.loads(cause.value) if cause.value else UNSET
-            yield Caveat(kind, tuple(sorted(affected[cause])), key, cause.source, value)
+            yield Caveat(kind, tuple(sorted(affected[cause])), key, cause.source, value, cause.is_uncertain)
+        others = set[str]()
+        for cause in set(causes).difference(named):
+            others.update(affected[cause])
+        if others:
+            yield Caveat(kind, tuple(sorted(others)), key)
+
+
+def _are_many(causes: Sequence[Cause]) -> bool:
+    variants = {(cause.source, cause.value) for cause in causes if cause.value}
+    sources = {cause.source for cause in causes}
+    return max(len(sources), len(variants)) > MAX_OVERRIDING_SCOPES
+
+
+def _is_own_scope(scope: str, workers: Sequence[str]) -> bool:
+    """Return whether a scope is that of one worker, whose processes are *workers*."""
+    return all(name.partition("~")[0] == scope for name in workers)

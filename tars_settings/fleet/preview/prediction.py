@@ -22,7 +22,7 @@ MODEL_DEFAULT = "nested model's own default"
 _KeepingKind = Literal[
     "frozen", "unknown", "stronger", "other_new", "hidden", "local", "model_default", "merged", "retried"
 ]
-Kind = Literal[_KeepingKind, "other_old", "local_old", "offline", "unreported", "restart"]
+Kind = Literal[_KeepingKind, "other_old", "rejected_old", "local_old", "offline", "unreported", "restart"]
 KEEPING_KINDS: tuple[Kind, ...] = get_args(_KeepingKind)
 """The kinds of caveat whose workers do not count as getting the change."""
 
@@ -35,6 +35,7 @@ class Cause(NamedTuple):
     source: str = ""
     value: str = ""
     """The masked value as JSON, so that it is hashable. Empty if the worker is not known to hold one such value."""
+    is_uncertain: bool = False
 
 
 class Views(NamedTuple):
@@ -73,9 +74,20 @@ class Prediction:
             causes += self._find_local_causes(key)
         explained = [key for key in self._keys if key not in known]
         explained += [cause.key for cause in causes if cause.kind in KEEPING_KINDS]
-        replaced = KeySet(cause.key for cause in causes if cause.kind == "local_old")
-        causes += self._find_deviations(KeySet(map(view.own_name, explained)), replaced)
+        explained_names = KeySet(map(view.own_name, explained))
+        for key in known:
+            causes += self._find_rejections(key, explained_names)
+        replaced = KeySet(view.own_name(cause.key) for cause in causes if cause.kind in ("local_old", "rejected_old"))
+        causes += self._find_deviations(explained_names, replaced)
         return list(dict.fromkeys(causes))
+
+    def _find_rejections(self, key: str, explained: KeySet) -> Iterator[Cause]:
+        """Yield the parts of a key whose old value in the diff the workers reject, except at *explained* keys."""
+        name = self._before.own_name(key)
+        for change in self._before.rejected_at(name):
+            part = key if is_at_or_above(change.key, name) else change.key
+            if change.scope in self._outcome.inherited and not explained.overlaps(self._before.own_name(part)):
+                yield Cause("rejected_old", part)
 
     def _find_override(self, key: str) -> Iterator[Cause]:
         """Yield the scope that overrides a pushed key, if any does."""
@@ -84,10 +96,19 @@ class Prediction:
         # A worker validates its rejected changes again with each push. They can add an override or remove one.
         has_rejections = len(view.accepted(name)) < len(view.assignments(name))
         retried = view.infer_shadows(self._scope, key, view.assignments(name)) if has_rejections else accepted
-        if accepted and retried:
+        if accepted and retried and (entries := self._find_kept_entries(key)):
+            for entry in entries:
+                yield Cause("stronger", entry.key, entry.scope, self._kept_value(entry.key, entry.scope))
+        elif accepted and retried:
             yield Cause("stronger", key, accepted[-1].by, self._kept_value(name, accepted[-1].by))
         elif accepted or retried:
             yield Cause("retried", key, (accepted or retried)[-1].by)
+
+    def _find_kept_entries(self, key: str) -> list[Assignment]:
+        """Return the entries that override an unset. Empty if they contain a secret, which a name can be too."""
+        entries = self._after.find_kept_entries(self._scope, key)
+        value = look_up(merge(entries), key)
+        return entries if entries and self._outcome.mask(key, value) == value else []
 
     def _kept_value(self, key: str, source: str) -> str:
         """Return the value of an overriding scope, if the workers hold it both before and after the push.
@@ -130,8 +151,8 @@ class Prediction:
             if cause.kind == "local" and self._before.overriding_source(cause.key):  # It applied before, too.
                 hidden.add(cause.key)
         for setting in _restart_only(self._schemas, name):
-            if not hidden.overlaps(setting) and self._needs_restart(setting):
-                causes.append(Cause("restart", setting))
+            if not hidden.overlaps(setting):
+                causes += self._find_restart(setting)
         return causes
 
     def _pushed_at(self, key: str) -> tuple[Any, Any]:
@@ -186,12 +207,15 @@ class Prediction:
                 if group.source == ASSIGNMENT or old is UNSET:
                     yield Cause("local_old", key, MODEL_DEFAULT if group.indirect else group.source)
 
-    def _needs_restart(self, key: str) -> bool:
-        """Return whether the push changes a restart-only setting, or leaves it with a pending restart."""
+    def _find_restart(self, key: str) -> Iterator[Cause]:
+        """Yield a cause if the push changes a restart-only setting, or leaves it with a pending restart."""
         default = next((part.default for part in _find(self._schemas, key)), UNSET)
         old, new = (default if value is UNSET else value for value in self._pushed_at(key))
         is_changed = old is not new and (new is UNSET or not is_same(old, new))
-        return is_changed or any(overlap(key, other) for other in self._before.restart_keys)
+        is_pending = any(overlap(key, other) for other in self._before.restart_keys)
+        if is_changed or is_pending:
+            # Workers do not report the value that they started with, and a change may return to it.
+            yield Cause("restart", key, is_uncertain=is_changed and is_pending)
 
 
 def _find(schemas: Iterable[Schema], key: str) -> list[Schema]:

@@ -97,7 +97,7 @@ class Outcome:
 
     def __init__(self, before: FleetSnapshot, after: FleetSnapshot, scope: str, keys: Sequence[str]) -> None:
         self.before, self.after, self.scope = before, after, scope
-        self._inherited = before.scopes_above(scope)
+        self.inherited = before.scopes_above(scope)
         self.application = application_of(before, scope)
         self.old, self.new = self._scope_values(before, keys), self._scope_values(after, keys)
         self.differences = {key: list(self._compare(key, self.old, self.new)) for key in keys}
@@ -105,7 +105,7 @@ class Outcome:
     def _scope_values(self, snapshot: FleetSnapshot, keys: Sequence[str]) -> ScopeValues:
         application = self.application
         fields = set(map(application.field_of, keys))
-        pushed = application.rename(snapshot.pushes.assignments(self._inherited))
+        pushed = application.rename(snapshot.pushes.assignments(self.inherited))
         return ScopeValues(
             self.scope, application, (it for it in pushed if application.field_of(it.key) in fields), keys
         )
@@ -160,7 +160,7 @@ class Outcome:
         has_other_classes = application.is_known and not application.classes.has_same_classes(self.application.classes)
         if has_other_classes and self.scope != ALL:
             return view.defines(key)
-        return any(it.scope not in self._inherited for it in view.assignments(key))
+        return any(it.scope not in self.inherited for it in view.assignments(key))
 
     def _worker_values(self, view: WorkerView, key: str) -> ScopeValues:
         name = view.own_name(key)

@@ -10,7 +10,7 @@ from tars_settings.fleet.push.result import PushResult, WorkerKey
 from tars_settings.fleet.snapshot.formatting import format_value
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, worker_views, workers_by_view
 from tars_settings.protocol.query import Answer
-from tars_settings.protocol.shadowing import shadowed_values
+from tars_settings.protocol.shadowing import shadowed_values, unsets_other_entries
 
 Ask = Callable[..., Mapping[str, Answer]]
 """`Fleet.ask`."""
@@ -42,7 +42,9 @@ def _find_unreported(result: PushResult, snapshot: FleetSnapshot, keys: Collecti
     own = [assignment for assignment in snapshot.assignments(scope) if assignment.key in as_pushed]
     for other in snapshot.scopes_over(scope).difference(*(view.scopes for view in views)):
         shadowed = shadowed_values([*own, *snapshot.assignments(other)])
-        found.update((other, as_pushed[assignment.key]) for assignment, _ in shadowed)
+        for assignment, _ in shadowed:
+            if not unsets_other_entries(scope, assignment.key, list(snapshot.pushes.assignments((scope, other)))):
+                found.add((other, as_pushed[assignment.key]))
     for source, key in found - reported:
         yield WorkerKey(source, key)
 

@@ -27,7 +27,7 @@ from tars_settings.protocol.merge import (
     without_removed,
 )
 from tars_settings.protocol.names import ALL, KeySet, keys_above, overlap
-from tars_settings.protocol.shadowing import shadowed_values
+from tars_settings.protocol.shadowing import shadowed_values, unsets_other_entries
 from tars_settings.protocol.status import LocalKeys, Refusal, Shadow, is_frozen
 from tars_settings.protocol.temporary import ends_at
 from tars_settings.schema.model import SettingInfo
@@ -460,16 +460,34 @@ class WorkerView:
 
     def find_overrides(self, scope: str, keys: Collection[str]) -> list[PushObstacle]:
         """Return those of a scope's *keys* that a scope with higher precedence overrides on this worker."""
-        shadows = list(self._status.shadowed or ())
+        shadows = [it for it in self._status.shadowed or () if it.scope == scope and it.key in keys]
+        if shadows and self.is_synced:
+            shadows = [
+                it for it in shadows if not self._follows_unset(scope, it.key, self.accepted(self.own_name(it.key)))
+            ]
         # An offline worker does not report them, and neither does a version before 0.5.0.
         if self._status.shadowed is None and not set(self.scopes).isdisjoint(self.scopes_over(scope)):
             for key in keys:
                 shadows += self.infer_shadows(scope, key, self.accepted(self.own_name(key)))
-        return [self._describe(it) for it in shadows if it.scope == scope and it.key in keys and it.by in self.scopes]
+        return [self._describe(it) for it in shadows if it.by in self.scopes]
 
     def find_stronger_scopes(self, scope: str, key: str) -> set[str]:
         """Return the scopes over *scope* that give the worker any value at a key."""
         return {origin.scope for origin in self.origins(self.own_name(key))}.intersection(self.scopes_over(scope))
+
+    def find_kept_entries(self, scope: str, key: str) -> list[Assignment]:
+        """Return the entries that the scopes over *scope* set below a key for which *scope* has no value.
+
+        Empty unless each of them is a single value that was pushed by itself.
+        """
+        accepted = self.accepted(key)
+        if self.own_name(key) != key or look_up(merge(it for it in accepted if it.scope == scope), key) is not UNSET:
+            return []
+        stronger = without_removed(effective(it for it in accepted if it.scope in self.scopes_over(scope)))
+        entries = [it for it in stronger if overlap(it.key, key)]
+        if any(it.key in keys_above(key) or isinstance(it.value, dict) or it.is_secret for it in entries):
+            return []
+        return [it for it in self.origins(key) if it in entries]
 
     def would_override(self, scope: str, key: str, value: Any) -> bool:
         """Return whether another scope would override a value that has yet to be pushed to *scope*."""
@@ -481,6 +499,8 @@ class WorkerView:
         """Return whether another scope overrides the value that *scope* has at a key, given the *assignments*."""
         scopes = (scope, *self.scopes_over(scope))
         contested = [it for it in assignments if it.scope in scopes]
+        if self._follows_unset(scope, key, contested):
+            return []
         for name in self.application.find_class_keys(self.own_name(key)):
             pairs = shadowed_values(effective(self._under_name_of(name, contested)))
             if found := [
@@ -488,6 +508,13 @@ class WorkerView:
             ]:
                 return found
         return []
+
+    def _follows_unset(self, scope: str, key: str, assignments: Iterable[Assignment]) -> bool:
+        """Return whether *scope* has unset a key, and the scopes over it set none of the entries that this removes."""
+        name, scopes = self.own_name(key), (scope, *self.scopes_over(scope))
+        contested = [it for it in assignments if it.scope in scopes]
+        has_one_name = len({it.key.partition(".")[0] for it in contested}) == 1  # Each class can have its own.
+        return has_one_name and unsets_other_entries(scope, name, contested)
 
     def _describe(self, shadow: Shadow) -> PushObstacle:
         name = self.own_name(shadow.key)

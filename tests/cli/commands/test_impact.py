@@ -127,3 +127,19 @@ def test_the_first_key_is_named_only_if_the_user_has_a_key_name(ann: Person, joi
     assert "by ann: " in ann.type("history", "app")
     ann.type("keys", "add", "ann", Person("bob", tmp_path, ann.fleet).read("keys", "new")["public_key"])
     assert "by ann (operator): " in ann.type("history", "app")
+
+
+@pytest.mark.in_memory
+def test_list_tells_equal_temporary_and_unconfirmed_overrides_apart(ann: Person, join: Join) -> None:
+    lives = [join(group[0], App, TARS_SETTINGS_GROUPS=group) for group in ("paris", "gpu")]
+    ann.type("push", "app@paris", "poll_s=30")
+    ann.type("push", "app@gpu", "prefix=x", "--for", "10m")
+    ann.type("push", "app@madrid", "retry.tries=9", "--force")
+    output = ann.type("list", "app")
+    assert "paris also sets 30 (1 worker)" in output
+    assert "gpu keeps x (temporary, 1 worker)" in output
+    assert "madrid sets 9 (unconfirmed)" in output
+    assert [(it.current.poll_s, it.current.prefix, it.current.retry.tries) for it in lives] == [
+        (30, "", 3),
+        (30, "x", 3),
+    ]

@@ -181,7 +181,7 @@ def test_every_read_mentions_a_pending_restart(ann, start, tars_fleet) -> None:
         assert "restart pending on api@a" in ann.type("list", scope)
     for number in range(20):
         report(tars_fleet, f"host-{number}", tars_fleet.workers()[0].status)
-    assert "Restart pending for port on 21 workers" in ann.type("status", "api")
+    assert "Restart pending for port on all 21 workers" in ann.type("status", "api")
 
 
 def test_a_worker_explains_its_rejection(ann, start, tars_fleet) -> None:
@@ -206,7 +206,7 @@ def test_a_rejected_override_is_not_said_to_apply(ann, start, tars_fleet) -> Non
     tars_fleet.push("api@berlin", {"rate": 900}, force=True)
     assert "berlin" not in ann.type("push", "api", "rate=300")
     assert ann.type("get", "api", "rate") == f"{worker.current.rate}\n"
-    assert "berlin: 900 (rejected)" in ann.type("list", "api")
+    assert "berlin sets 900 (rejected)" in ann.type("list", "api")
     assert outliers(ann, "api", "rate") == []
 
 

@@ -140,7 +140,7 @@ def test_list_masks_a_secret_override(ann: Person) -> None:
 
 def test_list_does_not_present_a_rejected_override_as_applied(ann: Person) -> None:
     ann.type("push", WORKER, f"{KEY}=7", "--force", exit_code=1)
-    assert re.search(r"living-room-satellite: 7 \(rejected\)", ann.type("list", SERVICE))
+    assert re.search(r"living-room-satellite sets 7 \(rejected\)", ann.type("list", SERVICE))
 
 
 def test_a_worker_that_rejects_a_value_is_unhealthy_with_and_without_colour(ann: Person) -> None:
@@ -174,3 +174,11 @@ def test_a_push_is_green_only_if_every_worker_uses_it(ann: Person) -> None:
 @pytest.mark.parametrize("line", [f"schema {SERVICE}", f"get {SERVICE} preprocess_filters"])
 def test_files_and_values_are_not_wrapped(ann: Person, line: str) -> None:
     assert on_terminal(ann, line, 30) == ann.type(*line.split())
+
+
+def test_status_does_not_repeat_a_long_note(ann: Person, workers: Workers) -> None:
+    workers.join("porch", StrictStt)
+    ann.type("push", SERVICE, f"{KEY}=7", "--force", exit_code=1)
+    shown = unstyled(on_terminal(ann, "status", 200))
+    assert ann.type("status", exit_code=1).count(f"rejects {KEY}") == 2
+    assert (shown.count(f"rejects {KEY}"), shown.count("the same")) == (1, 1)

@@ -197,7 +197,7 @@ def test_the_preview_of_a_large_fleet_is_short(ann: Person, join: Join, tars_fle
     assert dry_run(ann, "push", "app", "level=2") == [
         "app 1,501 of 3,001 workers would get the full change",
         "+ level: 1 (default) → 2",
-        "! site0, site1, site2 and 2 more keep their own value (1,500 workers)",
+        "! 1,500 workers keep their own value (w0, w1, w10 and 1497 more)",
         "! site0, site1, site2 and 7 more do not report local overrides (3,000 workers)",
     ]
 

@@ -8,7 +8,7 @@ from tests.model.answers.values import canonical, overlap, pushed_numbers
 
 
 def preview_ignores_validators(key, rejected_keys):
-    """A dry run queries no worker. It can be wrong for a worker that rejects a value before or after the change."""
+    """A dry run queries no worker. Its new value can be wrong for a worker that rejects one before or after."""
     return any(overlap(key, rejected) for rejected in rejected_keys)
 
 
@@ -32,11 +32,6 @@ def preview_omits_other_fields(key, old_object, new_object, keys_in_diff):
 def local_entries_are_unknown(application, key):
     """Workers do not report which entries of a dict they set locally, so a warning covers all entries."""
     return overlap(key, DICT) and any(overlap(local, DICT) for local in application.local_keys)
-
-
-def startup_values_are_unknown(application, object_before):
-    """Workers do not report what they started with, so a preview also asks for a restart to return to that value."""
-    return object_before[RESTART_ONLY] != application.started_with
 
 
 def applied_although_named(result, application, key):

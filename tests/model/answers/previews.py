@@ -10,7 +10,7 @@ from tests.model.answers.values import ABSENT, DEFAULT, canonical, leaves, look_
 
 OTHER_NEW_VALUE = ("unknown", "stronger", "other_new", "hidden", "local", "model_default", "merged", "retried")
 """The kinds of caveat that say that a worker does not, or may not, get the new value."""
-OTHER_OLD_VALUE = (*OTHER_NEW_VALUE, "other_old", "local_old")
+OTHER_OLD_VALUE = (*OTHER_NEW_VALUE, "other_old", "rejected_old", "local_old")
 LOCAL = ("hidden", "local", "model_default", "merged", "local_old")
 
 
@@ -60,6 +60,7 @@ def check_previews(world, previews, before, after):
             prediction = Prediction(world, preview, application, before, after)
             prediction.check_lines()
             prediction.check_caveats()
+            prediction.check_rejections()
     for application, old in before.objects.items():
         own = [
             Prediction(world, it, application, before, after) for it in previews if it["scope"] in application.scopes
@@ -122,10 +123,22 @@ class Prediction:
             kind, key = caveat["kind"], caveat.get("key", "")
             if granted.preview_ignores_validators(key, self._rejected_keys):
                 continue
+            if kind == "restart" and caveat.get("is_uncertain"):
+                assert self._old[RESTART_ONLY] != self._application.started_with, "no restart was pending"
+                continue
             assert self._is_real(kind, key), f"the caveat {kind!r} on {key} is not true of {self._application}"
             if "value" in caveat:
                 moment, tree = ("old", self._old) if kind == "other_old" else ("new", self._new)
                 self._compare(f"{kind!r} caveat's {moment}", key, caveat["value"], tree)
+
+    def check_rejections(self):
+        """The workers have reported what they reject now, so no old value is excused."""
+        for line in self._lines:
+            is_named = any(
+                it["kind"] in OTHER_OLD_VALUE and overlap(it.get("key", line.key), line.key) for it in self._caveats
+            )
+            if line.key in VALIDATED and line.key in self._application.release.keys and not is_named:
+                self._compare("old", line.key, line.old, self._old)
 
     def _is_real(self, kind, key):
         application = self._application
@@ -139,8 +152,7 @@ class Prediction:
                 values = [it.value for it in stored]
                 return not application.defines(key) or misses_new_name(self._world, application, key, values)
             case "restart":
-                is_undone = granted.startup_values_are_unknown(application, self._old)
-                return key == RESTART_ONLY and (application.needs_restart or is_undone)
+                return key == RESTART_ONLY and application.needs_restart
             case "stronger":
                 stronger = application.scopes[application.scopes.index(self._scope) + 1 :]
                 return any(self._world.stored(scope, key) for scope in stronger)

@@ -8,7 +8,7 @@ import pytest
 from tests.model.answers import health, reads
 from tests.model.answers.applications import Application
 from tests.model.answers.changes import Edit, Push
-from tests.model.answers.releases import Release
+from tests.model.answers.releases import TOO_HIGH, Release
 from tests.model.answers.results import check_result
 from tests.model.answers.trial import Trial
 from tests.model.answers.values import pushed_numbers
@@ -143,3 +143,27 @@ def test_a_push_to_all_has_no_caveat_for_a_renamed_setting_that_a_group_has_unse
         prepare(world, "app@site", {"threshold": 1000})
         prepare(world, "app@site", unset=["threshold"])
         check_push(world, "_all", {"gate": 1001})
+
+
+def test_an_override_of_another_entry_does_not_hold_back_an_unset():
+    with start(NEW, NEW) as world:
+        prepare(world, "app", {"limits.write": 1000})
+        prepare(world, "app@site", {"limits.read": 1001})
+        check_push(world, "app", unset=("limits",))
+        prepare(world, "app", {"limits.write": 1002})
+        assert world.fleet.push("app", unset=["limits"]).applied == ("app@a", "app@b")
+        assert world.find("app@a").read_object()["limits"] == {"read": 1001, "write": 51}
+
+
+def test_a_preview_names_a_worker_that_rejects_the_old_value():
+    application = Application("a", (), NEW, True, ())
+    with World([application]) as world:
+        application.start(world.fleet)
+        prepare(world, "app", {"rate": TOO_HIGH})
+        check_push(world, "app@a", {"rate": 1000})
+
+
+def test_a_preview_does_not_demand_a_restart_for_the_startup_value():
+    with start(NEW, NEW) as world:
+        prepare(world, "app", {"port": 1000})
+        check_push(world, "app", unset=("port",))
