@@ -173,7 +173,7 @@ def test_no_command_promises_the_promotion_of_an_abandoned_rollout(tmp_path: Pat
     with InMemoryFleet(manual_clock=True) as fleet:
         live = fleet.join(App, groups=GROUPS)
         abandon_rollout(fleet, "app", VALUES, GROUPS, stages=2)
-        assert "app@berlin limit 9 15m " in show("history")
+        assert "app@berlin revision 1 running" in show("history")
         fleet.advance(601)
         assert "all 1 worker not started" in show("status")
         assert "promoted" not in show("history")
