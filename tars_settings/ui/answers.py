@@ -23,7 +23,7 @@ from tars_settings.fleet.snapshot import (
     describe_problems,
     masked_settings,
 )
-from tars_settings.protocol.merge import Assignment, look_up
+from tars_settings.protocol.merge import Assignment, effective, look_up, overlay, whole_keys_of
 from tars_settings.protocol.names import service_of
 from tars_settings.protocol.query import InUse
 from tars_settings.protocol.status import Refusal
@@ -211,9 +211,9 @@ def group_notes(notes: Iterable[Note]) -> list[NoteGroup]:
 
 def list_settings(snapshot: FleetSnapshot, scope: str, in_use: Mapping[str, InUse]) -> list[SettingAnswer]:
     """Return all settings of a scope. *in_use* is the result of `ask_worker`."""
-    schema, parent_values = classes_of(snapshot, scope).masked_schema, snapshot.inherited(scope)
+    schema = classes_of(snapshot, scope).masked_schema
     settings = masked_settings(snapshot, scope, in_use=in_use)
-    values = {s.info.key: value for s in settings if (value := look_up(parent_values, s.info.key)) is not UNSET}
+    values = _find_inherited(snapshot, scope, settings)
     inherited = {s.info.key: s.info.default for s in settings} | snapshot.mask(scope, values)
     return [_describe_setting(setting, inherited[setting.info.key], schema) for setting in settings]
 
@@ -248,6 +248,22 @@ def describe_impact(line: ImpactLine) -> ImpactAnswer:
 def describe_error(error: Exception) -> dict[str, Any]:
     """Return an error response with the same message as the CLI, and `can_force` if `force` overrides the error."""
     return {"error": str(error)} | ({"can_force": True} if isinstance(error, ObjectionError) else {})
+
+
+def _find_inherited(snapshot: FleetSnapshot, scope: str, settings: Iterable[Setting]) -> dict[str, Any]:
+    """Return the unmasked values that wider scopes give to the settings, by key."""
+    pushed = snapshot.inherited(scope)
+    assignments = snapshot.pushes.assignments(snapshot.scopes_above(scope)[:-1])
+    whole_keys = whole_keys_of(effective(snapshot.with_current_names(assignments, scope)))
+    values = {}
+    for setting in settings:
+        key, default = setting.info.key, setting.info.default
+        value = look_up(pushed, key)
+        if isinstance(value, dict) and isinstance(default, dict) and key not in whole_keys:
+            values[key] = overlay(default, value)  # Individually pushed entries extend the default.
+        elif value is not UNSET:
+            values[key] = value
+    return values
 
 
 def _describe_setting(setting: Setting, inherited: Any, schema: Schema) -> SettingAnswer:

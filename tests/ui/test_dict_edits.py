@@ -11,7 +11,7 @@ from tars_settings import Settings
 from tars_settings.fleet.display.timeline import Timeline
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
-from tars_settings.ui.page_state import check_text
+from tars_settings.ui.page_state import check_text, describe_page
 from tests.support.waiting import wait_until
 
 
@@ -107,7 +107,7 @@ def test_a_nested_edit_does_not_copy_its_inherited_neighbour(tars_fleet: InMemor
 def test_the_preview_shows_pinned_defaults(tars_fleet: InMemoryFleet, live: Any) -> None:
     diff = post(tars_fleet, "preview", "app", "limits", {"a": 1}).json()["diff"]
     lines = [(line["sign"], line["label"], "".join(piece["text"] for piece in line["pieces"])) for line in diff]
-    assert lines == [("-", "limits.b", "2 (default)"), ("~", "limits.a", "1 (default) → 1")]
+    assert lines == [("-", "limits.b", "2 (default)"), ("=", "limits", "1 unchanged value (default → pushed)")]
 
 
 @pytest.mark.parametrize("route", ["preview", "push", "rollout"])
@@ -123,3 +123,12 @@ def test_a_secret_dict_has_a_preview_if_secrets_are_not_revealed(tars_fleet: InM
     client = TestClient(create_app(tars_fleet, lambda _: "ann", reveal_secrets=False))
     preview = client.post("/api/preview", json={"scope": "app", "texts": {"logins": '{"ann": "sesame"}'}}).json()
     assert (preview["error"], [line["label"] for line in preview["diff"]]) == ("", ["logins"])
+
+
+@pytest.mark.parametrize("wider", [{"limits.c": 3}, {"limits": {"c": 3}}])
+def test_a_reset_promises_the_dict_that_the_worker_gets(tars_fleet: InMemoryFleet, live: Any, wider: Any) -> None:
+    tars_fleet.push("_all", wider)
+    tars_fleet.push("app", {"limits.b": 5})
+    (promised,) = (it.inherited for it in describe_page(tars_fleet, "app").settings if it.info.key == "limits")
+    tars_fleet.push("app", {}, unset=["limits"])
+    assert json.loads(promised) == live.current.limits
