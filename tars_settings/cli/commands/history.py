@@ -19,14 +19,10 @@ from tars_settings.cli.options import (
 from tars_settings.cli.terminal.output import Result, Table, format_time, warn
 from tars_settings.cli.terminal.style import Line, Span, terminal_width
 from tars_settings.cli.usage import UsageError
-from tars_settings.cli.views.common import (
-    describe_loss,
-    format_loss,
-    format_user,
-)
+from tars_settings.cli.views.common import describe_loss, format_loss
 from tars_settings.cli.views.history import format_line, format_records
 from tars_settings.fleet.admin import find_lost, find_replacement
-from tars_settings.fleet.display import Timeline, format_key, is_by, mask_push, masked_history
+from tars_settings.fleet.display import Timeline, format_key, format_user, is_by, mask_push, masked_history
 from tars_settings.fleet.fleet import focused, require_current_key, require_snapshot
 from tars_settings.fleet.history import PastPush
 from tars_settings.fleet.snapshot import FleetSnapshot, Worker

@@ -19,14 +19,7 @@ from tars_settings.cli.terminal.output import Result, Table, format_time, is_ter
 from tars_settings.cli.terminal.style import Line, Span, styled
 from tars_settings.cli.terminal.table import Column, Overflow
 from tars_settings.cli.usage import UsageError
-from tars_settings.cli.views.common import (
-    describe_push,
-    format_cell,
-    format_description,
-    format_type,
-    format_user,
-    notes_table,
-)
+from tars_settings.cli.views.common import describe_push, format_cell, format_description, format_type, notes_table
 from tars_settings.cli.views.settings import (
     MAX_NAMES,
     class_warnings,
@@ -44,7 +37,7 @@ from tars_settings.cli.views.settings import (
     value_warnings,
 )
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.display import Roster, format_key
+from tars_settings.fleet.display import Roster, format_key, format_user
 from tars_settings.fleet.fleet import ask_worker, focused, require_snapshot
 from tars_settings.fleet.queries import format_source
 from tars_settings.fleet.snapshot import (

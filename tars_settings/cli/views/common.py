@@ -9,7 +9,7 @@ from tars_settings.cli.terminal.output import Table, format_duration, format_tim
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.terminal.table import Column
 from tars_settings.fleet.admin import Replacement
-from tars_settings.fleet.display import ImpactLine, Roster, format_key
+from tars_settings.fleet.display import ImpactLine, Roster, format_key, format_user
 from tars_settings.fleet.history import PastPush, find_open, for_all_at
 from tars_settings.fleet.push import Changes
 from tars_settings.fleet.snapshot import FleetSnapshot, Note, format_value
@@ -19,10 +19,8 @@ from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import format_reason, is_canary
 from tars_settings.protocol.temporary import ends_at
 from tars_settings.schema.model import SettingInfo
-from tars_settings.text import Authored, author, to_text
+from tars_settings.text import author, to_text
 
-FIRST_WRITER = "operator"
-"""The name of the writer key that `init` creates."""
 MAX_IDENTICAL_NOTES = 3
 """If more workers than this have the same note, they are counted instead of listed."""
 MAX_REPEATED_LENGTH = 40
@@ -89,17 +87,6 @@ def name_workers(roster: Roster, names: Collection[str], limit: int) -> str:
 def describe_push(push: Assignment | PastPush) -> dict[str, Any]:
     """Return a push's metadata for `--json`."""
     return {name: getattr(push, name) for name in ("scope", "epoch", "writer", "by", "at", "reason", "for_s")}
-
-
-def format_user(snapshot: FleetSnapshot, push: Authored) -> str:
-    """Format the author of a push, without the name of the key that `init` creates.
-
-    The name stays if the user could be taken for another key, because only the key is authenticated.
-    """
-    is_key_name = any(writer.name == push.by for writer in snapshot.pushes.store.trust.writers.values())
-    if push.by and push.writer == FIRST_WRITER and not is_key_name:
-        return push.by
-    return author(push)
 
 
 def format_origin(snapshot: FleetSnapshot, push: Assignment | None) -> str:

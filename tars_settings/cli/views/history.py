@@ -7,9 +7,8 @@ from itertools import groupby
 from tars_settings.cli.terminal.output import format_time
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.terminal.wrapping import escape, measure
-from tars_settings.cli.views.common import format_user
 from tars_settings.cli.views.diff import style_lines
-from tars_settings.fleet.display import Entry, format_author, format_changes, format_label, format_ttl
+from tars_settings.fleet.display import Entry, format_author, format_changes, format_label, format_ttl, format_user
 from tars_settings.fleet.history import Rollout, Stage
 from tars_settings.fleet.snapshot import FleetSnapshot
 

@@ -10,8 +10,8 @@ from msgspec import to_builtins
 
 from tars_settings.cli.terminal.output import format_duration
 from tars_settings.cli.terminal.style import Line, Span, Style
-from tars_settings.cli.views.common import format_cell, format_user
-from tars_settings.fleet.display import format_key, mask_rollout
+from tars_settings.cli.views.common import format_cell
+from tars_settings.fleet.display import format_key, format_user, mask_rollout
 from tars_settings.fleet.history import Rollout, Stage, StageState
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.limits import LATEST_UNIX_S

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 
 from tars_settings.cli.terminal.output import format_duration
 from tars_settings.cli.terminal.style import Line, Span, Style
-from tars_settings.cli.views.common import format_cell, format_origin, format_user, name_workers
-from tars_settings.fleet.display import Roster, describe_local_count
+from tars_settings.cli.views.common import format_cell, format_origin, name_workers
+from tars_settings.fleet.display import Roster, describe_local_count, format_user
 from tars_settings.fleet.queries import format_source
 from tars_settings.fleet.snapshot import (
     FleetSnapshot,

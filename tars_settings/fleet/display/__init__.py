@@ -14,6 +14,7 @@ from tars_settings.fleet.display.lines import DiffLine, Formatter, Piece, Role, 
 from tars_settings.fleet.display.masked_pushes import mask_push, mask_rollout, masked_history
 from tars_settings.fleet.display.roster import Roster
 from tars_settings.fleet.display.timeline import Timeline, is_by
+from tars_settings.fleet.display.users import format_user
 
 __all__ = [
     "DiffLine",
@@ -35,6 +36,7 @@ __all__ = [
     "format_key",
     "format_label",
     "format_ttl",
+    "format_user",
     "is_by",
     "mask_push",
     "mask_rollout",
