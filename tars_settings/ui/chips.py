@@ -58,6 +58,8 @@ class Chip(Struct, frozen=True):
     aside: str = ""
     """What `subject` leaves out, such as `23 workers`."""
     is_plural: bool = False
+    is_merged: bool = False
+    """Whether the local value is a dict, so that `text` can include pushed and default entries."""
 
 
 _Facts = Mapping[Chip, set[str]]
@@ -97,7 +99,8 @@ def _with_wording(chip: Chip, names: set[str], roster: Roster) -> Chip:
     """Return a chip about workers with the words that a preview or result has for them."""
     subject, predicate = roster.describe(names), ""
     if chip.kind in ("local", "restart"):
-        effect = Effect("hidden" if chip.kind == "local" else "restart", tuple(names), chip.key, source=chip.detail)
+        what = "entries" if chip.is_merged else chip.key
+        effect = Effect("hidden" if chip.kind == "local" else "restart", tuple(names), what, source=chip.detail)
         predicate = describe_effects([effect], roster, changed=[chip.key])[0].predicate
     return replace(chip, subject=subject.text, predicate=predicate, aside=subject.detail, is_plural=subject.is_plural)
 
@@ -139,10 +142,14 @@ def _reported_facts(notes: Iterable[Note], keys: Sequence[str]) -> dict[Chip, se
 def _local_facts(snapshot: FleetSnapshot, scope: str, settings: Sequence[SettingAnswer]) -> dict[Chip, set[str]]:
     """Return the workers that set a value themselves. On a worker's own page, the field already shows that value."""
     usage, facts = scope_usage(snapshot, scope), defaultdict[Chip, set[str]](set)
-    for key in (setting.info.key for setting in settings if setting.set_locally and not setting.source):
+    for setting in settings:
+        if not setting.set_locally or setting.source:
+            continue
+        key, is_merged = setting.info.key, isinstance(setting.value, dict)
         for share in usage.find_shares(key):
             if (source := share.holding.local_source) is not None:
-                facts[Chip("local", key, source)].update(it.name for it in usage.workers_of(share))
+                chip = Chip("local", key, source, is_merged=is_merged)
+                facts[chip].update(it.name for it in usage.workers_of(share))
     return facts
 
 

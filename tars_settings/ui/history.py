@@ -10,10 +10,12 @@ from tars_settings.fleet.display import (
     format_changes,
     format_label,
     format_ttl,
+    format_user,
 )
 from tars_settings.fleet.history import Rollout, RolloutState, Stage
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.reasons import promotion_note
+from tars_settings.ui.rollbacks import find_restored
 
 FAILED_SHOWN_S = 24 * 3600
 """How long an aborted or expired rollout is mentioned, so that an operator who returns sees why it ended."""
@@ -57,7 +59,7 @@ class HistoryEntry(Struct, frozen=True):
     diff: list[DiffLine]
     """At least one line for each key."""
     is_in_force: bool
-    """Whether any of the revision's values is still in effect, in which case it can be rolled back."""
+    """Whether any of the revision's values is still or again in effect, in which case it can be rolled back."""
     rollout: RolloutSummary | None
 
 
@@ -67,15 +69,15 @@ def list_history(
     """Return the latest entries that match *words* and precede the Unix time *before*, and the number of older ones."""
     page = timeline.page(search=words, before_s=before, limit=limit)
     scopes = {entry.scope for entry in page.entries}
-    in_force = {(value.scope, value.epoch) for scope in scopes for value in snapshot.assignments(scope)}
-    return [_describe(snapshot, it, (it.scope, it.epoch) in in_force) for it in page.entries], page.older
+    in_force = {scope: _list_revisions_in_force(snapshot, scope) for scope in scopes}
+    return [_describe(snapshot, it, it.epoch in in_force[it.scope]) for it in page.entries], page.older
 
 
 def describe_push(snapshot: FleetSnapshot, timeline: Timeline, scope: str, epoch: int) -> HistoryEntry | None:
     """Return the entry of one push, even if it is part of a rollout, or None if the history no longer has it."""
     for push in snapshot.history(scope):
         if push.epoch == epoch:
-            is_in_force = any(value.epoch == epoch for value in snapshot.assignments(scope))
+            is_in_force = epoch in _list_revisions_in_force(snapshot, scope)
             return _describe(snapshot, timeline.describe(push), is_in_force)
     return None
 
@@ -98,13 +100,18 @@ def list_rollouts(snapshot: FleetSnapshot, timeline: Timeline) -> list[HistoryEn
     return active + failed
 
 
+def _list_revisions_in_force(snapshot: FleetSnapshot, scope: str) -> set[int]:
+    current = {value.epoch for value in snapshot.assignments(scope)}
+    return current | {push.epoch for push in find_restored(snapshot, scope).values()}
+
+
 def _describe(snapshot: FleetSnapshot, entry: Entry, is_in_force: bool, at: int = 0) -> HistoryEntry:
     return HistoryEntry(
         scope=entry.scope,
         epoch=entry.epoch,
         at=at or entry.at,
         by=entry.by,
-        author=format_author(entry),
+        author=format_author(entry, format_user(snapshot, entry)),
         reason=entry.reason,
         label=format_label(entry),
         for_s=entry.for_s,

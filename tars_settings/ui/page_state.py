@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from tars_settings.errors import ConfigurationError, ObjectionError, PushError
 from tars_settings.fleet.admin import without_credentials
-from tars_settings.fleet.display import Timeline
+from tars_settings.fleet.display import Timeline, format_user
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.history import ACTIVE_STATES
 from tars_settings.fleet.push import parse_edits
@@ -50,8 +50,7 @@ class Temporary(Struct, frozen=True):
     text: str | None
     """The masked value as a string."""
     epoch: int
-    writer: str
-    by: str
+    author: str
     at: int
     for_s: int
     is_canary: bool
@@ -157,7 +156,7 @@ def describe_page(
         workers=search_workers(workers, search, MAX_NAMES),
         worker_problems=list_problems(snapshot, timelines[service_of(scope)], own, cohorts),
         settings=settings,
-        rows=describe_rows(snapshot.schema(service_of(scope)), settings, chips),
+        rows=describe_rows(snapshot, service_of(scope), settings, chips),
         history=history,
         older_pushes=older,
         rollouts=rollouts,
@@ -238,7 +237,7 @@ def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment, rollout
     scope, key = assignment.scope, assignment.key
     shown = mask_secrets(snapshot, scope, key, assignment.value, is_secret=assignment.is_secret)
     text = write_text(snapshot.schema(service_of(scope)), key, shown)
-    origin = assignment.epoch, assignment.writer, assignment.by, assignment.at
+    origin = assignment.epoch, format_user(snapshot, assignment), assignment.at
     active = (it.rollout for it in rollouts if it.rollout and it.rollout.state in ACTIVE_STATES)
     is_canary = any((stage.scope, stage.epoch) == (scope, assignment.epoch) for it in active for stage in it.stages)
     return Temporary(scope, key, text, *origin, assignment.for_s, is_canary)

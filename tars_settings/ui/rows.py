@@ -7,7 +7,9 @@ from typing import Any, Literal
 
 from msgspec import Struct
 
+from tars_settings.fleet.display import format_user
 from tars_settings.fleet.queries import Source, format_source, parse_source
+from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.reasons import format_reason
 from tars_settings.schema.json_input import CONTAINERS, has_text_parser, needs_json, non_null_options
 from tars_settings.schema.model import Schema
@@ -38,6 +40,8 @@ class Row(Struct, frozen=True, omit_defaults=True):
     chips: tuple[Chip, ...] = ()
     omitted: int = 0
     """The number of scopes and workers in the chips that are not listed."""
+    author: str = ""
+    """Who pushed the value, formatted for display."""
     reason: str = ""
     """The reason for the push that set the value, formatted for display."""
     source: str = ""
@@ -46,8 +50,11 @@ class Row(Struct, frozen=True, omit_defaults=True):
     """For a dict with secrets, the masked dict as JSON. A push omits the entries that are still masked."""
 
 
-def describe_rows(schema: Schema, settings: Iterable[SettingAnswer], chips: Iterable[Chip]) -> dict[str, Row]:
+def describe_rows(
+    snapshot: FleetSnapshot, service: str, settings: Iterable[SettingAnswer], chips: Iterable[Chip]
+) -> dict[str, Row]:
     """Return the rows by key. Empty rows are omitted."""
+    schema = snapshot.schema(service)
     by_key = defaultdict[str, list[Chip]](list)
     for chip in chips:
         by_key[chip.key].append(chip)
@@ -56,6 +63,7 @@ def describe_rows(schema: Schema, settings: Iterable[SettingAnswer], chips: Iter
             _choose_editor(schema.find(setting.info.key), setting),
             tuple(by_key[setting.info.key][:MAX_CHIPS]),
             sum(chip.count for chip in by_key[setting.info.key][MAX_CHIPS:]),
+            format_user(snapshot, setting.assignment) if setting.assignment else "",
             format_reason(setting.assignment.reason) if setting.assignment else "",
             _describe_source(setting),
             _to_json(setting.value) if setting.info.secret and isinstance(setting.value, dict) else "",

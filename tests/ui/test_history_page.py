@@ -36,6 +36,7 @@ class App(Settings, service="app"):
     limit: int = 1
     token: SecretStr = SecretStr("")
     tools: list[Tool] = []
+    quotas: dict[str, int] = {"a": 1, "b": 2}
 
 
 @pytest.fixture
@@ -194,3 +195,53 @@ def test_a_read_only_user_gets_no_buttons_that_push(page: Page, address: str, ta
             page.goto(guest_address + route)
             expect(page.get_by_role("main")).to_contain_text(text)
             expect(page.get_by_role("button", name="roll back")).to_have_count(0)
+
+
+def test_two_bad_pushes_are_rolled_back_in_turn(
+    page: Page, address: str, tars_fleet: InMemoryFleet, apps: list[Live[App]]
+) -> None:
+    first = tars_fleet.push("app@porto", {"log_level": "bad1"}).epoch
+    second = tars_fleet.push("app@porto", {"log_level": "bad2"}).epoch
+    apps[0].set_problem("disk", "almost full")
+    page.goto(address)
+    result = page.get_by_label("Last push")
+    for epoch in second, first:
+        top = page.get_by_label("Health").get_by_role("button").first
+        expect(top).to_have_accessible_name(f"Roll back revision {epoch} of app@porto")
+        top.click()
+        confirm = page.get_by_label("Rollback", exact=True).get_by_role("button", name="Roll back")
+        expect(confirm).to_be_visible()
+        expect(result).to_have_count(0)
+        confirm.click()
+        expect(result).to_contain_text(f"Rollback of revision {epoch} of app@porto: 1 of 1 worker applied it")
+        expect(result.locator(".diff")).to_be_visible()
+        expect(result.get_by_role("button")).to_have_text(["Close"])
+    assert apps[0].current.log_level == "INFO"
+
+
+def test_the_alarm_stops_the_rollout_of_a_canary_stage(
+    page: Page, address: str, tars_fleet: InMemoryFleet, apps: list[Live[App]]
+) -> None:
+    Canaries(tars_fleet, Plan("app", Changes({"limit": 9}), ("porto",), 600)).push(0)
+    apps[0].set_problem("disk", "almost full")
+    page.goto(address)
+    buttons = page.get_by_label("Health").get_by_role("button")
+    expect(buttons).to_have_text(["Stop and roll back"])
+    buttons.click()
+    expect(page.locator(".rollout-failure")).to_contain_text("stopped by ann")
+    wait_until(lambda: apps[0].current.limit == 1)
+
+
+def test_a_merged_dict_is_not_said_to_come_from_the_environment(
+    page: Page, address: str, tars_fleet: InMemoryFleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class Own(App, service="app", env_prefix="OWN_"):
+        pass
+
+    monkeypatch.setenv("OWN_QUOTAS", '{"a": 9}')
+    live = tars_fleet.join(Own, instance="own")
+    tars_fleet.push("app", {"quotas.c": 3})
+    assert (live.current.quotas["a"], live.current.quotas["c"]) == (9, 3)
+    page.goto(f"{address}/#app")
+    expect(page.locator("#chips-quotas")).to_contain_text("entries in its environment, resulting in {")
+    assert "as\N{NO-BREAK SPACE}ann" in page.locator(".brand").inner_text()

@@ -74,7 +74,8 @@ def test_whatever_gets_lost_the_page_says_what_is_true(page: Page, ben: Fleet, f
         expect(control(page, "silence")).to_have_value(value)
         wait_until(lambda epoch=epoch: ben.last_epoch("stt-worker") > epoch)
         undo(page, "Roll back")
-        expect(result).to_have_text("3 of 3 workers applied it" if is_pushed else "No response")
+        expect(result).to_contain_text("Rollback of revision")
+        expect(result).to_contain_text("3 of 3 workers applied it" if is_pushed else "No response")
         if is_pushed:
             expect(control(page, "silence")).not_to_have_value(value)
     assert len(streams) < 20, "it must not ask again and again"

@@ -103,7 +103,7 @@ def test_chips_show_other_values_and_link_to_their_scopes(page: Page, fleet: InM
     expect(chips(page, "log_level")).to_have_text(["from all services", "site-2 keeps <b>x</b> (1 worker) · temporary"])
     expect(chips(page, "temperature")).to_have_text(["nas sets it in its environment: 0.4"])
     expect(chips(page, "model")).to_have_text(["restart"])
-    expect(chips(page, "api_key")).to_have_text(["site-1 keeps •••••••• (1 worker)"])
+    expect(chips(page, "api_key")).to_have_text(["site-1 keeps ********** (1 worker)"])
     expect(chips(page, "traits")).to_have_text(["site-1 keeps humor=9 (1 worker)"])
     expect(chips(page, "retry.backoff")).to_have_text(["site-1 keeps 1m30s (1 worker)"])
     expect(chips(page, "retry.attempts")).to_have_count(0)

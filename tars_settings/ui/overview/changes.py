@@ -8,11 +8,17 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from tars_settings.fleet.display import Timeline
+from tars_settings.fleet.history import PastPush
 from tars_settings.fleet.snapshot import FleetSnapshot, Note, WorkerView
+from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.reasons import rollback_of
 from tars_settings.ui.history import HistoryEntry, describe_push
 from tars_settings.ui.overview.cohorts import Cohort, count_workers
+from tars_settings.ui.rollbacks import find_restored
 
 MAX_CHANGES = 3
+MAX_OWN_SCOPES = 4
+"""The number of groups and workers whose latest own push is listed, even beyond `MAX_CHANGES`."""
 RECENT_S = 7 * 86_400
 """The age up to which a push is listed."""
 MIN_OVERLAP = 0.5
@@ -20,8 +26,10 @@ MIN_OVERLAP = 0.5
 
 
 class _Push(NamedTuple):
-    """A push. Later ones sort after earlier ones."""
+    """A push. Later ones sort after earlier ones, and rollbacks before all others."""
 
+    is_forward: bool
+    """False for a rollback, which is more likely an attempted fix than a cause."""
     at: int
     order: int
     epoch: int
@@ -37,21 +45,26 @@ class RecentChanges:
         self._everyone = everyone
         self._pushes: dict[WorkerView, set[_Push]] = {}
         self._reach: dict[str, Counter[_Push]] = {}
+        self._restored: dict[str, dict[str, PastPush]] = {}
         self._entries: dict[tuple[str, int], HistoryEntry | None] = {}
 
     def list_in_effect(self, affected: Sequence[Cohort]) -> list[HistoryEntry]:
-        """Return the latest pushes to some workers of one service, newest first.
+        """Return the latest pushes to some workers of one service.
 
-        Except for the very latest, those that went to about the same workers are preferred.
+        The latest push to each of their groups, or to one of them, comes first. The others follow, newest first.
+        Except for the very latest of those, the ones that went to about the same workers are preferred.
         """
         counts = self._count_workers(affected)
         if not counts:
             return []
         reach = self._count_reach(affected[0].first.service)
         total = count_workers(affected)
-        latest, *earlier = sorted(counts, reverse=True)
+        own = _choose_own_pushes(counts)
+        others = sorted(counts.keys() - own, reverse=True)
+        latest, earlier = others[:1], others[1:]
         earlier.sort(key=lambda push: jaccard_index(counts[push], reach[push], total) <= MIN_OVERLAP)
-        chosen = sorted([latest, *earlier[: MAX_CHANGES - 1]], reverse=True)
+        room = max(0, MAX_CHANGES - len(own) - len(latest))
+        chosen = [*own, *sorted([*latest, *earlier[:room]], reverse=True)]
         return self._describe((push.scope, push.epoch) for push in chosen)
 
     def list_rejected(self, rejections: Iterable[Note]) -> list[HistoryEntry]:
@@ -62,7 +75,7 @@ class RecentChanges:
 
     def _describe(self, revisions: Iterable[tuple[str, int]]) -> list[HistoryEntry]:
         entries = []
-        for scope, epoch in revisions:
+        for scope, epoch in dict.fromkeys(revisions):
             if (scope, epoch) not in self._entries:
                 self._entries[scope, epoch] = describe_push(self._snapshot, self._timeline, scope, epoch)
             if entry := self._entries[scope, epoch]:
@@ -87,7 +100,26 @@ class RecentChanges:
     def _find_pushes(self, view: WorkerView) -> set[_Push]:
         since = self._snapshot.pushes.now() - RECENT_S
         recent = [value for value in view.find_changes_in_effect() if value.at >= since]
-        return {_Push(value.at, value.order, value.epoch, value.scope) for value in recent}
+        return set(map(self._identify_push, recent))
+
+    def _identify_push(self, value: Assignment) -> _Push:
+        """Return the push that a value comes from. For a restored value, that is not the rollback but the original."""
+        if rollback_of(value) is None:
+            return _Push(True, value.at, value.order, value.epoch, value.scope)
+        if value.scope not in self._restored:
+            self._restored[value.scope] = find_restored(self._snapshot, value.scope)
+        original = self._restored[value.scope].get(value.key)
+        if original is None:
+            return _Push(False, value.at, value.order, value.epoch, value.scope)
+        # The original counts as made when it came back into effect.
+        return _Push(True, value.at, value.order, original.epoch, value.scope)
+
+
+def _choose_own_pushes(counts: Counter[_Push]) -> list[_Push]:
+    """Return the latest push to each group or worker, newest first. Those that reach more workers are preferred."""
+    latest = {push.scope: push for push in sorted(counts) if "@" in push.scope and push.is_forward}
+    ranked = sorted(latest.values(), key=lambda push: (counts[push], push), reverse=True)
+    return sorted(ranked[:MAX_OWN_SCOPES], reverse=True)
 
 
 def jaccard_index(both: int, one: int, other: int) -> float:

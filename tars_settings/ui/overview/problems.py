@@ -41,7 +41,7 @@ class Problem(Struct, frozen=True):
     group: GroupShare | None
     """The group that contains most of the affected workers, if there is one."""
     changes: list[HistoryEntry]
-    """The rejected pushes, or some recent pushes to the workers, which need not be the cause. Newest first."""
+    """The rejected pushes, or some recent pushes to the workers, which need not be the cause."""
 
 
 class Problems(Struct, frozen=True):

@@ -9,7 +9,6 @@ const MAX_CHIPS = 3;
 /** The number of names that a chip in a closed row shows. More are only counted. */
 const MAX_NAMES = 3;
 const TONES = { rejected: "error", problem: "error", local: "warning", restart: "warning" };
-const MASK = /\*{10}/g;
 
 /** @param {Chip} chip */
 export const isProblem = ({ kind }) => TONES[kind] === "error";
@@ -86,7 +85,7 @@ function workerChip(info, fact, scope, isOpen, open) {
     problem: [isPlural ? " have" : " has", " a problem"],
     default: [value, fact.has_value ? " · default" : " · another default"],
     undefined: detail ? [" · named ", quote(detail)] : " · not defined",
-  }[kind] ?? [" ", predicate, value && [":", value]];
+  }[kind] ?? [" ", predicate, value && [fact.is_merged ? ", resulting in" : ":", value]];
   const isCountEnough = isPlural && total <= MAX_NAMES; // A click shows the names.
   const which = total > 1 && (isOpen ? links(fact, scope) : !isCountEnough && aside);
   return chip(TONES[kind] ?? "", total === 1 ? links(fact, scope) : several, what, which && [" (", which, ")"],
@@ -99,6 +98,6 @@ function workerChip(info, fact, scope, isOpen, open) {
  * @param {Chip} fact
  */
 function valueOf(info, { entry, text }) {
-  const label = toLabel(entry ? {} : info, text).replace(MASK, "••••••••");
+  const label = toLabel(entry ? {} : info, text);
   return h("bdi", { class: "mono", translate: "no" }, entry ? `${entry}=${label}` : label);
 }

@@ -5,7 +5,7 @@ import { button, h, quote } from "./dom.js";
 import { logAddress } from "./links.js";
 import { cut } from "./lists.js";
 import { model, planUndo } from "./model.js";
-import { rolloutState } from "./rollouts.js";
+import { rolloutOfStage, rolloutState, stopButton } from "./rollouts.js";
 import { clockTime, count, lasting, shortName } from "./text.js";
 
 const BRIEF_LINES = 3;
@@ -33,7 +33,16 @@ export function historyEntry(entry, { hasDay = false, isBrief = false, badge = n
       rollout && h("p", {}, describeRollout(rollout, scope))),
     h("div", { class: "entry-revision line" },
       epoch > 0 && h("span", { class: "soft" }, `revision ${epoch}`),
-      isInForce && model.state.can_write && button("Roll back", () => planUndo(entry), `Roll back revision ${epoch} of ${scope}`)));
+      isInForce && model.state.can_write && rollbackButton(entry)));
+}
+
+/**
+ * Render the button that undoes a push. Undoing a canary stage ends its rollout, so that button says so.
+ * @param {HistoryEntry} entry
+ */
+function rollbackButton(entry) {
+  const rollout = rolloutOfStage(entry);
+  return rollout ? stopButton(rollout) : button("Roll back", () => planUndo(entry), `Roll back revision ${entry.epoch} of ${entry.scope}`);
 }
 
 /**

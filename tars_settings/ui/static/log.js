@@ -60,7 +60,7 @@ function focusLoaded() {
 /** Render the confirmation and the result of a rollback. They float above the page, so it keeps its scroll position. */
 export function rollbackDock() {
   const { plan, push } = here();
-  return h("div", { key: "rollback", class: "rollback-dock" }, plan && undoForm(plan), push && pushResult(push));
+  return h("div", { key: "rollback", class: "rollback-dock" }, plan ? undoForm(plan) : push && pushResult(push));
 }
 
 /** @param {PageState} state */

@@ -12,6 +12,7 @@ import { overlap } from "./text.js";
  * @typedef {Partial<PushAnswer> & {
  *   seenEpoch: number, edits: object, sent: object, isRunning: boolean, isUnanswered?: boolean, error?: string,
  *   can_force?: boolean, canary?: string[], rolloutId?: string, isDismissed?: boolean, message?: string,
+ *   undone?: number,
  * }} Push
  */
 
@@ -324,7 +325,7 @@ async function send(path, body, edits) {
   const seenEpoch = body.seen_epoch ?? Math.max(0, ...known);
   const own = here();
   /** @type {Push} */
-  const push = (own.push = { scope: body.scope, seenEpoch, edits, sent: edits, isRunning: true });
+  const push = (own.push = { scope: body.scope, undone: body.epoch, seenEpoch, edits, sent: edits, isRunning: true });
   model.update();
   try {
     for await (const result of receive(path, { body })) {

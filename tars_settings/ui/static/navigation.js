@@ -23,7 +23,7 @@ function setMenu(isOpen) {
 export function navigation(state, shown) {
   const close = ({ target }) => isMenuOpen && target.closest("a") && setMenu(false);
   return h("nav", { key: "services", class: "services", "aria-label": "Main", onclick: (event) => void close(event) },
-    h("p", { class: "brand" }, "tars-settings", state && h("span", {}, [hostOf(state), `as ${state.by}`].filter(Boolean).join(", "))),
+    h("p", { class: "brand" }, "tars-settings", state && h("span", {}, [hostOf(state), `as\u00a0${state.by}`].filter(Boolean).join(", "))),
     state && [
       scopeLink(OVERVIEW, shown, ["Overview"]),
       scopeLink(LOG, shown, ["History"]),

@@ -44,7 +44,7 @@ function page({ state, problem, isLoggedOut }) {
         h("div", { key: "trials", class: "trials" }, rolloutCards(state), temporaryOverrides(state)),
         h("div", { key: "settings", class: "settings" }, settingList(state)),
         h("div", { key: "side", class: "side" },
-          h("div", { class: "dock" }, plan && undoForm(plan), push && pushResult(push), pushForm(state),
+          h("div", { class: "dock" }, plan ? undoForm(plan) : push && pushResult(push), pushForm(state),
             discarded && discardedEdits(discarded), orphanedEdits(state), otherEdits(state.scope))),
       ],
       state && shown !== LOG && state.services.length === 0 && h("p", { key: "empty", class: "empty" }, "No worker has joined this fleet yet.")),

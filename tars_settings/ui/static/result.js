@@ -20,7 +20,7 @@ export function closePanels() {
  * Return a short summary of a push's result.
  * @param {import("./model.js").Push} push
  */
-export function resultTitle({ scope, epoch, error, isUnanswered, is_stored: isStored, summary, canary, isDismissed }) {
+export function resultTitle({ scope, epoch, error, isUnanswered, is_stored: isStored, summary, canary, isDismissed, undone }) {
   if (isDismissed) return "";
   const title = () => {
     if (isUnanswered && !isStored) return "No response";
@@ -28,6 +28,7 @@ export function resultTitle({ scope, epoch, error, isUnanswered, is_stored: isSt
     if (canary) return isStored ? `Rollout started on ${canary[0]}` : "Starting the rollout…";
     return isStored ? summary ?? `Revision ${epoch} pushed` : "Pushing…";
   };
+  if (undone) return `Rollback of revision ${undone} of ${scope}: ${title()}`;
   return scope === model.state.scope ? title() : `In ${scope}: ${title()}`;
 }
 
@@ -52,7 +53,7 @@ export function pushResult(push) {
     lines.length > 0 && h("ul", { class: "impact" }, lines.map((line) => impactItem(line, scope))),
     isSettled && paragraphs(warnings),
     !isRunning && h("div", { class: "actions" },
-      !push.canary && entry?.is_in_force && button("Roll back", () => planUndo(entry)),
+      !push.canary && !push.undone && entry?.is_in_force && button("Roll back", () => planUndo(entry)),
       quietButton("Close", () => focusAfter("main", closePanels))));
 }
 

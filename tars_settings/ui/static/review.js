@@ -7,7 +7,7 @@ import { editedPlaces } from "./places.js";
 import { getPreview, previewDiff, previewImpact } from "./preview.js";
 import { describeTarget } from "./scope.js";
 import { strategyFields, strategyOf } from "./strategy.js";
-import { author, count, overlap, shortName } from "./text.js";
+import { count, overlap, shortName } from "./text.js";
 
 /**
  * Render the pending edits and the form that pushes them.
@@ -44,7 +44,7 @@ export function pushForm(state) {
       linkTo(state.scope, setting.info.key), problemOf(setting, edits[setting.info.key]))),
     state.temporary.filter(({ key }) => edited.some(({ info }) => overlap(key, info.key))).map((override) =>
       h("p", { key: `trial ${override.scope}/${override.key}`, class: "warning" },
-        quote(author(override)), ` has a ${override.is_canary ? "canary" : "temporary override"} of `,
+        quote(override.author), ` has a ${override.is_canary ? "canary" : "temporary override"} of `,
         linkTo(override.scope, override.key), ` in ${override.scope}. Your push may cancel it.`)),
     !state.can_write && h("p", { key: "read-only", class: "error" }, "You have read-only access, so you cannot push."),
     strategyFields(state),

@@ -5,7 +5,7 @@ import { button, focusAfter, h, quote, time } from "./dom.js";
 import { linkTo } from "./links.js";
 import { model, undo } from "./model.js";
 import { request } from "./server.js";
-import { author, clockTime, count, digits, lasting, listNames, shortName, toLabel } from "./text.js";
+import { clockTime, count, digits, lasting, listNames, shortName, toLabel } from "./text.js";
 import { isHealthKnown } from "./workers.js";
 
 const STYLES = { running: "active", completed: "ok", stalled: "warning", expired: "warning", aborted: "error" };
@@ -48,12 +48,11 @@ function rolloutCard(entry, isCutOff) {
   const { scope, reason, rollout } = entry;
   const { id, state, outcome, stages } = rollout;
   const stopping = stops.get(id);
-  const onclick = () => focusAfter("main", () => stop(scope, id));
   return h("section", { key: `rollout ${scope} ${id}`, class: `rollout card ${state}`, "aria-label": `Rollout ${id} of ${scope}` },
     h("div", { class: "rollout-title" },
       rolloutState(rollout), serviceName(scope),
       h("span", { class: "soft" }, quote(entry.author), reason && [": ", quote(reason)])),
-    model.state.can_write && h("button", { type: "button", class: "rollout-stop", onclick }, stopping === true ? "Stopping…" : "Stop and roll back"),
+    model.state.can_write && stopButton(entry, "rollout-stop"),
     diff(entry.diff),
     h("ol", { class: "stages" }, stages.map((stage) => stageItem(stage, entry, isCutOff))),
     h("div", { class: "rollout-outcome", "aria-live": "polite" },
@@ -61,6 +60,22 @@ function rolloutCard(entry, isCutOff) {
         h("strong", {}, "Stalled"), outcome && [": ", quote(outcome)],
         `. Nothing is promoted unless it resumes. The canary values expire at ${clockTime(rollout.expires_at)}.`),
       typeof stopping === "string" && h("p", { class: "error" }, `Could not stop the rollout: ${stopping}`)));
+}
+
+/**
+ * Return the entry of the active rollout that a push is a canary stage of, if there is one.
+ * @param {HistoryEntry} push
+ */
+export const rolloutOfStage = ({ scope, epoch }) => model.state.rollouts.find(({ scope: service, rollout }) =>
+  scope !== service && isActive(rollout) && rollout.stages.some((stage) => stage.scope === scope && stage.epoch === epoch));
+
+/**
+ * Render the button that stops a rollout. The rollout's card shows any error.
+ * @param {HistoryEntry} entry
+ */
+export function stopButton({ scope, rollout: { id } }, class_ = null) {
+  const onclick = () => focusAfter("main", () => stop(scope, id));
+  return h("button", { type: "button", class: class_, onclick }, stops.get(id) === true ? "Stopping…" : "Stop and roll back");
 }
 
 async function stop(scope, id) {
@@ -133,7 +148,7 @@ export function temporaryOverrides({ scope: shown, temporary, settings }) {
     const { scope, key, text, epoch, at, for_s: forS } = value;
     const info = settings.find((setting) => setting.info.key === key)?.info ?? {};
     return h("p", { key: `trial ${scope}/${key}` },
-      quote(author(value)),
+      quote(value.author),
       scope === shown
         ? [" temporarily reset ", linkTo(scope, key), ". The previous value is restored "]
         : [" temporarily set ", linkTo(scope, key), " = ", quote(toLabel(info, text)), ` in ${scope}. Expires `],

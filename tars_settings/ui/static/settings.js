@@ -10,7 +10,7 @@ import {
 } from "./model.js";
 import { filterFields, listedSettings, otherMatches, selectSettings, toSections } from "./filters.js";
 import { linkTo } from "./links.js";
-import { author, count, listNames, toLabel } from "./text.js";
+import { count, listNames, toLabel } from "./text.js";
 
 const LONG_LINE = 45;
 
@@ -80,7 +80,7 @@ function settingRow(setting, state) {
       h("span", { key: "links", class: "links" }, link, actions(setting, isSetHere))),
     beside && h("div", { key: "control", class: "control" }, beside),
     below,
-    h("div", { key: "notes", id: `notes-${key}`, class: "notes" }, editMessages(setting)),
+    h("div", { key: "notes", id: `notes-${key}`, class: "notes" }, editMessages(setting, row)),
     h("div", { key: "details", class: "notes", hidden: !isOpen(name) }, details(setting, row, state.scope)));
 }
 
@@ -158,15 +158,16 @@ function resetButton(setting) {
 /**
  * Render the errors and warnings about a setting's pending edit.
  * @param {SettingAnswer} setting
+ * @param {Row} row
  */
-function editMessages(setting) {
-  const { info, text, assignment } = setting;
+function editMessages(setting, { author }) {
+  const { info, text } = setting;
   const edited = here().edits[info.key];
   return [
     paragraphs([edited?.error], "error"),
     paragraphs([info.secret && /^\s|\s$/.test(edited?.text ?? "") && "This value has leading or trailing whitespace"], "warning"),
     isConflict(setting) && h("p", { key: "conflict", class: "error", role: "alert" },
-      assignment ? quote(author(assignment)) : "Another operator", " changed this",
+      author ? quote(author) : "Another operator", " changed this",
       !info.secret && [" to ", quote(toLabel(info, text))], " while you were editing. ",
       button("Use theirs", stay(setting, discard)), " ", button("Keep mine", stay(setting, keepEdit))),
   ];
@@ -177,7 +178,7 @@ function editMessages(setting) {
  * @param {SettingAnswer} setting
  * @param {Row} row
  */
-function details(setting, { reason }, scope) {
+function details(setting, row, scope) {
   const { info, assignment, services, source, required, workers, set_locally: local } = setting;
   return paragraphs([
     info.help,
@@ -187,7 +188,7 @@ function details(setting, { reason }, scope) {
     scope === "_all" && services.length > 0 && ["In ", services.map((service, i) => [i > 0 && ", ", linkTo(service, info.key, service)])],
     info.restart && "Takes effect after a restart",
     info.local && "Can be set only in the worker's environment",
-    !source && (assignment ? describePush(assignment, reason, scope) : required && "Required: has no default"),
+    !source && (assignment ? describePush(assignment, row, scope) : required && "Required: has no default"),
     !source && local > 0 && `Set locally on ${local.toLocaleString("en")} of ${count(workers, "worker")}`,
     h("a", { href: `#${scope}/${info.key}`, "aria-label": `Link to this setting, ${info.key}` }, "Link to this setting"),
   ]);
@@ -200,8 +201,11 @@ const describeType = ({ type, minimum, maximum, excludes_minimum: isAbove, exclu
   maximum != null && `${isBelow ? "less than" : "at most"} ${maximum}`,
 ].filter(Boolean).join(", ");
 
-/** @param {Assignment} assignment */
-function describePush({ scope, by, writer, at }, reason, currentScope) {
+/**
+ * @param {Assignment} assignment
+ * @param {Row} row
+ */
+function describePush({ scope, at }, { author, reason }, currentScope) {
   const place = { [currentScope]: "Set", _all: "Set for all services" }[scope] ?? `Set for ${scope}`;
-  return [`${place} by `, quote(author({ by, writer })), " ", time(at), reason && [": ", quote(reason)]];
+  return [`${place} by `, quote(author), " ", time(at), reason && [": ", quote(reason)]];
 }

@@ -42,7 +42,7 @@ function serviceTable(table) {
     table.workers_per_mark > 1 && `Each mark stands for up to ${table.workers_per_mark} workers.`,
     table.in_several_groups > 0 && `${count(table.in_several_groups, "worker")} in several groups: counted in each.`,
     table.other_rows > 0 && `Search to find ${count(table.other_rows, "more group")}.`,
-    table.other_keys.length > 0 && `Also different: ${listNames(table.other_keys)}.`,
+    table.other_keys.length > 0 && `Also different or not applied: ${listNames(table.other_keys)}.`,
   ].filter(Boolean);
   return h("section", { key: service, class: "card", "aria-label": service },
     h("header", {}, h("h2", {}, linkTo(service, "", service)),

@@ -46,9 +46,6 @@ export const digits = (total) => number.format(total);
 /** Format a count with its noun: `1 worker`, `3,000 workers`. */
 export const count = (total, noun) => `${digits(total)} ${noun}${total === 1 ? "" : "s"}`;
 
-/** Format the author of a push: the user, plus the name of the writer key if it differs. */
-export const author = ({ by, writer }) => (!by || by === writer ? writer : `${by} (${writer})`);
-
 /** Return a worker's name without the service prefix, if that is the service of `scope`. */
 export const shortName = (worker, scope) => worker.replace(`${scope.split("@")[0]}@`, "");
 

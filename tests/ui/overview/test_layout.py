@@ -66,7 +66,8 @@ def test_no_text_overlaps_or_is_clipped_in_the_fullest_table(tab: Page) -> None:
         crowd.report(f"{LONG_GROUP}-2", state="offline")
         tab.goto(url)
         expect(tab.locator("thead .mono")).to_have_count(MAX_COLUMNS)
-        expect(tab.get_by_label("Health").locator(".entry")).to_have_count(3)
+        expect(tab.get_by_label("Health").locator(".entry")).to_have_count(MAX_VARIANTS + 1)
+        expect(tab.locator("footer")).to_contain_text("Also different or not applied: ")
         for width in WIDTHS:
             set_screen(tab, width)
             assert tab.evaluate(FIND_FAULTS) == [], f"at {width} px"

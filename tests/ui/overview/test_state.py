@@ -200,8 +200,8 @@ def test_the_incident_names_the_site_and_its_changes_without_querying_workers(mo
         (problem,) = state.worker_problems.listed
         assert (problem.text, problem.group) == ("disk: almost full", problems.GroupShare("gateway@porto", 25, 25))
         assert listed_changes(crowd.fleet) == [
-            ("gateway", "compress"),
             ("gateway@porto", "log_level"),
+            ("gateway", "compress"),
             ("gateway", "poll_s"),
         ]
         (table,) = state.overview.tables
@@ -226,7 +226,7 @@ def test_the_latest_change_and_those_to_the_same_workers_are_listed(lamps: InMem
         lamps.push(scope, values)
     sick.set_problem("disk", "almost full")
     wait_until(lambda: home(lamps).worker_problems.affected)
-    expected = [("gateway", "poll_s"), ("gateway@porto", "batch_size"), ("gateway@porto", "log_level")]
+    expected = [("gateway@porto", "batch_size"), ("gateway", "poll_s"), ("gateway@porto", "log_level")]
     assert listed_changes(lamps) == expected
 
 
@@ -274,3 +274,18 @@ def test_thousands_of_workers_are_all_counted_and_found() -> None:
         assert found(fleet, "readings") == [("gateway", "poll_s", "30")]
         assert found(fleet, "batch 400") == [("gateway@pi-0", "batch_size", "400")]
         assert home(fleet, "pi- ready").overview.results[0].total == 2998
+
+
+def test_each_affected_group_has_its_latest_push_before_wider_ones(lamps: InMemoryFleet) -> None:
+    sick = [lamps.join(GatewaySettings, instance=f"in-{group}", groups=[group]) for group in ("paris", "gpu")]
+    lamps.push("gateway@paris", {"log_level": "TRACE"})
+    lamps.push("gateway@gpu", {"log_level": "TRACE"})
+    lamps.push("gateway", {"compress": False})
+    lamps.push("gateway", {"poll_s": 5})
+    lamps.push("gateway@gpu", {"batch_size": 1})
+    lamps.roll_back("gateway@gpu")
+    for live in sick:
+        live.set_problem("disk", "almost full")
+    wait_until(lambda: home(lamps).worker_problems.affected == 2)
+    expected = [("gateway@gpu", "log_level"), ("gateway@paris", "log_level"), ("gateway", "poll_s")]
+    assert listed_changes(lamps) == expected
