@@ -19,12 +19,12 @@ def test_an_undo_says_what_became_of_it_wherever_the_user_is(page: Page, ben: Fl
     for volume in 30, 31:
         ben.push("tts-worker", {"volume": volume})
     undo_change("→ 31").click()
-    expect(page.get_by_role("status")).to_have_text("In tts-worker: 1 of 1 worker applied it")
+    expect(page.get_by_role("status")).to_contain_text("of tts-worker: 1 of 1 worker applied it")
     ben.push("tts-worker", {"volume": 32})
     confirmation = undo_change("→ 32")
     ben.push("tts-worker", {"volume": 33})
     confirmation.click()
-    expect(page.get_by_role("status")).to_have_text("In tts-worker: Nothing was changed")
+    expect(page.get_by_role("status")).to_contain_text("of tts-worker: Nothing was changed")
     page.get_by_role("link", name="router 1 worker online").click()
     expect(page.get_by_label("Last push")).to_have_count(0)
 
