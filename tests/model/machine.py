@@ -312,6 +312,7 @@ class FleetMachine(RuleBasedStateMachine):
                 self._check_predicted_values(host, preview, caveats, before[host.name])
             # A push reports only on the values that it sets, so it has no counterpart for these.
             predicted = {caveat.kind for caveat in caveats} - {"other_old", "other_new", "local_old", "model_default"}
+            predicted -= set() if was_valid[host.name] else {"rejected_old"}
             predicted -= set() if has_unset else {"local"}
             reported = {remark.kind for remark in result.notes if remark.worker == name}
             # A push does not report the local values that an unset uncovers, and two kinds of caveat only say "may".
