@@ -12,10 +12,9 @@ from tars_settings.fleet.display import (
     format_ttl,
     format_user,
 )
-from tars_settings.fleet.history import Rollout, RolloutState, Stage
+from tars_settings.fleet.history import Rollout, RolloutState, Stage, find_restored
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.reasons import promotion_note
-from tars_settings.ui.rollbacks import find_restored
 
 FAILED_SHOWN_S = 24 * 3600
 """How long an aborted or expired rollout is mentioned, so that an operator who returns sees why it ended."""
@@ -102,7 +101,8 @@ def list_rollouts(snapshot: FleetSnapshot, timeline: Timeline) -> list[HistoryEn
 
 def _list_revisions_in_force(snapshot: FleetSnapshot, scope: str) -> set[int]:
     current = {value.epoch for value in snapshot.assignments(scope)}
-    return current | {push.epoch for push in find_restored(snapshot, scope).values()}
+    restored = find_restored(snapshot.history(scope), snapshot.assignments(scope))
+    return current | {push.epoch for push in restored.values()}
 
 
 def _describe(snapshot: FleetSnapshot, entry: Entry, is_in_force: bool, at: int = 0) -> HistoryEntry:

@@ -22,7 +22,6 @@ from tars_settings.text import to_text
 from tars_settings.ui.answers import MAX_NAMES, ImpactAnswer, describe_impact
 from tars_settings.ui.command import Command
 from tars_settings.ui.differences import DiffLine, describe_differences
-from tars_settings.ui.rollbacks import plan_restored_rollback
 
 _PREDICTIVE_FIELDS = attrgetter("groups", "schemas", "refused", "hidden", "assigned", "restart", "local", "entries")
 """The parts of a worker's status that a preview depends on."""
@@ -119,7 +118,7 @@ def describe_refusal(fleet: Fleet, service: str, changes: Changes, canary: Seque
 
 def describe_rollback(snapshot: FleetSnapshot, scope: str, epoch: int) -> RollbackPlan:
     """Return the plan for rolling back a push. Raises PushError if there is nothing to roll back."""
-    changes = plan_restored_rollback(snapshot, scope, epoch) or snapshot.plan_rollback(scope, epoch)
+    changes = snapshot.plan_rollback(scope, epoch)
     schema = snapshot.schema(service_of(scope))
     plan = draft_push(snapshot, scope, changes, None)
     masked = with_plan(snapshot, plan).mask(scope, changes.values)

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Annotated, Any
 
 from msgspec import Meta, defstruct
-from msgspec.structs import asdict, replace
+from msgspec.structs import replace
 from starlette.exceptions import HTTPException
 from starlette.responses import StreamingResponse
 
@@ -50,7 +50,6 @@ from tars_settings.ui.review import (
     randomize_secrets,
     require_no_unset,
 )
-from tars_settings.ui.rollbacks import plan_restored_rollback
 from tars_settings.ui.rollouts import RolloutThreads
 from tars_settings.ui.streams import stream_events, stream_state
 
@@ -217,13 +216,7 @@ class Routes:
 
     def undo(self, scope: ScopeName, epoch: UndoneEpoch, seen_epoch: SeenEpoch = None, **options: Any) -> PushAnswer:
         """Roll back a push and return the workers' acknowledgements."""
-        snapshot = self._fleet.snapshot(scope)
-        if changes := plan_restored_rollback(snapshot, scope, epoch):
-            # The changes must not overwrite a push that the snapshot lacks.
-            seen_epoch = snapshot.last_epoch(scope) if seen_epoch is None else seen_epoch
-            result = self._fleet.push(scope, force=True, seen_epoch=seen_epoch, **asdict(changes), **options)
-        else:
-            result = self._fleet.roll_back(scope, epoch, seen_epoch=seen_epoch, **options)
+        result = self._fleet.roll_back(scope, epoch, seen_epoch=seen_epoch, **options)
         return describe_result(self._fleet.snapshot(), result)
 
     def rollout(

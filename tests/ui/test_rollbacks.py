@@ -54,7 +54,7 @@ def test_other_entries_of_a_restored_dict_are_not_lost(tars_fleet: InMemoryFleet
     tars_fleet.push("app", {"limits.b": 2})
     tars_fleet.push("app", {"limits": {"c": 3}})
     tars_fleet.roll_back("app")
-    assert "cannot be rolled back by itself" in undo(tars_fleet, epoch)
+    assert "later pushes have replaced" in undo(tars_fleet, epoch)
     assert live.current.limits == {"a": 1, "b": 2}
 
 

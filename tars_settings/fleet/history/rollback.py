@@ -14,6 +14,7 @@ from msgspec import UNSET
 from tars_settings.errors import PushError
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.history.log import PastPush, rename
+from tars_settings.fleet.history.restored import find_restored
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge, split_assignments
 from tars_settings.protocol.names import KeySet, keys_above
 from tars_settings.protocol.reasons import restore_marker, undo_marker
@@ -65,7 +66,7 @@ class RollbackPlanner:
     def _undo(self, epoch: int, *, only_last: bool = False) -> Changes:
         """Undo the pushes with a revision, or only the last one. Keys that a later push changed keep their value."""
         self._require_listed(epoch)
-        renamed = rename(self.assignments, self.aliases)
+        renamed = rename(self._without_reverted_changes(epoch), self.aliases)
         push = [assignment for assignment in renamed if assignment.epoch == epoch]
         if not push:
             raise PushError(f"revision {epoch} of {self.scope} has no effect, because its operator was removed")
@@ -82,6 +83,12 @@ class RollbackPlanner:
         others = [assignment for assignment in assignments if assignment.push not in undone]
         changes = self._changes_to_restore(others, {assignment.key for assignment in current}, undo_marker(epoch))
         return self._as_pushed(changes, epoch)
+
+    def _without_reverted_changes(self, epoch: int) -> list[Assignment]:
+        """Return the assignments as if the values of a push that rollbacks have restored had never been changed."""
+        restored = find_restored(self.history, effective(self.assignments))
+        keys = {key for key, original in restored.items() if original.epoch == epoch}
+        return [it for it in self.assignments if it.epoch <= epoch or it.for_s or it.key not in keys]
 
     def _restore(self, epoch: int) -> Changes:
         """Restore the state after a push. Revision 0 is the state before the first push."""

@@ -8,13 +8,12 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from tars_settings.fleet.display import Timeline
-from tars_settings.fleet.history import PastPush
+from tars_settings.fleet.history import PastPush, find_restored
 from tars_settings.fleet.snapshot import FleetSnapshot, Note, WorkerView
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.reasons import rollback_of
 from tars_settings.ui.history import HistoryEntry, describe_push
 from tars_settings.ui.overview.cohorts import Cohort, count_workers
-from tars_settings.ui.rollbacks import find_restored
 
 MAX_CHANGES = 3
 MAX_OWN_SCOPES = 4
@@ -107,7 +106,8 @@ class RecentChanges:
         if rollback_of(value) is None:
             return _Push(True, value.at, value.order, value.epoch, value.scope)
         if value.scope not in self._restored:
-            self._restored[value.scope] = find_restored(self._snapshot, value.scope)
+            history, current = self._snapshot.history(value.scope), self._snapshot.assignments(value.scope)
+            self._restored[value.scope] = find_restored(history, current)
         original = self._restored[value.scope].get(value.key)
         if original is None:
             return _Push(False, value.at, value.order, value.epoch, value.scope)
