@@ -6,7 +6,7 @@ from typing import NamedTuple
 import click
 
 
-class Entry(NamedTuple):
+class LazyCommand(NamedTuple):
     """A command that has not been imported yet."""
 
     path: str
@@ -22,44 +22,44 @@ class Entry(NamedTuple):
 
 SECTIONS = {
     "Setup": {
-        "init": Entry("init.init", "Create a fleet and print the environment variables for its workers."),
-        "doctor": Entry("doctor.doctor", "Diagnose problems with the broker, keys and workers."),
-        "demo": Entry("demo.demo", "Run an example voice assistant on an in-memory fleet. Needs no broker."),
+        "init": LazyCommand("init.init", "Create a fleet and print the environment variables for its workers."),
+        "doctor": LazyCommand("doctor.doctor", "Diagnose problems with the broker, keys and workers."),
+        "demo": LazyCommand("demo.demo", "Run an example voice assistant on an in-memory fleet. Needs no broker."),
     },
     "Inspect settings": {
-        "list": Entry("read.list_settings", "List a service's settings with their values, types and authors."),
-        "get": Entry("read.get", "Print the value of a setting."),
-        "explain": Entry("read.explain", "Show where a value comes from, and which workers override it."),
-        "status": Entry("status.status", "Show workers, their problems, and temporary overrides."),
-        "watch": Entry("history.watch", "Stream pushes and worker status changes."),
-        "history": Entry("history.history", "Show the change history of a service or the fleet, latest first."),
+        "list": LazyCommand("read.list_settings", "List a service's settings with their values, types and authors."),
+        "get": LazyCommand("read.get", "Print the value of a setting."),
+        "explain": LazyCommand("read.explain", "Show where a value comes from, and which workers override it."),
+        "status": LazyCommand("status.status", "Show workers, their problems, and temporary overrides."),
+        "watch": LazyCommand("history.watch", "Stream pushes and worker status changes."),
+        "history": LazyCommand("history.history", "Show the change history of a service or the fleet, latest first."),
     },
     "Change settings": {
-        "push": Entry("push.push", "Change settings and wait for the workers to apply them."),
-        "unset": Entry("push.unset", "Remove values, restoring the inherited values or defaults."),
-        "rollback": Entry("push.rollback", "Roll back a push, or restore an earlier revision."),
-        "edit": Entry("edit.edit", "Edit a service's settings in $EDITOR."),
-        "apply": Entry("apply.apply", "Sync settings from YAML, TOML or JSON files."),
+        "push": LazyCommand("push.push", "Change settings and wait for the workers to apply them."),
+        "unset": LazyCommand("push.unset", "Remove values, restoring the inherited values or defaults."),
+        "rollback": LazyCommand("push.rollback", "Roll back a push, or restore an earlier revision."),
+        "edit": LazyCommand("edit.edit", "Edit a service's settings in $EDITOR."),
+        "apply": LazyCommand("apply.apply", "Sync settings from YAML, TOML or JSON files."),
     },
     "Deployment": {
-        "check": Entry("check.check", "Check settings classes against the live values before you deploy."),
-        "schema": Entry("schema.schema", "Print a service's JSON Schema, for editors and other tools."),
+        "check": LazyCommand("check.check", "Check settings classes against the live values before you deploy."),
+        "schema": LazyCommand("schema.schema", "Print a service's JSON Schema, for editors and other tools."),
     },
     "Backup": {
-        "export": Entry("backup.export", "Back up all settings, including secrets in plain text."),
-        "import": Entry("backup.import_", "Restore settings from a backup."),
+        "export": LazyCommand("backup.export", "Back up all settings, including secrets in plain text."),
+        "import": LazyCommand("backup.import_", "Restore settings from a backup."),
     },
     "Web UI": {
-        "ui": Entry("ui.ui", "Open the web UI."),
+        "ui": LazyCommand("ui.ui", "Open the web UI."),
     },
     "Access control": {
-        "keys list": Entry("keys.list_keys", "List operators and their permissions."),
-        "keys new": Entry("keys.new", "Create your own writer key."),
-        "keys add": Entry("keys.add", "Add an operator, or replace an operator's permissions."),
-        "keys remove": Entry("keys.remove", "Remove an operator, keeping the values they pushed."),
-        "keys revoke": Entry("keys.revoke", "Revoke a compromised key and discard the values it set."),
-        "keys rotate": Entry("keys.rotate", "Rotate the root key or the fleet key."),
-        "keys worker": Entry(
+        "keys list": LazyCommand("keys.list_keys", "List operators and their permissions."),
+        "keys new": LazyCommand("keys.new", "Create your own writer key."),
+        "keys add": LazyCommand("keys.add", "Add an operator, or replace an operator's permissions."),
+        "keys remove": LazyCommand("keys.remove", "Remove an operator, keeping the values they pushed."),
+        "keys revoke": LazyCommand("keys.revoke", "Revoke a compromised key and discard the values it set."),
+        "keys rotate": LazyCommand("keys.rotate", "Rotate the root key or the fleet key."),
+        "keys worker": LazyCommand(
             "keys.worker",
             "Print worker environment variables with a key limited to one service and _all.",
         ),

@@ -20,7 +20,7 @@ from tars_settings.cli.views.common import notes_table
 from tars_settings.cli.views.preview import format_plan, preview
 from tars_settings.cli.views.rollout import describe_rollout, format_stages
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.display import Roster, format_user
+from tars_settings.fleet.display import WorkerNames, format_user
 from tars_settings.fleet.fleet import Fleet, require_signable
 from tars_settings.fleet.history import Rollout
 from tars_settings.fleet.push import Changes, PlannedPush, PushResult, describe_unvalidated
@@ -69,7 +69,7 @@ def run_rollout(
         raise result.error
     if result.problems:
         data = {"problems": [{"worker": note.worker, "problem": str(note)} for note in result.problems]}
-        roster = Roster(fleet.snapshot(service).workers(service))
+        roster = WorkerNames(fleet.snapshot(service).workers(service))
         text = _describe_abort(service), notes_table("PROBLEM", result.problems, roster)
         yield _with_rollout(fleet, Result(data, text, exit_code=1), result.rollout)
         return

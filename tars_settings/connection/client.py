@@ -43,7 +43,7 @@ from tars_settings.protocol.events import (
 )
 from tars_settings.protocol.gossip.catchup import MAX_DURATION_S
 from tars_settings.protocol.gossip.peer import Peer
-from tars_settings.protocol.lines import Line
+from tars_settings.protocol.lines import SignedLine
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import State
 from tars_settings.storage.replica import Replica
@@ -226,7 +226,7 @@ class Client:
         """Start replicating the journals of additional scopes."""
         self.send(ScopesAdded(tuple(scopes), self._replica.load()))
 
-    def write(self, topic: str, lines: Sequence[Line]) -> None:
+    def write(self, topic: str, lines: Sequence[SignedLine]) -> None:
         """Publish a topic's lines after this process has signed one, and read them back to confirm (W5)."""
         is_trust = topic == self.peer.store.topics.trust  # A new trust document forces a full catch-up (R5).
         self.send(Written(topic, tuple(lines)), CatchUpRequested(() if is_trust else (topic,)))

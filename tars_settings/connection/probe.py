@@ -27,7 +27,7 @@ PAUSES_S = (0.02, 0.08, 0.4, 0.5, 0.5)
 _log = logging.getLogger("tars_settings.probe")
 
 
-class Verdict(Enum):
+class ProbeResult(Enum):
     """What a server did with a probe."""
 
     FRESH = "fresh"
@@ -48,7 +48,7 @@ class ProbeSession:
     def __init__(self, connection: Transport, topic: str) -> None:
         self._connection = connection
         self._topic = topic
-        self._verdict = Verdict.ABSENT
+        self._verdict = ProbeResult.ABSENT
         self._is_denied = self._is_acknowledged = False
 
     def subscribe(self) -> None:
@@ -67,11 +67,11 @@ class ProbeSession:
         finally:
             self._connection.publish(self._topic, b"")
 
-    def read(self) -> Verdict:
+    def read(self) -> ProbeResult:
         """Block until the server returns the retained probe, or has had enough time to. Raises BrokerError."""
         for pause_s in PAUSES_S:
             self.subscribe()
-            if self._wait(lambda: self._is_denied or self._verdict is Verdict.FRESH, pause_s):
+            if self._wait(lambda: self._is_denied or self._verdict is ProbeResult.FRESH, pause_s):
                 break
         return self._verdict
 
@@ -81,8 +81,8 @@ class ProbeSession:
             for event in self._connection.poll(remaining_s):
                 match event:
                     case Received(topic, payload, retained) if (topic, payload) == (self._topic, PAYLOAD):
-                        is_fresh = retained or self._verdict is Verdict.FRESH
-                        self._verdict = Verdict.FRESH if is_fresh else Verdict.STALE
+                        is_fresh = retained or self._verdict is ProbeResult.FRESH
+                        self._verdict = ProbeResult.FRESH if is_fresh else ProbeResult.STALE
                     case Subscribed(denied=denied):
                         self._is_acknowledged = True
                         self._is_denied |= bool(denied)
@@ -112,7 +112,7 @@ def new_topic(topics: Topics, scope: str) -> str:
     return topics.probe(scope, token_hex(16))
 
 
-def probe(server: BrokerAddress, runtime: Runtime, topics: Topics, scope: str) -> Verdict:
+def probe(server: BrokerAddress, runtime: Runtime, topics: Topics, scope: str) -> ProbeResult:
     """Retain a message on a new topic of one server, read it back and delete it.
 
     Raises BrokerError if the server is unreachable or stops responding.
@@ -124,7 +124,7 @@ def probe(server: BrokerAddress, runtime: Runtime, topics: Topics, scope: str) -
                 return session.read()
         except (_DroppedError, LoginRefusedError):
             continue
-    return Verdict.ABSENT
+    return ProbeResult.ABSENT
 
 
 def describe_stale(server: BrokerAddress) -> str:
@@ -172,9 +172,9 @@ class FreshnessGuard:
         self.has_probed = True
         for scope in dict.fromkeys((*filter(None, [self._allowed]), *(scopes or self._scopes()))):
             verdict = probe(server, self._runtime, self._topics, scope)
-            if verdict is not Verdict.ABSENT:
+            if verdict is not ProbeResult.ABSENT:
                 self._allowed, self.unchecked = scope, None
-                if verdict is Verdict.STALE:
+                if verdict is ProbeResult.STALE:
                     raise BrokerError(describe_stale(server))
                 return
             if scope == self._allowed:  # All servers share the ACLs, so this is not a denial.

@@ -19,7 +19,7 @@ from tars_settings.settings.state.caches import cached_property_names, is_cache_
 from tars_settings.settings.state.changed_inputs import changed_inputs
 from tars_settings.settings.state.object_tree import (
     MISSING,
-    Path,
+    AttributePath,
     PathSet,
     are_equal,
     cached_names,
@@ -130,7 +130,7 @@ def _rebuild(settings: S, local: LocalValues) -> Snapshot[S]:
     return Snapshot(copy, provenance.assignments)
 
 
-def _apply_changes(settings: S, seen: S, before: S, new: S, replaced: Set[Path]) -> None:
+def _apply_changes(settings: S, seen: S, before: S, new: S, replaced: Set[AttributePath]) -> None:
     """Apply the difference between two snapshots to the application's object. If this raises, nothing was changed.
 
     Args:
@@ -152,7 +152,7 @@ def _apply_changes(settings: S, seen: S, before: S, new: S, replaced: Set[Path])
 class _ModelChange:
     """What to change in one model of the application's object."""
 
-    path: Path
+    path: AttributePath
     model: BaseModel
     values: dict[str, Any]
     """The new attributes. MISSING deletes one."""
@@ -164,7 +164,7 @@ class _ModelChange:
 class _Update:
     """A planned change to an object and its nested models. Only `plan` runs the application's code."""
 
-    def __init__(self, seen: Settings, before: Settings, new: Settings, replaced: Set[Path]) -> None:
+    def __init__(self, seen: Settings, before: Settings, new: Settings, replaced: Set[AttributePath]) -> None:
         new_leaves = leaves(new)
         updated = differences(leaves(before), new_leaves)
         self._updated = PathSet(updated | replaced)
@@ -181,7 +181,7 @@ class _Update:
         self._copies: dict[int, Any] = {}
         """The application's counterpart of each part of the snapshot, so that references between parts stay intact."""
 
-    def plan(self, model: BaseModel, seen: Any, before: Any, new: Any, path: Path) -> None:
+    def plan(self, model: BaseModel, seen: Any, before: Any, new: Any, path: AttributePath) -> None:
         own, seen_values, old, values = children(model), children(seen), children(before), children(new)
         changes, self._copies[id(new)] = {}, model
         names = old.keys() | values.keys()
@@ -204,7 +204,7 @@ class _Update:
         assigned = seen.model_fields_set - getattr(before, "model_fields_set", set()) - changes.keys()
         self._changes.append(_ModelChange(path, model, changes, new.model_fields_set | assigned, values))
 
-    def _is_replaced(self, path: Path, own: Any, previous: Any, value: Any) -> bool:
+    def _is_replaced(self, path: AttributePath, own: Any, previous: Any, value: Any) -> bool:
         if is_private(path[-1]) and path in self._recomputed:
             # The previous snapshot may differ only because the application has used it, or an object that it shares.
             is_shared = own is previous and not is_immutable(own)
@@ -235,7 +235,7 @@ class _Update:
                 self._changed.add((*change.path, name))
 
 
-def _within(names: Set[str], values: Mapping[Path, Any]) -> dict[Path, Any]:
+def _within(names: Set[str], values: Mapping[AttributePath, Any]) -> dict[AttributePath, Any]:
     """Return the leaves that belong to some top-level attributes."""
     return {path: value for path, value in values.items() if path[0] in names}
 

@@ -21,7 +21,7 @@ class Found(Enum):
     CURRENT = "the status that this process published last"
     OUTDATED = "an earlier status of this process, or a status of a process that ran before it"
     OFFLINE = "a will, an offline status, a deletion or a corrupt message"
-    TWIN = "the status of another running process with the same name"
+    NAME_CLASH = "the status of another running process with the same name"
 
 
 class ReadBack:
@@ -101,7 +101,7 @@ class ReadBack:
         previous, self._foreign = self._foreign, status
         # A process whose clock is behind looks like a predecessor until it publishes again.
         has_advanced = previous and previous.run == status.run and previous.at <= status.at and previous != status
-        return Found.TWIN if has_advanced or status.at >= self._first_at else Found.OUTDATED
+        return Found.NAME_CLASH if has_advanced or status.at >= self._first_at else Found.OUTDATED
 
     @property
     def _backoff_s(self) -> float:

@@ -10,7 +10,7 @@ from tars_settings.protocol.names import join_names
 from tars_settings.schema.model import Schema
 from tars_settings.settings.fields import needs_restart
 from tars_settings.settings.model import Settings
-from tars_settings.settings.state.object_tree import MISSING, Path, are_equal
+from tars_settings.settings.state.object_tree import MISSING, AttributePath, are_equal
 
 
 def pending_restart(schema: Schema, old: Settings, new: Settings) -> list[str]:
@@ -28,8 +28,8 @@ def pending_restart(schema: Schema, old: Settings, new: Settings) -> list[str]:
 
 
 def _changes(
-    parts: Sequence[Schema], old: Any, new: Any, path: Path, pinned: Set[Path], *, is_restart: bool
-) -> Iterator[Path]:
+    parts: Sequence[Schema], old: Any, new: Any, path: AttributePath, pinned: Set[AttributePath], *, is_restart: bool
+) -> Iterator[AttributePath]:
     if path in pinned or old is new:
         return
     before, after = _children(old), _children(new)

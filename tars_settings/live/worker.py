@@ -211,9 +211,9 @@ class LocalWorker(ClientHandler):
         found = self._read_back.on_received(status, retained=message.retained)
         if found and message.retained:
             self._stop_echo(may_unsubscribe=False)
-        if found in (Found.TWIN, Found.OFFLINE):
-            self._has_name_clash = found is Found.TWIN
-        if found is Found.TWIN and self.process.is_deleted():
+        if found in (Found.NAME_CLASH, Found.OFFLINE):
+            self._has_name_clash = found is Found.NAME_CLASH
+        if found is Found.NAME_CLASH and self.process.is_deleted():
             self._has_name_clash = False
             self.process.release()
             self._claim_process_name()

@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from tars_settings.protocol.lines import Line
+from tars_settings.protocol.lines import SignedLine
 
 
 class Event(Struct, frozen=True):
@@ -55,7 +55,7 @@ class Written(Event, frozen=True):
     """This process signed a journal or trust document. *lines* is the topic's complete new content."""
 
     topic: str
-    lines: tuple[Line, ...]
+    lines: tuple[SignedLine, ...]
 
 
 class TakenBack(Event, frozen=True):

@@ -14,7 +14,7 @@ from tars_settings.protocol.last_write import LastWriteIndex
 from tars_settings.protocol.lines import (
     MARK,
     VERSION,
-    Line,
+    SignedLine,
     encode_over,
     mark_lone_surrogates,
     parse_json,
@@ -136,7 +136,7 @@ class JournalBody(Struct, frozen=True, omit_defaults=True):
 class Journal(Struct, frozen=True, dict=True):
     """A journal whose signature was verified."""
 
-    line: Line
+    line: SignedLine
     writer_id: str
     trust_version: int = 0
     complete_since: int = 0
@@ -246,7 +246,12 @@ class Journal(Struct, frozen=True, dict=True):
 
 
 def parse_journal(
-    line: Line, scope: str, writer: Writer, fleet_id: str, older: Iterable[Journal] = (), others: Iterable[Writer] = ()
+    line: SignedLine,
+    scope: str,
+    writer: Writer,
+    fleet_id: str,
+    older: Iterable[Journal] = (),
+    others: Iterable[Writer] = (),
 ) -> Journal | None:
     """Verify and parse a journal. Return None unless *writer* signed it for this scope (J1).
 

@@ -29,7 +29,7 @@ class _Envelope(Struct, omit_defaults=True):
     body: Raw
 
 
-class Line(Struct, frozen=True):
+class SignedLine(Struct, frozen=True):
     """One signed line. Its body is parsed only after a signature was verified."""
 
     id: str
@@ -46,7 +46,7 @@ class Line(Struct, frozen=True):
 
     def signed_by(
         self, public_keys: Collection[str], purpose: str, fleet_id: str, others: Iterable[str] = ()
-    ) -> "Line | None":
+    ) -> "SignedLine | None":
         """Verify that all *public_keys* signed the line, and return it, or None if one did not (M3).
 
         Valid signatures by *others* are kept. All remaining signatures are stripped, because anyone could add them.
@@ -62,9 +62,9 @@ class Line(Struct, frozen=True):
                 signature = self.signatures.get(key_id(public_key), "")
                 if signature and verify(public_key, purpose, fleet_id, self.body, signature):
                     signatures[key_id(public_key)] = signature
-        return Line(self.id, self.body, signatures, self.version)
+        return SignedLine(self.id, self.body, signatures, self.version)
 
-    def is_in(self, lines: Iterable["Line"]) -> bool:
+    def is_in(self, lines: Iterable["SignedLine"]) -> bool:
         """Return whether one of these lines has the same version and body, and at least the same signatures."""
         return any(
             (line.id, line.version) == (self.id, self.version) and self.signatures.items() <= line.signatures.items()
@@ -72,21 +72,21 @@ class Line(Struct, frozen=True):
         )
 
 
-def parse_lines(content: bytes) -> list[Line]:
+def parse_lines(content: bytes) -> list[SignedLine]:
     """Parse the lines of a decrypted message, skipping malformed ones."""
     lines = (_parse_line(text) for text in content.split(b"\n", MAX_LINES)[:MAX_LINES])
     return [line for line in lines if line is not None]
 
 
-def join_lines(lines: Iterable[Line]) -> bytes:
+def join_lines(lines: Iterable[SignedLine]) -> bytes:
     """Serialize lines into the plaintext of a message."""
     return b"\n".join(line.text for line in lines)
 
 
-def sign_line(purpose: str, fleet_id: str, body: bytes, signers: Iterable[Signer]) -> Line:
+def sign_line(purpose: str, fleet_id: str, body: bytes, signers: Iterable[Signer]) -> SignedLine:
     """Return a new line signed by every signer."""
     signatures = {signer.key_id: signer.sign(purpose, fleet_id, body) for signer in signers}
-    return Line(short_hash(body), body, signatures)
+    return SignedLine(short_hash(body), body, signatures)
 
 
 def prepare_parsing(*content_types: object) -> None:
@@ -159,12 +159,12 @@ def is_nested_too_deeply(text: bytes) -> bool:
     return bool(braces)
 
 
-def _parse_line(text: bytes) -> Line | None:
+def _parse_line(text: bytes) -> SignedLine | None:
     parsed = None if is_nested_too_deeply(text) else parse_with_source(text, _Envelope, "body")
     if parsed is None or parsed[0].v < VERSION:
         return None
     envelope, body = parsed
-    return Line(short_hash(body), body, envelope.sigs, envelope.v)
+    return SignedLine(short_hash(body), body, envelope.sigs, envelope.v)
 
 
 prepare_parsing(_Envelope)

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from tars_settings.limits import MAX_STATUS_ITEMS
 from tars_settings.protocol.crypto import Cipher, FleetKey
 from tars_settings.protocol.journal import Journal, drop_covered, parse_journal
-from tars_settings.protocol.lines import Line, join_lines, parse_lines
+from tars_settings.protocol.lines import SignedLine, join_lines, parse_lines
 from tars_settings.protocol.merge import Assignment, Period, effective, find_assignments
 from tars_settings.protocol.names import ALL, KeySet, Topics, service_of
 from tars_settings.protocol.signed_secrets import SignedSecrets
@@ -76,7 +76,7 @@ class JournalStore:
         content = self.cipher.decrypt(topic, payload)
         return self.add_lines(topic, parse_lines(content) if content else [])
 
-    def add_lines(self, topic: str, lines: Collection[Line]) -> frozenset[str]:
+    def add_lines(self, topic: str, lines: Collection[SignedLine]) -> frozenset[str]:
         """Like `add`, for lines that are already decrypted."""
         if topic == self.topics.trust:
             return self._add_trust(lines)
@@ -125,7 +125,7 @@ class JournalStore:
             for journal in self._journals.get(self.topics.journal(scope, writer_id), ())
         ]
 
-    def lines(self, topic: str) -> tuple[Line, ...]:
+    def lines(self, topic: str) -> tuple[SignedLine, ...]:
         """Return all lines that the broker should retain on a topic."""
         if topic == self.topics.trust:
             return self.trust.lines
@@ -232,7 +232,7 @@ class JournalStore:
             self._assignments[scope] = source, assignments
         return assignments
 
-    def _add_trust(self, lines: Collection[Line]) -> frozenset[str]:
+    def _add_trust(self, lines: Collection[SignedLine]) -> frozenset[str]:
         trust = self.trust.with_lines([line for line in lines if not line.is_in(self.trust.lines)])
         if trust != self.trust:
             self.trust = trust
@@ -252,7 +252,9 @@ class JournalStore:
         self._journals = {topic: known.pop(topic, ()) for topic in topics}
         self._removed = known
 
-    def _parse_journals(self, topic: str, lines: Collection[Line], similar: Iterable[Journal] = ()) -> list[Journal]:
+    def _parse_journals(
+        self, topic: str, lines: Collection[SignedLine], similar: Iterable[Journal] = ()
+    ) -> list[Journal]:
         parsed_topic = self.topics.parse_journal(topic)
         if parsed_topic is None or topic not in self._journals:
             return []

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from tars_settings.limits import MAX_INTEGER
 from tars_settings.protocol.crypto import key_id
-from tars_settings.protocol.lines import VERSION, Line, encode_over, parse_json, prepare_parsing
+from tars_settings.protocol.lines import VERSION, SignedLine, encode_over, parse_json, prepare_parsing
 from tars_settings.protocol.names import is_at_or_above, is_key, is_name, is_scope, service_of
 
 PublicKey = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
@@ -105,7 +105,7 @@ def encode_document(document: TrustDocument, previous: bytes) -> bytes:
     return encode_over(_RawDocument(writers), encode_over(document, previous))
 
 
-Signed = tuple[TrustDocument, Line]
+Signed = tuple[TrustDocument, SignedLine]
 
 
 class Trust(Struct, frozen=True, dict=True):
@@ -114,13 +114,13 @@ class Trust(Struct, frozen=True, dict=True):
     first_root: PublicKey
     document: TrustDocument | None = None
     """The document in effect. Without one, no journal is valid (T1)."""
-    newest_line: Line | None = None
+    newest_line: SignedLine | None = None
     """The signed line of `document`."""
-    root_changes: tuple[Line, ...] = ()
+    root_changes: tuple[SignedLine, ...] = ()
     """The lines of all documents that rotated the root key, in order."""
     root_since: int = 0
     """The version of the document that introduced the current root."""
-    later_lines: tuple[Line, ...] = ()
+    later_lines: tuple[SignedLine, ...] = ()
     """Newer documents from the current root, in a format that this version cannot read (M5)."""
     newest_with_old_keys: Signed | None = None
     """The latest document that lists rotated read keys. Documents written by older versions omit them."""
@@ -159,7 +159,7 @@ class Trust(Struct, frozen=True, dict=True):
         return tuple(key_id(document.root) for document in documents if document)
 
     @property
-    def lines(self) -> tuple[Line, ...]:
+    def lines(self) -> tuple[SignedLine, ...]:
         """The lines to retain on the trust topic: every root rotation, and the latest document (T3, T8)."""
         lines = list(self.root_changes)
         for line in (self.newest_with_old_keys and self.newest_with_old_keys[1], self.newest_line):
@@ -167,7 +167,7 @@ class Trust(Struct, frozen=True, dict=True):
                 lines.append(line)
         return (*lines, *self.later_lines)
 
-    def with_lines(self, lines: Collection[Line]) -> "Trust":
+    def with_lines(self, lines: Collection[SignedLine]) -> "Trust":
         """Return the trust after merging these documents, in any order. Invalid ones are ignored (T2).
 
         A root rotation supersedes every document of the old root, even one with a higher version. Otherwise a fleet
@@ -176,7 +176,7 @@ class Trust(Struct, frozen=True, dict=True):
         trust = self._walk_chain(lines)
         return trust if len(trust.root_changes) >= len(self.later_roots) else self
 
-    def _walk_chain(self, lines: Collection[Line]) -> "Trust":
+    def _walk_chain(self, lines: Collection[SignedLine]) -> "Trust":
         documents = [pair for line in lines if line.version == VERSION and (pair := self._verify(line))]
         if (step := len(self.root_changes)) < len(self.later_roots):
             documents = [pair for pair in documents if key_id(pair[0].root) == self.later_roots[step]]
@@ -196,7 +196,7 @@ class Trust(Struct, frozen=True, dict=True):
         trust = replace(self, document=document, newest_line=line, newest_with_old_keys=newest_with_old_keys)
         return trust._with_later_lines(lines)
 
-    def _with_later_lines(self, lines: Iterable[Line]) -> "Trust":
+    def _with_later_lines(self, lines: Iterable[SignedLine]) -> "Trust":
         """Keep newer documents in a format that this version cannot read, in order to relay them (M5)."""
         others = [writer.key for writer in self.document.writers] if self.document else []
         later = (line for line in lines if line.version > VERSION)
@@ -205,7 +205,7 @@ class Trust(Struct, frozen=True, dict=True):
         newest = sorted(key for key in known if key[0] > self.version)[-MAX_LATER_LINES:]
         return replace(self, later_lines=tuple(known[key] for key in newest))
 
-    def _verify(self, line: Line) -> Signed | None:
+    def _verify(self, line: SignedLine) -> Signed | None:
         """Return a line's document if both the current root and the root that it declares have signed it."""
         signed = line.signed_by([self.root], "trust", self.fleet_id)
         document = parse_json(signed.body, TrustDocument) if signed else None
@@ -223,7 +223,7 @@ def _sort_key(pair: Signed) -> tuple[int, str, list[str]]:
     return document.version, line.id, sorted(line.signatures)
 
 
-def _document_version(line: Line) -> int:
+def _document_version(line: SignedLine) -> int:
     """Return the version of a document in a newer format, or 0 if it has none."""
     parsed = parse_json(line.body, _VersionOnly)
     return parsed.version if parsed else 0

@@ -15,7 +15,7 @@ from tars_settings.limits import LATEST_UNIX_S
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment, build_origins, look_up, merge, origins_at
 from tars_settings.protocol.names import join_names, keys_above, overlap
-from tars_settings.settings.fields import Field, input_at, path_to, require_field, variables
+from tars_settings.settings.fields import ModelField, input_at, path_to, require_field, variables
 from tars_settings.settings.local_files import LocalFiles
 from tars_settings.settings.model import FleetSettingsSource, Settings
 from tars_settings.settings.provenance import ASSIGNMENT, DOTENV, ENVIRONMENT, SECRETS_DIR, SOURCE_NAMES, Provenance
@@ -123,7 +123,7 @@ def build_explanation(settings: Settings, key: str, redactor: Redactor) -> Expla
     return Explanation(key, mask(value, sources[0] if sources else ""), origins)
 
 
-def _mask(path: Sequence[Field], key: str, value: Any, sources: Sequence[str], redactor: Redactor) -> Any:
+def _mask(path: Sequence[ModelField], key: str, value: Any, sources: Sequence[str], redactor: Redactor) -> Any:
     """Return a value with its secrets masked, given the *sources* that may have contributed to it."""
     if any(is_from_secret_source(path[-1], source) for source in sources):
         return MASK
@@ -138,7 +138,7 @@ def _mask(path: Sequence[Field], key: str, value: Any, sources: Sequence[str], r
     return masked if (scanned := redactor.mask(data)) == data else scanned
 
 
-def _iter_origins(settings: Settings, key: str, path: list[Field]) -> Iterator[Origin]:
+def _iter_origins(settings: Settings, key: str, path: list[ModelField]) -> Iterator[Origin]:
     provenance: Provenance | None = getattr(settings, "__provenance__", None)
     if provenance is None:
         return

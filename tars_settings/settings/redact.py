@@ -12,7 +12,7 @@ from pydantic_core import InitErrorDetails, PydanticCustomError, PydanticUndefin
 from pydantic_core.core_schema import ErrorType
 
 from tars_settings.mask import MASK, has_secret_name, mask_passwords, mask_value
-from tars_settings.settings.fields import Field, all_types_in, fields_of, input_at, is_secret, path_to, types_in
+from tars_settings.settings.fields import ModelField, all_types_in, fields_of, input_at, is_secret, path_to, types_in
 from tars_settings.settings.nested_secrets import NestedSecrets, read_nested_secrets
 from tars_settings.settings.provenance import SECRETS_DIR, SOURCE_NAMES, LocalValues, local_values_of
 
@@ -185,12 +185,12 @@ def _item_type(annotation: Any) -> Any:
     return models[0] if len(models) == 1 else Any
 
 
-def iter_field_secrets(field: Field, value: Any, key: str) -> Iterator[str]:
+def iter_field_secrets(field: ModelField, value: Any, key: str) -> Iterator[str]:
     """Yield the secrets in a field's value as strings."""
     return iter_secrets(field.annotation, value, key if field.can_mask_by_name else "")
 
 
-def is_from_secret_source(field: Field, source: str) -> bool:
+def is_from_secret_source(field: ModelField, source: str) -> bool:
     """Return whether a field's value is secret because of its source, such as a secrets directory."""
     return source in _SECRET_SOURCES and not field.is_public
 
@@ -207,7 +207,7 @@ def _iter_nested_secrets(nested: Iterable[NestedSecrets]) -> Iterator[str]:
     return (text for model, values in nested for text in _iter_secrets_from(SECRETS_DIR, model, values))
 
 
-def has_nested_secret(path: Sequence[Field], nested: Iterable[NestedSecrets]) -> bool:
+def has_nested_secret(path: Sequence[ModelField], nested: Iterable[NestedSecrets]) -> bool:
     """Return whether a nested class reads a setting, or a part of it, from the class's own secrets directory."""
     for it in nested:
         if it.model in all_types_in(path[-1].annotation) and any(_iter_nested_secrets([it])):
@@ -225,7 +225,7 @@ def _iter_secrets_from(source: str, annotation: Any, value: Any) -> Iterator[str
         return
     by_name = {name: field for field in fields for name in (field.name, *field.inputs)}
     for name, inner in value.items():
-        field = by_name.get(name) or Field(name, Any, ())
+        field = by_name.get(name) or ModelField(name, Any, ())
         if is_from_secret_source(field, source):
             yield from _iter_secrets_from(source, field.annotation, inner)
 
@@ -240,7 +240,7 @@ def is_secret_input(model: type[BaseModel], key: str, source: str, value: Any) -
     return any(mask_value(form, key=secret_name(path, key)) != form for form in forms)
 
 
-def secret_name(path: Sequence[Field], key: str) -> str:
+def secret_name(path: Sequence[ModelField], key: str) -> str:
     """Return the name that decides whether a key looks secret. Mirrors `Schema.secret_name` for a path of fields."""
     if not path[-1].can_mask_by_name:
         return ""
@@ -248,7 +248,7 @@ def secret_name(path: Sequence[Field], key: str) -> str:
     return path[-1].name if is_in_public_dict else key
 
 
-def mask_setting(path: Sequence[Field], key: str, value: Any) -> Any:
+def mask_setting(path: Sequence[ModelField], key: str, value: Any) -> Any:
     """Return the value of a setting with its secrets masked. An object that contains a secret becomes JSON data."""
     mask = partial(mask_value, is_secret=is_secret(path[-1].annotation), key=secret_name(path, key))
     masked = mask(value)

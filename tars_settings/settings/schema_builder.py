@@ -16,7 +16,7 @@ from pydantic_settings import ForceDecode, NoDecode
 
 from tars_settings.limits import MAX_SCHEMA_BYTES, MAX_SCHEMA_PARTS
 from tars_settings.schema.model import EnvOptions, Schema, mask_defaults
-from tars_settings.settings.fields import Field, is_secret, needs_restart, path_to, variables
+from tars_settings.settings.fields import ModelField, is_secret, needs_restart, path_to, variables
 from tars_settings.settings.nested_secrets import read_nested_secrets
 from tars_settings.settings.redact import has_nested_secret
 from tars_settings.settings.validation.fingerprints import digests
@@ -253,7 +253,7 @@ def _default_of_field(raw: Mapping[str, Any], name: str, enclosing: Any) -> Any:
     return UNSET
 
 
-def _parser_for(model: type[BaseModel], field: Field, schema: Schema) -> str:
+def _parser_for(model: type[BaseModel], field: ModelField, schema: Schema) -> str:
     """Return the value of `Schema.parser`, taking the class's pydantic-settings options into account."""
     config: Mapping[str, Any] = model.model_config
     metadata = field.info.metadata if field.info else ()

@@ -7,7 +7,7 @@ from typing import Any, Literal, get_args
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
-from tars_settings.fleet.display import Effect, Roster, describe_effects
+from tars_settings.fleet.display import WorkerEffect, WorkerNames, describe_effects
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.queries import MAX_ASKED
 from tars_settings.fleet.snapshot import (
@@ -81,7 +81,7 @@ def list_chips(
     reported = _reported_facts(notes, keys) | _local_facts(snapshot, scope, settings)
     facts = _with_worker_values(fleet, snapshot, reported) | _override_facts(snapshot, scope, keys)
     facts |= _class_facts(snapshot, scope, settings)
-    roster = Roster(snapshot.workers(scope) if facts else ())
+    roster = WorkerNames(snapshot.workers(scope) if facts else ())
     holders = _find_holders(snapshot, scope, settings)
     chips = []
     for fact, names in facts.items():
@@ -95,12 +95,12 @@ def list_chips(
     return sorted(chips, key=lambda chip: (get_args(Kind).index(chip.kind), -chip.count, chip.names))
 
 
-def _with_wording(chip: Chip, names: set[str], roster: Roster) -> Chip:
+def _with_wording(chip: Chip, names: set[str], roster: WorkerNames) -> Chip:
     """Return a chip about workers with the words that a preview or result has for them."""
     subject, predicate = roster.describe(names), ""
     if chip.kind in ("local", "restart"):
         what = "entries" if chip.is_merged else chip.key
-        effect = Effect("hidden" if chip.kind == "local" else "restart", tuple(names), what, source=chip.detail)
+        effect = WorkerEffect("hidden" if chip.kind == "local" else "restart", tuple(names), what, source=chip.detail)
         predicate = describe_effects([effect], roster, changed=[chip.key])[0].predicate
     return replace(chip, subject=subject.text, predicate=predicate, aside=subject.detail, is_plural=subject.is_plural)
 

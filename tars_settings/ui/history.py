@@ -4,8 +4,8 @@ from msgspec import Struct
 
 from tars_settings.fleet.display import (
     DiffLine,
-    Entry,
     Timeline,
+    TimelineEntry,
     format_author,
     format_changes,
     format_label,
@@ -105,7 +105,7 @@ def _list_revisions_in_force(snapshot: FleetSnapshot, scope: str) -> set[int]:
     return current | {push.epoch for push in restored.values()}
 
 
-def _describe(snapshot: FleetSnapshot, entry: Entry, is_in_force: bool, at: int = 0) -> HistoryEntry:
+def _describe(snapshot: FleetSnapshot, entry: TimelineEntry, is_in_force: bool, at: int = 0) -> HistoryEntry:
     return HistoryEntry(
         scope=entry.scope,
         epoch=entry.epoch,

@@ -8,7 +8,7 @@ from typing import Any
 from msgspec import Struct
 
 from tars_settings.errors import PushError, TarsSettingsError
-from tars_settings.fleet.display import Roster, format_key
+from tars_settings.fleet.display import WorkerNames, format_key
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.preview import describe_caveats, preview_plan, summarize_impact, with_plan
 from tars_settings.fleet.push import Changes, PlannedPush, draft_push, parse_edits
@@ -94,7 +94,7 @@ def describe_exemptions(snapshot: FleetSnapshot, service: str, canary: Sequence[
         workers.update(snapshot.workers(f"{service}@{group}"))
     answers = []
     for exemption in Exemptions().grant(sorted(workers)):
-        subject = Roster(snapshot.workers(service)).describe(exemption.workers)
+        subject = WorkerNames(snapshot.workers(service)).describe(exemption.workers)
         answer = ImpactAnswer(
             subject=str(subject),
             text=f": {exemption.text}",

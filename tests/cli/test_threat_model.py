@@ -17,7 +17,7 @@ from tars_settings import Fleet
 from tars_settings.errors import ConfigurationError
 from tars_settings.fleet.push import publisher
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer, decrypt
-from tars_settings.protocol.lines import Line, join_lines, parse_lines, sign_line
+from tars_settings.protocol.lines import SignedLine, join_lines, parse_lines, sign_line
 from tars_settings.protocol.status import Status
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import TOPICS, Person, SttSettings, Workers, invent_schema, invent_worker
@@ -36,7 +36,7 @@ class Member:
         self._cipher = Cipher(self._key, TOPICS)
         self._broker = broker
 
-    def read(self, topic: str) -> list[Line]:
+    def read(self, topic: str) -> list[SignedLine]:
         return parse_lines(self._cipher.decrypt(topic, self._broker.retained(topic).get(topic, b"")) or b"")
 
     def readable_topics(self) -> list[str]:

@@ -6,7 +6,7 @@ import pytest
 
 from tars_settings.connection import probe as module
 from tars_settings.connection.address import BrokerAddress
-from tars_settings.connection.probe import FreshnessGuard, Verdict, probe, watch
+from tars_settings.connection.probe import FreshnessGuard, ProbeResult, probe, watch
 from tars_settings.connection.runtime import Runtime
 from tars_settings.errors import BrokerError, LoginRefusedError
 from tars_settings.protocol.events import Disconnected, Publish, PublishDenied, Received, Subscribed
@@ -87,14 +87,14 @@ def scopes_of(sessions):
 @pytest.mark.parametrize(
     ("kind", "verdict", "reads"),
     [
-        ("fresh", Verdict.FRESH, 1),
-        ("late echo", Verdict.FRESH, 1),
-        ("slow", Verdict.FRESH, 3),
-        ("stale", Verdict.STALE, len(module.PAUSES_S)),
-        ("silent", Verdict.ABSENT, len(module.PAUSES_S)),
-        ("other messages", Verdict.ABSENT, len(module.PAUSES_S)),
-        ("denies reads", Verdict.ABSENT, 1),
-        ("denies writes", Verdict.ABSENT, 1),
+        ("fresh", ProbeResult.FRESH, 1),
+        ("late echo", ProbeResult.FRESH, 1),
+        ("slow", ProbeResult.FRESH, 3),
+        ("stale", ProbeResult.STALE, len(module.PAUSES_S)),
+        ("silent", ProbeResult.ABSENT, len(module.PAUSES_S)),
+        ("other messages", ProbeResult.ABSENT, len(module.PAUSES_S)),
+        ("denies reads", ProbeResult.ABSENT, 1),
+        ("denies writes", ProbeResult.ABSENT, 1),
     ],
 )
 def test_a_probe_reads_until_the_verdict_is_certain_and_leaves_nothing(script, kind, verdict, reads):
@@ -110,8 +110,8 @@ def test_a_probe_reads_until_the_verdict_is_certain_and_leaves_nothing(script, k
 @pytest.mark.parametrize("kind", ["drops", "refuses the will"])
 def test_only_two_failed_sessions_count_as_a_denial(script, kind):
     runtime, sessions = script(kind, "fresh", kind, kind)
-    assert probe(SERVER, runtime, TOPICS, "stt") is Verdict.FRESH
-    assert probe(SERVER, runtime, TOPICS, "stt") is Verdict.ABSENT
+    assert probe(SERVER, runtime, TOPICS, "stt") is ProbeResult.FRESH
+    assert probe(SERVER, runtime, TOPICS, "stt") is ProbeResult.ABSENT
     assert len({session.will.topic for session in sessions}) == 4
 
 

@@ -76,7 +76,7 @@ def test_a_host_with_the_same_name_is_recognised_despite_clock_skew(skew_s: int)
     rule.on_received(twin, retained=False)
     assert rule.needs_repair == (skew_s < 0)
     rule.on_published(OWN, 10)
-    assert rule.on_received(replace(twin, at=twin.at + 1), retained=False) is Found.TWIN
+    assert rule.on_received(replace(twin, at=twin.at + 1), retained=False) is Found.NAME_CLASH
     assert not rule.needs_repair
 
 
@@ -127,8 +127,8 @@ def test_an_earlier_status_counts_as_an_echo_only_before_the_read_back(run, is_r
         (Status("ready", at=900, run="other"), Found.OUTDATED),
         (Status("ready", at=899, run="other"), Found.OUTDATED),
         (Status("ready", at=901, run="third"), Found.OUTDATED),
-        (Status("degraded", at=900, run="other"), Found.TWIN),
-        (Status("ready", at=1000, run="third"), Found.TWIN),
+        (Status("degraded", at=900, run="other"), Found.NAME_CLASH),
+        (Status("ready", at=1000, run="third"), Found.NAME_CLASH),
         (Status("offline", at=2000, run="other"), Found.OFFLINE),
     ],
 )

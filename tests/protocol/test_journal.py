@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from tars_settings.limits import MAX_JOURNALS
 from tars_settings.protocol.journal import Delta, Journal, drop_covered, parse_journal
-from tars_settings.protocol.lines import Line
+from tars_settings.protocol.lines import SignedLine
 from tests.simulator.fleet import FLEET_KEY, OPS, ROOT, WRITERS, sign_deltas
 from tests.simulator.world import SERVICE
 from tests.support.journals import deltas
@@ -48,14 +48,14 @@ def test_of_many_journals_the_newest_stay() -> None:
 
 def test_a_journal_is_valid_only_with_the_signature_of_its_writer() -> None:
     line = sign_deltas(OPS, Delta(1, 0, values={"a": 1}))
-    changed = Line(line.id, line.body, {OPS.key_id: "0" * 128})
-    lines: Sequence[Line] = (changed, sign_deltas(ROOT, Delta(1, 0)), sign_deltas(OPS, Delta(1, 0), scope="_all"))
+    changed = SignedLine(line.id, line.body, {OPS.key_id: "0" * 128})
+    lines: Sequence[SignedLine] = (changed, sign_deltas(ROOT, Delta(1, 0)), sign_deltas(OPS, Delta(1, 0), scope="_all"))
     assert [parse_journal(line, SERVICE, WRITERS[0], FLEET_KEY.fleet_id) for line in lines] == [None] * 3
 
 
 def test_signatures_that_anybody_could_have_added_are_not_passed_on() -> None:
     line = sign_deltas(OPS, Delta(1, 0, values={"a": 1}))
-    longer = Line(line.id, line.body, line.signatures | {"0": "0" * 10_000})
+    longer = SignedLine(line.id, line.body, line.signatures | {"0": "0" * 10_000})
     assert parse_journal(longer, SERVICE, WRITERS[0], FLEET_KEY.fleet_id) == journal(Delta(1, 0, values={"a": 1}))
 
 

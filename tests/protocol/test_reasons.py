@@ -8,7 +8,7 @@ from tars_settings import Assignment, Rollback, RolloutStep
 from tars_settings.protocol import reasons
 from tars_settings.protocol.journal import Delta, encode_delta, parse_delta
 from tars_settings.protocol.reasons import encode_field, parse_rollback, parse_rollout, rollback_of
-from tars_settings.protocol.writing.compaction import Entry, compact
+from tars_settings.protocol.writing.compaction import StoredDelta, compact
 from tars_settings.protocol.writing.journal_writer import sign_journal
 from tars_settings.protocol.writing.takeover import take_over
 from tests.simulator.fleet import COLLEAGUE, LEAVER, OPS
@@ -67,7 +67,7 @@ def test_a_takeover_keeps_the_fields(other_epoch: int) -> None:
 
 def test_compaction_drops_the_fields_only_as_the_very_last_resort() -> None:
     deltas = Delta(1, 0, reason="why", values={"a": 1, "b": 1}, **PURPOSE), Delta(2, 0, values={"b": 2})
-    versions = compact([Entry(encode_delta(delta), delta) for delta in deltas], 1, 0, (), ())
+    versions = compact([StoredDelta(encode_delta(delta), delta) for delta in deltas], 1, 0, (), ())
     *kept, last = (entries[0].text for entries, _ in versions)
     assert all(b'"rollout"' in text and b'"rollback"' in text for text in kept)
     assert last == b'{"epoch":1,"at":0,"set":{"a":1}}'

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.lines import Line
+from tars_settings.protocol.lines import SignedLine
 from tars_settings.protocol.trust import Trust, TrustDocument, Writer, is_grant
 from tests.simulator.fleet import LEAVER, NEW_ROOTS, NEWCOMER, OPS, ROOT, sign_deltas, sign_trust, without
 from tests.simulator.world import SERVICE, TOPICS
@@ -17,12 +17,12 @@ FIRST = TrustDocument(1, ROOT.public_key, (OPS_WRITER,), at=0)
 NEW_ROOT, NEXT_ROOT, _ = NEW_ROOTS
 
 
-def version(number: int, signer: object = ROOT, **changes: object) -> Line:
+def version(number: int, signer: object = ROOT, **changes: object) -> SignedLine:
     """Return a version of the trust document that one root key signed."""
     return sign_trust(replace(FIRST, version=number, root=signer.public_key, **changes), signer)
 
 
-def rotation(number: int, old: object, new: object) -> Line:
+def rotation(number: int, old: object, new: object) -> SignedLine:
     return sign_trust(replace(FIRST, version=number, root=new.public_key), old, new)
 
 
@@ -76,7 +76,7 @@ def test_the_topic_has_every_change_of_the_root_and_the_newest_document() -> Non
         "older",
     ],
 )
-def test_an_invalid_document_changes_nothing(line: Line) -> None:
+def test_an_invalid_document_changes_nothing(line: SignedLine) -> None:
     trust = Trust(ROOT.public_key).with_lines(CHAIN)
     assert trust.with_lines([line]) == trust
 

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from tars_settings.protocol.journal import Delta, Journal, collect_deltas, encode_delta, parse_journal
-from tars_settings.protocol.lines import Line, parse_lines, sign_line
+from tars_settings.protocol.lines import SignedLine, parse_lines, sign_line
 from tars_settings.protocol.trust import Trust, TrustDocument, encode_document
 from tests.simulator.fleet import FLEET_KEY, OPS, ROOT, WRITERS
 
@@ -25,7 +25,7 @@ def with_field(source: bytes, field: bytes) -> bytes:
     return b"{" + field + b"," + source[1:]
 
 
-def received(line: Line) -> Line:
+def received(line: SignedLine) -> SignedLine:
     (parsed,) = parse_lines(line.text)
     return parsed
 

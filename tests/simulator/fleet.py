@@ -15,7 +15,7 @@ from tars_settings.protocol import crypto, lines, store
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
 from tars_settings.protocol.events import Written
 from tars_settings.protocol.journal import Delta, JournalBody, encode_delta
-from tars_settings.protocol.lines import Line, sign_line
+from tars_settings.protocol.lines import SignedLine, sign_line
 from tars_settings.protocol.names import scopes_above
 from tars_settings.protocol.trust import Trust, TrustDocument, Writer, encode_document
 from tars_settings.protocol.writing import journal_writer
@@ -60,11 +60,13 @@ def shortcuts() -> Iterator[None]:
 Answer = Generator[Callable[[], bool], bool | None, Any]
 
 
-def sign_trust(document: TrustDocument, *signers: Signer) -> Line:
+def sign_trust(document: TrustDocument, *signers: Signer) -> SignedLine:
     return sign_line("trust", FLEET_KEY.fleet_id, msgspec.json.encode(document), signers)
 
 
-def sign_deltas(signer: Signer, *deltas: Delta, scope: str = SERVICE, trust: int = 1, complete_since: int = 0) -> Line:
+def sign_deltas(
+    signer: Signer, *deltas: Delta, scope: str = SERVICE, trust: int = 1, complete_since: int = 0
+) -> SignedLine:
     """Return a journal with exactly these deltas. The library would refuse to sign some of them."""
     body = JournalBody(scope, trust, complete_since, tuple(Raw(encode_delta(delta)) for delta in deltas))
     return sign_line("journal", FLEET_KEY.fleet_id, msgspec.json.encode(body), [signer])

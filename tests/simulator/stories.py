@@ -13,7 +13,7 @@ from tars_settings.protocol import (
 )
 from tars_settings.protocol.events import Event, Received
 from tars_settings.protocol.journal import Delta, Journal
-from tars_settings.protocol.lines import Line, sign_line
+from tars_settings.protocol.lines import SignedLine, sign_line
 from tars_settings.protocol.merge import merge
 from tars_settings.protocol.trust import TrustDocument, Writer
 from tests.simulator.fleet import (
@@ -59,7 +59,7 @@ class Story(Fleet):
         (host or self.operator).begin(self.push(host or self.operator, SERVICE, **change))
         self.wait(10)
 
-    def publish(self, topic: str, *lines: Line) -> None:
+    def publish(self, topic: str, *lines: SignedLine) -> None:
         """Publish something that no operator of this fleet would."""
         self.brokers[0].publish(topic, CIPHER.encrypt(topic, b"\n".join(line.text for line in lines)))
         self.wait(10)

@@ -25,7 +25,7 @@ from tars_settings.protocol.temporary import TemporaryValues
 from tars_settings.protocol.trust import Trust, Writer
 from tars_settings.protocol.writing import compaction as pruning
 from tars_settings.protocol.writing import journal_writer, takeover
-from tars_settings.protocol.writing.compaction import Entry
+from tars_settings.protocol.writing.compaction import StoredDelta
 from tars_settings.protocol.writing.epochs import next_epoch
 from tars_settings.protocol.writing.takeover import Takeover
 from tests.simulator import fleet
@@ -71,16 +71,16 @@ def _fast_simulation() -> Iterator[None]:
 prune, handle, covers = pruning.prune, Peer.handle, Journal.covers
 
 
-def entry_of(delta: Delta) -> Entry:
-    return Entry(encode_delta(delta), delta)
+def entry_of(delta: Delta) -> StoredDelta:
+    return StoredDelta(encode_delta(delta), delta)
 
 
-def forget_unset(entries: list[Entry], *arguments: Any) -> tuple[list[Entry], int]:
+def forget_unset(entries: list[StoredDelta], *arguments: Any) -> tuple[list[StoredDelta], int]:
     kept, since = prune(entries, *arguments)
     return [*(entry_of(replace(entry.delta, removed=())) for entry in kept[:-1]), kept[-1]], since
 
 
-def forget_what_is_below_temporary_values(entries: list[Entry], *arguments: Any) -> tuple[list[Entry], int]:
+def forget_what_is_below_temporary_values(entries: list[StoredDelta], *arguments: Any) -> tuple[list[StoredDelta], int]:
     kept, since = prune([entry_of(replace(entry.delta, for_s=0)) for entry in entries], *arguments)
     for_s = {entry.epoch: entry.delta.for_s for entry in entries}
     return [entry_of(replace(entry.delta, for_s=for_s[entry.epoch])) for entry in kept], since

@@ -4,7 +4,7 @@ import json
 from typing import Any
 
 from tars_settings.protocol.journal import Delta, Journal, parse_delta
-from tars_settings.protocol.lines import Line
+from tars_settings.protocol.lines import SignedLine
 from tars_settings.protocol.twins import Twins
 from tars_settings.protocol.writing.revisions import current_revision, place_after, unseen_epochs
 from tests.vectors.files import cases
@@ -13,7 +13,7 @@ from tests.vectors.files import cases
 def to_journal(writer: str, deltas: list[dict[str, Any]]) -> Journal:
     texts = [json.dumps(delta).encode() for delta in deltas]
     body = b",".join(texts)
-    return Journal(Line(body.hex(), body, {}), writer, deltas_by_text={text: parse_delta(text) for text in texts})
+    return Journal(SignedLine(body.hex(), body, {}), writer, deltas_by_text={text: parse_delta(text) for text in texts})
 
 
 @cases("revisions", "fields")

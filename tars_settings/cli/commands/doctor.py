@@ -20,13 +20,13 @@ from tars_settings.config import ENVIRONMENT_FILE, NAMES, PREFIX, CompleteConfig
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.comparison import compare_servers
 from tars_settings.connection.mqtt import Connection
-from tars_settings.connection.probe import Verdict, describe_stale, describe_unchecked, new_topic, probe, watch
+from tars_settings.connection.probe import ProbeResult, describe_stale, describe_unchecked, new_topic, probe, watch
 from tars_settings.connection.retained import write_retained
 from tars_settings.connection.runtime import Runtime, resolve_runtime
 from tars_settings.connection.servers import has_several_servers, resolve_servers
 from tars_settings.errors import BrokerError, TarsSettingsError
 from tars_settings.fleet.admin import ROOT_KEY_FILE, load_operator_config
-from tars_settings.fleet.display import Roster
+from tars_settings.fleet.display import WorkerNames
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history import MAX_CLOCK_SKEW_S
 from tars_settings.fleet.snapshot import FleetSnapshot, advise
@@ -42,7 +42,7 @@ MAX_SCOPES = 20
 MOSQUITTO_DIRECTORY = Path("/etc/mosquitto")
 
 
-class Finding(Struct, frozen=True):
+class Diagnosis(Struct, frozen=True):
     """The outcome of one diagnostic check."""
 
     subject: str
@@ -60,13 +60,13 @@ def doctor() -> Iterator[Result]:
         yield Result(finding, [line], exit_code=0 if finding.is_ok else 3)
 
 
-def _diagnose() -> Iterator[Finding]:
+def _diagnose() -> Iterator[Diagnosis]:
     """Run the checks from the local environment outwards. An error skips the checks that depend on it."""
     subject = "environment"
     try:
         yield from _check_variables()
         config = load_operator_config()
-        yield Finding(subject, True, f"{PREFIX}BROKER and {PREFIX}FLEET_KEY are set")
+        yield Diagnosis(subject, True, f"{PREFIX}BROKER and {PREFIX}FLEET_KEY are set")
         subject = "local files"
         yield _check_files(config)
         subject = "broker"
@@ -83,59 +83,59 @@ def _diagnose() -> Iterator[Finding]:
         with Fleet(config) as fleet:
             snapshot = fleet.snapshot()
             number = len(snapshot.workers())
-            yield Finding(subject, True, f"the trust document is valid, {plural(number, 'worker')} known")
+            yield Diagnosis(subject, True, f"the trust document is valid, {plural(number, 'worker')} known")
             yield _check_writer_key(fleet)
             yield _check_clock(snapshot)
-            yield from (Finding(subject, False, problem) for problem in fleet.problems)
+            yield from (Diagnosis(subject, False, problem) for problem in fleet.problems)
             problems = _worker_findings(snapshot, is_grouped=not is_json())
             yield from problems[:MAX_WORKER_PROBLEMS]
             if more_count := len(problems[MAX_WORKER_PROBLEMS:]):
-                yield Finding(
+                yield Diagnosis(
                     subject, False, f"workers have {plural(more_count, 'more problem')}: run `tars-settings status`"
                 )
     except TarsSettingsError as error:
-        yield Finding(subject, False, str(error))
+        yield Diagnosis(subject, False, str(error))
 
 
-def _worker_findings(snapshot: FleetSnapshot, *, is_grouped: bool) -> list[Finding]:
+def _worker_findings(snapshot: FleetSnapshot, *, is_grouped: bool) -> list[Diagnosis]:
     """Return the problems of workers. With *is_grouped*, those with the same problem share a finding."""
-    findings: dict[Finding, None] = {}
+    findings: dict[Diagnosis, None] = {}
     for note, advice in advise(snapshot, snapshot.workers()):
         if note.is_problem:
-            findings[Finding(note.worker, False, f"{note}. {advice}" if advice else str(note))] = None
+            findings[Diagnosis(note.worker, False, f"{note}. {advice}" if advice else str(note))] = None
     if not is_grouped:
         return list(findings)
     names = defaultdict[str, list[str]](list)
     for finding in findings:
         names[finding.text].append(finding.subject)
-    roster = Roster(snapshot.workers())
-    return [Finding(name_workers(roster, some, MAX_NAMES), False, text) for text, some in names.items()]
+    roster = WorkerNames(snapshot.workers())
+    return [Diagnosis(name_workers(roster, some, MAX_NAMES), False, text) for text, some in names.items()]
 
 
-def _check_variables() -> Iterator[Finding]:
+def _check_variables() -> Iterator[Diagnosis]:
     known = [PREFIX + name for name in (*NAMES, "ROOT_KEY")]
     for name in os.environ:
         # Kubernetes injects TARS_SETTINGS_PORT and similar variables if a Service is named tars-settings.
         is_service = re.search("_(SERVICE_HOST|PORT)(_|$)", name)
         if name.startswith(PREFIX) and name not in known and not is_service:
             similar = difflib.get_close_matches(name, known, 1) or known
-            yield Finding("environment", False, f"{name} has no effect. Did you mean {similar[0]}?")
+            yield Diagnosis("environment", False, f"{name} has no effect. Did you mean {similar[0]}?")
 
 
-def _check_files(config: FleetConfig) -> Finding:
+def _check_files(config: FleetConfig) -> Diagnosis:
     """Check local permissions. Raises StorageError or ConfigurationError if other users have access."""
     directory = private_directory(config.state_dir)
     for name in (ENVIRONMENT_FILE, ROOT_KEY_FILE):
         if (directory / name).exists():
             read_private_file(directory / name)
     text = "only you can use {}" if HAS_MODES else "they are in {}. Their permissions are not checked on this system"
-    return Finding("local files", True, text.format(directory))
+    return Diagnosis("local files", True, text.format(directory))
 
 
-def _check_servers(config: CompleteConfig, address: BrokerAddress) -> Generator[Finding, None, list[BrokerAddress]]:
+def _check_servers(config: CompleteConfig, address: BrokerAddress) -> Generator[Diagnosis, None, list[BrokerAddress]]:
     """Probe each server, and compare the fresh ones. Return those that are reachable and not known to be stale."""
     runtime, topics, scope = resolve_runtime(config.broker), Topics(config.prefix), config.fleet_key.service
-    verdicts: dict[BrokerAddress, Verdict] = {}
+    verdicts: dict[BrokerAddress, ProbeResult] = {}
     for host in address.hosts:
         errors, families = {}, set[bool]()
         for server in resolve_servers(host):
@@ -150,40 +150,40 @@ def _check_servers(config: CompleteConfig, address: BrokerAddress) -> Generator[
                 continue
             families.add(_is_ipv6(server))
             text = {
-                Verdict.FRESH: f"{server} returns newly retained messages",
-                Verdict.STALE: describe_stale(server),
-                Verdict.ABSENT: describe_unchecked(server, topics),
+                ProbeResult.FRESH: f"{server} returns newly retained messages",
+                ProbeResult.STALE: describe_stale(server),
+                ProbeResult.ABSENT: describe_unchecked(server, topics),
             }
-            yield Finding("broker", verdict is Verdict.FRESH, text[verdict])
+            yield Diagnosis("broker", verdict is ProbeResult.FRESH, text[verdict])
         # Many servers listen on only one of IPv4 and IPv6, and many clients can reach only one.
         failures = [text for it, text in errors.items() if not families or _is_ipv6(it) in families]
-        yield from (Finding("broker", False, text) for text in dict.fromkeys(failures))
-    fresh = [server for server, verdict in verdicts.items() if verdict is Verdict.FRESH]
+        yield from (Diagnosis("broker", False, text) for text in dict.fromkeys(failures))
+    fresh = [server for server, verdict in verdicts.items() if verdict is ProbeResult.FRESH]
     if len(fresh) > 1:
         problems = [
             text for source in fresh for text in _find_unshared(source, fresh, runtime, new_topic(topics, scope))
         ]
-        yield from (Finding("broker", False, text) for text in problems)
+        yield from (Diagnosis("broker", False, text) for text in problems)
         if not problems:
-            yield Finding("broker", True, f"{len(fresh)} servers share retained messages")
-    return fresh or [server for server, verdict in verdicts.items() if verdict is Verdict.ABSENT]
+            yield Diagnosis("broker", True, f"{len(fresh)} servers share retained messages")
+    return fresh or [server for server, verdict in verdicts.items() if verdict is ProbeResult.ABSENT]
 
 
-def _check_contents(config: CompleteConfig, servers: Sequence[BrokerAddress]) -> Iterator[Finding]:
+def _check_contents(config: CompleteConfig, servers: Sequence[BrokerAddress]) -> Iterator[Diagnosis]:
     """Compare the pushes that the servers hold. They can differ although new messages reach them all."""
     try:
         gaps = compare_servers(servers, resolve_runtime(config.broker), config.fleet_key, Topics(config.prefix))
     except BrokerError as error:
-        yield Finding("broker", False, f"cannot compare the pushes on the servers: {error}")
+        yield Diagnosis("broker", False, f"cannot compare the pushes on the servers: {error}")
         return
     if not gaps:
-        yield Finding("broker", True, f"{len(servers)} servers hold the same pushes")
+        yield Diagnosis("broker", True, f"{len(servers)} servers hold the same pushes")
     for server, (lacks_trust, scopes) in gaps.items():
         missing = ["the latest trust document"] if lacks_trust else []
         if scopes:
             missing.append(f"the latest pushes to {list_names(sorted(scopes), MAX_SCOPES)}")
         remedy = "Check the link between the servers and their ACLs, then restart `tars-settings watch`"
-        yield Finding("broker", False, f"{server} lacks {' and '.join(missing)}. {remedy}")
+        yield Diagnosis("broker", False, f"{server} lacks {' and '.join(missing)}. {remedy}")
 
 
 def _is_ipv6(server: BrokerAddress) -> bool:
@@ -204,19 +204,19 @@ def _find_unshared(
         yield f"cannot compare {source} with the other servers: {error}"
         return
     for server, verdict in verdicts.items():
-        if verdict is Verdict.ABSENT:
+        if verdict is ProbeResult.ABSENT:
             yield (
                 f"{server} does not receive messages from {source}: the servers are independent, or the link "
                 "between them is down. Bridge or cluster them, or list only one"
             )
-        elif verdict is Verdict.STALE:
+        elif verdict is ProbeResult.STALE:
             yield (
                 f"{server} does not retain messages from {source}, although it forwards them: each node keeps its "
                 "own retained messages, as in a RabbitMQ cluster. List only one node, or use another broker"
             )
 
 
-def _check_broker(config: CompleteConfig, address: BrokerAddress) -> Iterator[Finding]:
+def _check_broker(config: CompleteConfig, address: BrokerAddress) -> Iterator[Diagnosis]:
     """Check the connection and the ACLs for each kind of topic. Raises BrokerError if the broker is unreachable."""
     topics = Topics(config.prefix)
     service = "doctor" if config.fleet_key.service == ALL else config.fleet_key.service
@@ -228,19 +228,19 @@ def _check_broker(config: CompleteConfig, address: BrokerAddress) -> Iterator[Fi
     }
     with closing(Connection(address, f"doctor-{name[:8]}")) as connection:
         connection.open(CONNECT_TIMEOUT_S)
-        yield Finding("broker", True, f"{address} is reachable")
+        yield Diagnosis("broker", True, f"{address} is reachable")
         for kind, topic in probes.items():
             try:
                 write_retained(connection, topic, b"doctor")  # Peers ignore messages that they cannot decrypt.
-                yield Finding("broker", True, f"it retains {kind}")
+                yield Diagnosis("broker", True, f"it retains {kind}")
             except BrokerError as error:
-                yield Finding("broker", False, str(error))
+                yield Diagnosis("broker", False, str(error))
             connection.publish(topic, b"")
     if address.host in ("localhost", "127.0.0.1", "::1"):
         yield from _check_persistence()
 
 
-def _check_persistence() -> Iterator[Finding]:
+def _check_persistence() -> Iterator[Diagnosis]:
     """Check a local Mosquitto's configuration files, because MQTT does not reveal whether a broker persists."""
     texts = [
         path.read_text(encoding="utf-8", errors="replace")
@@ -248,7 +248,7 @@ def _check_persistence() -> Iterator[Finding]:
         if os.access(path, os.R_OK)
     ]
     if texts and not any(re.search(r"^\s*persistence\s+true", text, re.MULTILINE) for text in texts):
-        yield Finding(
+        yield Diagnosis(
             "broker",
             False,
             "mosquitto loses all messages when it stops, and only running workers can restore them. Add the "
@@ -257,21 +257,21 @@ def _check_persistence() -> Iterator[Finding]:
         )
 
 
-def _check_writer_key(fleet: Fleet) -> Finding:
+def _check_writer_key(fleet: Fleet) -> Diagnosis:
     signer = fleet.config.writer_key
     if signer is None:
-        return Finding("writer key", True, "read-only access. Run `tars-settings keys new` to create a writer key")
+        return Diagnosis("writer key", True, "read-only access. Run `tars-settings keys new` to create a writer key")
     for writer in fleet.keys.writers:
         if writer.id == signer.key_id:
-            return Finding("writer key", True, f"you are {writer.name} and may change: {', '.join(writer.grants)}")
+            return Diagnosis("writer key", True, f"you are {writer.name} and may change: {', '.join(writer.grants)}")
     document = fleet.snapshot().pushes.store.trust.document
     if document and signer.key_id in document.removed:
-        return Finding("writer key", False, "your key was removed: run `tars-settings keys new` to create another")
+        return Diagnosis("writer key", False, "your key was removed: run `tars-settings keys new` to create another")
     add = format_add_command(signer.public_key)
-    return Finding("writer key", False, f"the fleet does not list your key: ask the fleet owner to run `{add}`")
+    return Diagnosis("writer key", False, f"the fleet does not list your key: ask the fleet owner to run `{add}`")
 
 
-def _check_clock(snapshot: FleetSnapshot) -> Finding:
+def _check_clock(snapshot: FleetSnapshot) -> Diagnosis:
     """Detect clock skew by looking for a timestamp in the future, in a status or in the latest push to a scope."""
     forget = ". Then start the worker, or run `tars-settings status --forget`"
     times = {(worker.name, "" if worker.is_online else forget): worker.status.at for worker in snapshot.workers()}
@@ -282,6 +282,6 @@ def _check_clock(snapshot: FleetSnapshot) -> Finding:
     name, advice = latest = max(times, key=times.__getitem__, default=("", ""))
     difference_s = times.get(latest, 0) - time.time()
     if difference_s < MAX_CLOCK_SKEW_S:
-        return Finding("clock", True, "no clock skew detected")
+        return Diagnosis("clock", True, "no clock skew detected")
     text = f"{name} has a timestamp {difference_s:.0f}s in the future. Compare the clocks of both hosts"
-    return Finding("clock", False, f"{text}, and run `timedatectl set-ntp true` where it is wrong{advice}")
+    return Diagnosis("clock", False, f"{text}, and run `timedatectl set-ntp true` where it is wrong{advice}")

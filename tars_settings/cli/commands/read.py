@@ -37,7 +37,7 @@ from tars_settings.cli.views.settings import (
     value_warnings,
 )
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.display import Roster, format_key, format_user
+from tars_settings.fleet.display import WorkerNames, format_key, format_user
 from tars_settings.fleet.fleet import ask_worker, focused, require_snapshot
 from tars_settings.fleet.queries import format_source
 from tars_settings.fleet.snapshot import (
@@ -283,7 +283,7 @@ def explain(service: str, key: str, reveal: bool) -> Result:
         [
             *(Line(f"{s.info.key} = ", style_setting(snapshot, service, s)) for s in settings),
             _layers_table(snapshot, service, pushes, settings),
-            notes_table("NOTE", notes, Roster(snapshot.workers(service))),
+            notes_table("NOTE", notes, WorkerNames(snapshot.workers(service))),
         ],
         [
             *class_warnings(settings),

@@ -29,7 +29,7 @@ from tars_settings.cli.views.rollout import active_rollouts, describe_rollout, f
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.servers import has_several_servers
 from tars_settings.fleet.admin import Verdict, load_operator_config
-from tars_settings.fleet.display import Roster
+from tars_settings.fleet.display import WorkerNames
 from tars_settings.fleet.fleet import Fleet, find_gone_workers, focused, require_snapshot
 from tars_settings.fleet.snapshot import Advice, FleetSnapshot, advise, describe_problems
 from tars_settings.protocol.names import ALL, service_of
@@ -50,7 +50,7 @@ VERDICTS = {
 }
 
 
-class Removal(NamedTuple):
+class Forgotten(NamedTuple):
     """What `--forget` has done."""
 
     removed: Sequence[str] = ()
@@ -80,7 +80,7 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
     shown = [worker | {"state": "frozen"} if worker["worker"] in frozen else worker for worker in workers]
     is_listed = len(workers) <= MAX_LISTED_WORKERS
     no_workers = "There are no workers yet." if service == ALL else f"{service} has no workers."
-    rollouts, roster = active_rollouts(snapshot, service), Roster(snapshot.workers(service))
+    rollouts, roster = active_rollouts(snapshot, service), WorkerNames(snapshot.workers(service))
     tables = [_worker_table(shown)] if is_listed else _problem_tables(shown, roster)
     return Result(
         {"workers": workers, "temporary_values": temporary, "problems": problems}
@@ -100,12 +100,12 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
     )
 
 
-def _read(service: str, focus: str, *, forget: bool = False) -> tuple[FleetSnapshot, list[str], Removal]:
+def _read(service: str, focus: str, *, forget: bool = False) -> tuple[FleetSnapshot, list[str], Forgotten]:
     """Return a snapshot of the part of the fleet around *focus*, the problems of that part, and what was removed."""
     with focused(tars_settings.Fleet(), focus) as fleet:
         snapshot = require_snapshot(fleet, service)
         if not forget:
-            return snapshot, list(fleet.problems), Removal()
+            return snapshot, list(fleet.problems), Forgotten()
         removal = _forget(fleet, service)
         return fleet.snapshot(), [*fleet.problems, *removal.problems], removal
 
@@ -120,7 +120,7 @@ def _suggest_doctor(advice: list[Advice]) -> list[Advice]:
     return [Advice(it.note, f"{step}. {it.text}") if it.note.kind == "late" else it for it in advice]
 
 
-def _forget(fleet: Fleet, service: str) -> Removal:
+def _forget(fleet: Fleet, service: str) -> Forgotten:
     """Remove the workers that are gone, and describe the outcome as the broker shows it afterwards."""
     verdicts = find_gone_workers(fleet, service)
     fleet.forget(worker for worker, verdict in verdicts.items() if verdict.is_removed)
@@ -141,7 +141,7 @@ def _forget(fleet: Fleet, service: str) -> Removal:
     if not removed:
         lines.append("No worker was removed.")
     problem = f"the broker still has the status of {list_names(failed, MAX_NAMES)}: check that you may write to it"
-    return Removal(removed, lines, [problem] if failed else [])
+    return Forgotten(removed, lines, [problem] if failed else [])
 
 
 def _summarise(workers: Sequence[Mapping[str, Any]]) -> Line:
@@ -155,7 +155,7 @@ def _summarise(workers: Sequence[Mapping[str, Any]]) -> Line:
     )
 
 
-def _list_advice(advice: Sequence[Advice], roster: Roster) -> list[Line]:
+def _list_advice(advice: Sequence[Advice], roster: WorkerNames) -> list[Line]:
     """Return how to clear the listed notes: one line for each remedy, with the workers that it applies to."""
     names = defaultdict[str, set[str]](set)
     for note, text in sorted(advice, key=lambda it: not it.note.is_problem):
@@ -197,7 +197,7 @@ def _worker_rows(worker: Mapping[str, Any]) -> Iterator[tuple[str, Span, Span]]:
     return ((worker["worker"], state, note) for note in notes or [Span("")])
 
 
-def _problem_tables(workers: Sequence[Mapping[str, Any]], roster: Roster) -> list[Table]:
+def _problem_tables(workers: Sequence[Mapping[str, Any]], roster: WorkerNames) -> list[Table]:
     """Return a table of problems by worker, and a table of the affected groups."""
     rows = []
     for worker in workers:
@@ -214,7 +214,7 @@ def _problem_tables(workers: Sequence[Mapping[str, Any]], roster: Roster) -> lis
     ]
 
 
-def _list_restarts(snapshot: FleetSnapshot, service: str, roster: Roster) -> list[Line]:
+def _list_restarts(snapshot: FleetSnapshot, service: str, roster: WorkerNames) -> list[Line]:
     """Return a line for each set of keys that workers use only after a restart."""
     names = defaultdict[str, list[str]](list)
     for worker in snapshot.workers(service):

@@ -16,7 +16,7 @@ _UPPER_BOUNDS = ("maximum", "exclusive_maximum", "max_length", "max_items")
 _PATH_FORMATS = ("file-path", "directory-path")
 
 
-class Changes:
+class ReleaseChanges:
     """What a release changes for one worker."""
 
     def __init__(self, model: type[Settings], running: Sequence[Schema]) -> None:

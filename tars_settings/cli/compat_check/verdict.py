@@ -10,7 +10,7 @@ from typing import Literal, NamedTuple
 from msgspec import UNSET
 from pydantic_settings import SettingsError
 
-from tars_settings.cli.compat_check.changes import Changes
+from tars_settings.cli.compat_check.changes import ReleaseChanges
 from tars_settings.cli.compat_check.dry_run import UNKNOWN_SOURCE, DryRun, Release, dry_run, keys_set_by
 from tars_settings.cli.compat_check.evidence import Evidence
 from tars_settings.fleet.snapshot import Note
@@ -56,7 +56,7 @@ class Startup:
 
     def __init__(self, release: Release, evidence: Evidence) -> None:
         self._model, self._evidence = release.model, evidence
-        self.changes = Changes(release.model, evidence.schemas)
+        self.changes = ReleaseChanges(release.model, evidence.schemas)
         self._pushed = KeySet(a.key for a in effective(evidence.assignments) if not a.is_unset)
         inputs = list(evidence.inputs)
         if not evidence.has_all_keys:  # The worker has started, so it has a value for each of its required settings.

@@ -9,7 +9,7 @@ from tars_settings.cli.terminal.output import Table, format_duration, format_tim
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.terminal.table import Column
 from tars_settings.fleet.admin import Replacement
-from tars_settings.fleet.display import ImpactLine, Roster, format_key, format_user
+from tars_settings.fleet.display import ImpactLine, WorkerNames, format_key, format_user
 from tars_settings.fleet.history import PastPush, find_open, for_all_at
 from tars_settings.fleet.push import Changes
 from tars_settings.fleet.snapshot import FleetSnapshot, Note, format_value
@@ -29,7 +29,7 @@ SAME_NOTE = Span("the same", "dim")
 WORKER_COLUMN = Column("WORKER", "keep", hides_repeats=True)
 
 
-def notes_table(title: str, notes: Iterable[Note], roster: Roster | None = None) -> Table:
+def notes_table(title: str, notes: Iterable[Note], roster: WorkerNames | None = None) -> Table:
     """Return a table of notes by worker. *title* is the heading of the note column."""
     rows = dict.fromkeys((note.worker, Span(str(note), note_style(is_problem=note.is_problem))) for note in notes)
     return Table((WORKER_COLUMN, title), group_notes(rows, roster))
@@ -52,7 +52,7 @@ def note_style(*, is_problem: bool) -> Style:
 
 
 def group_notes(
-    notes: Iterable[tuple[str, *tuple[Span, ...]]], roster: Roster | None = None
+    notes: Iterable[tuple[str, *tuple[Span, ...]]], roster: WorkerNames | None = None
 ) -> list[tuple[str | Span, ...]]:
     """Return `(worker, *note)` rows. Workers with the same note share a row if they are many, or fill a group."""
     workers: defaultdict[tuple[Span, ...], list[str]] = defaultdict(list)
@@ -74,7 +74,7 @@ def group_notes(
     return rows
 
 
-def name_workers(roster: Roster, names: Collection[str], limit: int) -> str:
+def name_workers(roster: WorkerNames, names: Collection[str], limit: int) -> str:
     """Return up to *limit* workers by name, and more by group, such as `23 workers in lyon`."""
     if len(names) <= limit:
         return ", ".join(sorted(names))

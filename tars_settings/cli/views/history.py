@@ -8,7 +8,14 @@ from tars_settings.cli.terminal.output import format_time
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.terminal.wrapping import escape, measure
 from tars_settings.cli.views.diff import style_lines
-from tars_settings.fleet.display import Entry, format_author, format_changes, format_label, format_ttl, format_user
+from tars_settings.fleet.display import (
+    TimelineEntry,
+    format_author,
+    format_changes,
+    format_label,
+    format_ttl,
+    format_user,
+)
 from tars_settings.fleet.history import Rollout, Stage
 from tars_settings.fleet.snapshot import FleetSnapshot
 
@@ -26,7 +33,7 @@ _STATE_STYLES: dict[str, Style] = {
 }
 
 
-def format_records(snapshot: FleetSnapshot, entries: Iterable[Entry], width: int) -> Iterator[Line]:
+def format_records(snapshot: FleetSnapshot, entries: Iterable[TimelineEntry], width: int) -> Iterator[Line]:
     """Yield the lines of a record for each entry, under a heading for each day."""
     for number, (day, some) in enumerate(groupby(entries, lambda entry: format_time(entry.at).split()[0])):
         if number:
@@ -36,7 +43,7 @@ def format_records(snapshot: FleetSnapshot, entries: Iterable[Entry], width: int
             yield from _format_record(snapshot, entry, min(width, MAX_WIDTH))
 
 
-def format_line(snapshot: FleetSnapshot, entry: Entry) -> Line:
+def format_line(snapshot: FleetSnapshot, entry: TimelineEntry) -> Line:
     """Return everything about an entry on one line, so that a line that `grep` finds makes sense on its own."""
     action = Span(f"revision {entry.epoch}", "dim") if entry.epoch else "rollout"
     label = _label(entry)
@@ -57,7 +64,7 @@ def format_line(snapshot: FleetSnapshot, entry: Entry) -> Line:
     )
 
 
-def _format_record(snapshot: FleetSnapshot, entry: Entry, width: int) -> Iterator[Line]:
+def _format_record(snapshot: FleetSnapshot, entry: TimelineEntry, width: int) -> Iterator[Line]:
     time = Span(format_time(entry.at).split()[1], "dim")
     head = Line(time, "  ", Span(entry.scope, "active"), f"  {format_author(entry, format_user(snapshot, entry))}")
     revision = Span(f"revision {entry.epoch}" if entry.epoch else "", "dim")
@@ -77,7 +84,7 @@ def _format_record(snapshot: FleetSnapshot, entry: Entry, width: int) -> Iterato
         yield Line(" " * MARGIN, f"Reason: {entry.reason}", indent=MARGIN + 4)
 
 
-def _change_lines(snapshot: FleetSnapshot, entry: Entry, *, is_aligned: bool) -> list[Line]:
+def _change_lines(snapshot: FleetSnapshot, entry: TimelineEntry, *, is_aligned: bool) -> list[Line]:
     changes = format_changes(snapshot, entry)
     if is_aligned:
         return style_lines(changes, indent=0)
@@ -93,7 +100,7 @@ def _join(lines: Iterable[Line], separator: str) -> Line:
     return Line(*[part for line in lines for part in (separator, line)][1:])
 
 
-def _label(entry: Entry) -> Line:
+def _label(entry: TimelineEntry) -> Line:
     """Return what kind of action an entry is. Empty for an ordinary push."""
     if entry.rollout:
         return _format_state(entry.rollout)

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from tars_settings.cli.terminal.output import format_duration
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.views.common import format_cell, format_origin, name_workers
-from tars_settings.fleet.display import Roster, describe_local_count, format_user
+from tars_settings.fleet.display import WorkerNames, describe_local_count, format_user
 from tars_settings.fleet.queries import format_source
 from tars_settings.fleet.snapshot import (
     FleetSnapshot,
@@ -307,7 +307,7 @@ def _find_outliers(setting: Setting, reason: OutlierReason) -> Outliers | None:
 
 
 def _list_names(snapshot: FleetSnapshot, scope: str, workers: Sequence[Worker]) -> str:
-    return name_workers(Roster(snapshot.workers(scope)), [worker.name for worker in workers], MAX_NAMES)
+    return name_workers(WorkerNames(snapshot.workers(scope)), [worker.name for worker in workers], MAX_NAMES)
 
 
 def _list_workers(outliers: Outliers) -> str:

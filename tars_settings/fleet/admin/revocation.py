@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.journal import Delta, Journal, encode_delta
-from tars_settings.protocol.lines import Line
+from tars_settings.protocol.lines import SignedLine
 from tars_settings.protocol.merge import Assignment, effective, find_assignments, look_up, merge
 from tars_settings.protocol.names import is_at_or_above, overlap
 from tars_settings.protocol.reasons import is_canary
@@ -92,7 +92,9 @@ def find_replacement(
 
 
 def _assignments_in(snapshot: FleetSnapshot, scope: str, writer: Writer, deltas: Sequence[Delta]) -> list[Assignment]:
-    journal = Journal(Line("", b"", {}), writer.id, deltas_by_text={encode_delta(delta): delta for delta in deltas})
+    journal = Journal(
+        SignedLine("", b"", {}), writer.id, deltas_by_text={encode_delta(delta): delta for delta in deltas}
+    )
     found, now = find_assignments(scope, [journal], {writer.id: writer}, snapshot.pushes.ended), snapshot.pushes.now()
     # The snapshot does not track the expiry of deltas that have left the writer's journal.
     return [replace(a, is_ended=True) if a.for_s and ends_at(a) <= now else a for a in found]

@@ -1,10 +1,9 @@
 """How differences and past pushes are shown. The CLI and the web UI share it, and so show the same facts."""
 
 from tars_settings.fleet.display.differences import Difference
-from tars_settings.fleet.display.entries import Entry, format_author, format_changes, format_label, format_ttl
 from tars_settings.fleet.display.impacts import (
-    Effect,
     ImpactLine,
+    WorkerEffect,
     describe_effects,
     describe_local_count,
     describe_notes,
@@ -12,21 +11,28 @@ from tars_settings.fleet.display.impacts import (
 from tars_settings.fleet.display.keys import format_key
 from tars_settings.fleet.display.lines import DiffLine, Formatter, Piece, Role, format_differences
 from tars_settings.fleet.display.masked_pushes import mask_push, mask_rollout, masked_history
-from tars_settings.fleet.display.roster import Roster
 from tars_settings.fleet.display.timeline import Timeline, is_by
+from tars_settings.fleet.display.timeline_entries import (
+    TimelineEntry,
+    format_author,
+    format_changes,
+    format_label,
+    format_ttl,
+)
 from tars_settings.fleet.display.users import format_user
+from tars_settings.fleet.display.worker_names import WorkerNames
 
 __all__ = [
     "DiffLine",
     "Difference",
-    "Effect",
-    "Entry",
     "Formatter",
     "ImpactLine",
     "Piece",
     "Role",
-    "Roster",
     "Timeline",
+    "TimelineEntry",
+    "WorkerEffect",
+    "WorkerNames",
     "describe_effects",
     "describe_local_count",
     "describe_notes",

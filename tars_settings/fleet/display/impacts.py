@@ -15,7 +15,7 @@ from msgspec import UNSET
 from tars_settings.fleet.display.differences import DEFAULT
 from tars_settings.fleet.display.keys import format_key
 from tars_settings.fleet.display.lines import value_text
-from tars_settings.fleet.display.roster import Roster
+from tars_settings.fleet.display.worker_names import WorkerNames
 from tars_settings.fleet.snapshot.formatting import format_value, mask_secrets
 from tars_settings.fleet.snapshot.notes import PROBLEMS, Note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, worker_views
@@ -80,7 +80,7 @@ _SCOPE_KINDS = ("stronger", "retried", "other_new", "other_old")
 """The kinds whose source is a scope or a default, over which a local value takes precedence."""
 
 
-class Effect(NamedTuple):
+class WorkerEffect(NamedTuple):
     """One reason why some workers do not use the new value of one key, or may not."""
 
     kind: str
@@ -125,16 +125,18 @@ class ImpactLine(NamedTuple):
         return f"{self.subject} {self.predicate}{detail}{message}"
 
 
-def describe_effects(effects: Sequence[Effect], roster: Roster, changed: Collection[str]) -> list[ImpactLine]:
+def describe_effects(
+    effects: Sequence[WorkerEffect], roster: WorkerNames, changed: Collection[str]
+) -> list[ImpactLine]:
     """Return one line for each reason and set of workers. If *changed* is a single key, the lines call it "it"."""
-    alike = defaultdict[object, list[Effect]](list)
+    alike = defaultdict[object, list[WorkerEffect]](list)
     for effect in _merge_group_overrides(_without_local_workers(effects), roster):
         alike[effect.kind, effect.source, effect.message, effect.workers, effect.unconfirmed].append(effect)
     lines = [_describe(same, roster, changed) for same in alike.values()]
     return sorted(lines, key=lambda line: list(VERBS).index(line.kind))
 
 
-def _without_local_workers(effects: Sequence[Effect]) -> list[Effect]:
+def _without_local_workers(effects: Sequence[WorkerEffect]) -> list[WorkerEffect]:
     """Remove the workers that set a key locally from the effects that scopes have on that key."""
     local = defaultdict[str, set[str]](set)
     for effect in effects:
@@ -150,9 +152,9 @@ def _without_local_workers(effects: Sequence[Effect]) -> list[Effect]:
     return result
 
 
-def _merge_group_overrides(effects: Sequence[Effect], roster: Roster) -> list[Effect]:
+def _merge_group_overrides(effects: Sequence[WorkerEffect], roster: WorkerNames) -> list[WorkerEffect]:
     """Return one effect for each override of a service or group, although only some workers may confirm the value."""
-    result, by_override = [], defaultdict[tuple[str, str], list[Effect]](list)
+    result, by_override = [], defaultdict[tuple[str, str], list[WorkerEffect]](list)
     for effect in effects:
         if effect.kind == "stronger" and roster.is_shared(effect.source):
             by_override[effect.source, effect.key].append(effect)
@@ -176,7 +178,7 @@ def describe_local_count(count: int, sources: Sequence[str]) -> str:
     return f"{plural(count, 'worker')} {'set' if is_plural else 'sets'} it {place}"
 
 
-def _describe(effects: Sequence[Effect], roster: Roster, changed: Collection[str]) -> ImpactLine:
+def _describe(effects: Sequence[WorkerEffect], roster: WorkerNames, changed: Collection[str]) -> ImpactLine:
     """Return the line for effects that differ only in their keys and values."""
     first = effects[0]
     if first.kind == "stronger" and roster.is_shared(first.source):
@@ -203,11 +205,11 @@ def _describe(effects: Sequence[Effect], roster: Roster, changed: Collection[str
     return ImpactLine(first.kind, first.workers, subject.text, predicate, subject.detail, first.message)
 
 
-def _has_short_value(effect: Effect) -> bool:
+def _has_short_value(effect: WorkerEffect) -> bool:
     return 0 < len(effect.value) <= MAX_VALUE_LENGTH
 
 
-def _format_values(effects: Iterable[Effect], *, is_implied: bool, is_plural: bool) -> str:
+def _format_values(effects: Iterable[WorkerEffect], *, is_implied: bool, is_plural: bool) -> str:
     own, texts = "their own" if is_plural else "its own", []
     for effect in effects:
         key = effect.key
@@ -220,7 +222,7 @@ def _format_values(effects: Iterable[Effect], *, is_implied: bool, is_plural: bo
     return ", ".join(texts)
 
 
-def _format_assigned(effect: Effect, *, is_implied: bool) -> str:
+def _format_assigned(effect: WorkerEffect, *, is_implied: bool) -> str:
     key = "it" if is_implied else effect.key
     return f"{key} to {effect.value}" if _has_short_value(effect) else key
 
@@ -244,7 +246,7 @@ def describe_notes(
 ) -> list[ImpactLine]:
     """Return the lines for `PushResult.notes`. *changed* are the keys of the push, if the reader has them in view."""
     workers = {worker.name: worker for worker in snapshot.workers(scope)}
-    found = defaultdict[Effect, list[Effect]](list)
+    found = defaultdict[WorkerEffect, list[WorkerEffect]](list)
     for note in notes:
         worker = workers.get(note.worker)
         for effect in _to_entry_effects(snapshot, scope, note, worker) or [_to_effect(snapshot, scope, note, worker)]:
@@ -256,10 +258,12 @@ def describe_notes(
         names = tuple(name for it in each for name in it.workers)
         value = values.pop() if len(values) == 1 else ""
         effects.append(shared._replace(workers=names, value=value))
-    return describe_effects(effects, Roster(workers.values()), [format_key(snapshot, scope, key) for key in changed])
+    return describe_effects(
+        effects, WorkerNames(workers.values()), [format_key(snapshot, scope, key) for key in changed]
+    )
 
 
-def _to_entry_effects(snapshot: FleetSnapshot, scope: str, note: Note, worker: Worker | None) -> list[Effect]:
+def _to_entry_effects(snapshot: FleetSnapshot, scope: str, note: Note, worker: Worker | None) -> list[WorkerEffect]:
     """Return one effect for each entry that overrides an unset. Empty for other notes, and if there is a secret."""
     if note.kind != "stronger" or worker is None:
         return []
@@ -272,13 +276,15 @@ def _to_entry_effects(snapshot: FleetSnapshot, scope: str, note: Note, worker: W
     for entry in entries:
         is_held = not any(holding.obstacle for holding in view.holdings(entry.key))
         text = value_text(entry.key, entry.value, formatter) if is_held else ""
-        effects.append(Effect(note.kind, (note.worker,), format_key(snapshot, scope, entry.key), entry.scope, text))
+        effects.append(
+            WorkerEffect(note.kind, (note.worker,), format_key(snapshot, scope, entry.key), entry.scope, text)
+        )
     return effects
 
 
-def _to_effect(snapshot: FleetSnapshot, scope: str, note: Note, worker: Worker | None) -> Effect:
+def _to_effect(snapshot: FleetSnapshot, scope: str, note: Note, worker: Worker | None) -> WorkerEffect:
     """Return a note with the source that the worker's view gives. A note has its source only as text."""
-    effect = Effect(note.kind, (note.worker,), format_key(snapshot, scope, note.key))
+    effect = WorkerEffect(note.kind, (note.worker,), format_key(snapshot, scope, note.key))
     view = worker_views(snapshot).of(worker) if worker else None
     if note.kind == "refused":
         return effect._replace(message=note.message)

@@ -14,8 +14,8 @@ from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
 from tars_settings.fleet.display.differences import DEFAULT, Difference, find_differences
-from tars_settings.fleet.display.entries import Entry, list_texts
 from tars_settings.fleet.display.past_differences import DEFAULT_OR_INHERITED, UNKNOWN, PastView, compare_views
+from tars_settings.fleet.display.timeline_entries import TimelineEntry, list_texts
 from tars_settings.fleet.history.log import PastPush
 from tars_settings.fleet.history.past_values import PastValues, Position, assignments_of, push_keys
 from tars_settings.fleet.history.rollouts import Rollout
@@ -30,10 +30,10 @@ from tars_settings.schema.aliases import find_names
 from tars_settings.text import has_words, to_text
 
 
-class Page(Struct, frozen=True):
+class TimelinePage(Struct, frozen=True):
     """The latest entries that match a filter, newest first."""
 
-    entries: list[Entry]
+    entries: list[TimelineEntry]
     older: int
     """The number of matching entries beyond the limit."""
 
@@ -71,7 +71,7 @@ class Timeline:
 
     def page(
         self, *, since_s: float = 0, before_s: float = 0, by: str = "", search: str = "", limit: int | None = None
-    ) -> Page:
+    ) -> TimelinePage:
         """Return the latest entries that match all filters. Without *search*, only those entries are diffed.
 
         A rollout matches *since_s* and *by* if any of its pushes does. *search* matches the texts that the history
@@ -86,15 +86,15 @@ class Timeline:
             and self._matches(action, search)
         ]
         entries = list(map(self._describe, actions[:limit]))
-        return Page(entries, len(actions) - len(entries))
+        return TimelinePage(entries, len(actions) - len(entries))
 
-    def rollouts(self) -> Iterator[tuple[Rollout, int, Callable[[], Entry]]]:
+    def rollouts(self) -> Iterator[tuple[Rollout, int, Callable[[], TimelineEntry]]]:
         """Yield each unmasked rollout, newest first, with the time of its last push and a function for its entry."""
         for action in self._actions:
             if action.rollout:
                 yield action.rollout, max(push.at for push in action.pushes), partial(self._describe, action)
 
-    def describe(self, push: PastPush) -> Entry:
+    def describe(self, push: PastPush) -> TimelineEntry:
         """Return an entry for one unmasked push from the snapshot's history, even if it is part of a rollout."""
         return self._describe(self._action_of(push))
 
@@ -182,7 +182,7 @@ class Timeline:
 
     # What an action changed
 
-    def _describe(self, action: _Action) -> Entry:
+    def _describe(self, action: _Action) -> TimelineEntry:
         push, rollout = action.push, action.rollout
         scope, keys = rollout.service if rollout else push.scope, self._own_keys(push)
         is_cancellation = push.for_s == CANCEL_TTL_S and not rollout
@@ -196,7 +196,7 @@ class Timeline:
             if not is_cancellation and not is_within_other_key:
                 differences += self._find_differences(action, scope, key)
         rollback = None if rollout else rollback_of(push)
-        return Entry(
+        return TimelineEntry(
             kind="rollout" if rollout else "rollback" if rollback else "canary" if is_canary(push) else "push",
             scope=scope,
             epoch=push.epoch if push.scope == scope else 0,

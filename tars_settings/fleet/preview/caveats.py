@@ -4,10 +4,10 @@ from functools import partial
 
 from msgspec import UNSET
 
-from tars_settings.fleet.display.impacts import Effect, ImpactLine, describe_effects
+from tars_settings.fleet.display.impacts import ImpactLine, WorkerEffect, describe_effects
 from tars_settings.fleet.display.keys import format_key
 from tars_settings.fleet.display.lines import value_text
-from tars_settings.fleet.display.roster import Roster
+from tars_settings.fleet.display.worker_names import WorkerNames
 from tars_settings.fleet.preview.impact import Caveat, Impact
 from tars_settings.fleet.preview.preview import Preview
 from tars_settings.fleet.snapshot.formatting import format_value
@@ -29,9 +29,9 @@ def describe_caveats(snapshot: FleetSnapshot, preview: Preview) -> list[ImpactLi
     effects = []
     for caveat in preview.impact.caveats:
         value = "" if caveat.value is UNSET else value_text(caveat.key, caveat.value, formatter)
-        effects.append(Effect(_effect_kind(caveat), caveat.workers, typed(caveat.key), caveat.source, value))
+        effects.append(WorkerEffect(_effect_kind(caveat), caveat.workers, typed(caveat.key), caveat.source, value))
     changed = {difference.key for difference in preview.differences}.union(preview.unchanged)
-    return describe_effects(effects, Roster(snapshot.workers(preview.scope)), list(map(typed, changed)))
+    return describe_effects(effects, WorkerNames(snapshot.workers(preview.scope)), list(map(typed, changed)))
 
 
 def _effect_kind(caveat: Caveat) -> str:

@@ -10,7 +10,7 @@ from tars_settings.errors import ConflictError
 from tars_settings.fleet.history.journals import Journals
 from tars_settings.fleet.history.log import list_assignments
 from tars_settings.protocol.journal import Delta, Journal
-from tars_settings.protocol.lines import Line
+from tars_settings.protocol.lines import SignedLine
 from tars_settings.protocol.merge import Assignment, effective
 from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.store import JournalStore
@@ -79,7 +79,7 @@ def find_rivals(
     if not is_conditional and _is_latest(push, writer_id, (*journals, *received)):
         return Rivals((), (), ())  # The usual case. The caller holds a lock that publishing needs.
     # The push needs a place in the order even if the store has already discarded it.
-    received = [Journal(Line("", b"", {}), writer_id, deltas_by_text={b"": push}), *received]
+    received = [Journal(SignedLine("", b"", {}), writer_id, deltas_by_text={b"": push}), *received]
     own = push.epoch, writer_id, Twins(journals, received).number(writer_id, push)
     assignments = list_assignments(store, scope, received)
     earlier = [a for a in assignments if (a.epoch, a.writer_id, a.twin) < own]

@@ -6,7 +6,7 @@ from tars_settings.fleet.observer import Observer
 from tars_settings.limits import MAX_JOURNAL_BYTES
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.lines import Line
+from tars_settings.protocol.lines import SignedLine
 from tars_settings.protocol.writing.journal_writer import sign_journal
 from tars_settings.protocol.writing.takeover import NO_TAKEOVER, Takeover
 
@@ -30,7 +30,7 @@ def write_journal(
 
 def sign_deltas(
     observer: Observer, signer: Signer, scope: str, deltas: Collection[Delta], takeover: Takeover = NO_TAKEOVER
-) -> Line:
+) -> SignedLine:
     """Return the signer's journal with *deltas* appended. Raises PushError if it could not be published."""
     store, refusals = observer.store, observer.snapshot().refusals(scope)
     topic = store.topics.journal(scope, signer.key_id)

@@ -75,7 +75,7 @@ def catch_up_interval_s(keepalive_s: int | None) -> float:
     return max(CATCH_UP_INTERVAL_S, min(KEEPALIVES_PER_CATCH_UP * (keepalive_s or 0), MAX_CATCH_UP_INTERVAL_S))
 
 
-class Session:
+class ConnectionState:
     """The state of one connection to a broker."""
 
     def __init__(self, catch_up: CatchUp) -> None:
@@ -113,7 +113,7 @@ class Peer:
         self._temporary = TemporaryValues()
         self._repairs = Schedule(random)
         self._rebroadcasts = Rebroadcasts(random)
-        self._session: Session | None = None
+        self._session: ConnectionState | None = None
         self._unconfirmed: dict[str, bytes] = {}
         """The previous payload of each topic with a local write that the broker has not confirmed (W5)."""
 
@@ -260,7 +260,7 @@ class Peer:
     def _dispatch(self, event: Event, now: Now) -> Iterator[Effect]:
         match event:
             case Connected():
-                self._session = Session(CatchUp(Pass.FIRST, self.store.copy(), now.s))
+                self._session = ConnectionState(CatchUp(Pass.FIRST, self.store.copy(), now.s))
                 self._repairs.cancel_all()
             case Disconnected():
                 self._session = None
@@ -290,13 +290,13 @@ class Peer:
         else:
             self._start_catch_up(now, scopes, messages)
 
-    def _on_publish_denied(self, topic: str, session: Session, now: Now) -> None:
+    def _on_publish_denied(self, topic: str, session: ConnectionState, now: Now) -> None:
         self._rebroadcasts.on_denied(topic, now.s)
         if not session.catch_up:
             # The next catch-up republishes the topic. The ACLs may have been fixed by then.
             session.next_catch_up_s = min(session.next_catch_up_s, now.s + RETRY_INTERVAL_S)
 
-    def _on_subscribed(self, event: Subscribed, session: Session, now: Now) -> Iterator[Effect]:
+    def _on_subscribed(self, event: Subscribed, session: ConnectionState, now: Now) -> Iterator[Effect]:
         if session.catch_up:
             session.catch_up.on_subscribed(event, now.s)
             return
@@ -330,7 +330,7 @@ class Peer:
                 self._session.catch_up.started_s = unfinished.started_s
             self._repairs.cancel_all()
 
-    def _receive(self, event: Received | OtherReceived, session: Session, now: Now) -> Iterator[Effect]:
+    def _receive(self, event: Received | OtherReceived, session: ConnectionState, now: Now) -> Iterator[Effect]:
         if isinstance(event, OtherReceived):
             if session.catch_up:
                 session.catch_up.on_other_received(event, now.s)
@@ -406,7 +406,7 @@ class Peer:
             if now.s >= session.next_catch_up_s:  # A partial pass does not reschedule the full one.
                 yield from self._catch_up(now)
 
-    def _finish_catch_up(self, catch_up: CatchUp, session: Session, now: Now) -> Iterator[Effect]:
+    def _finish_catch_up(self, catch_up: CatchUp, session: ConnectionState, now: Now) -> Iterator[Effect]:
         """Commit what the catch-up read, and schedule repairs for what the broker has lost."""
         session.catch_up = None
         is_first = catch_up.kind is Pass.FIRST

@@ -13,7 +13,7 @@ from tars_settings.protocol.reasons import ABSENT
 EpochAndKey = tuple[int, str]
 
 
-class Entry(NamedTuple):
+class StoredDelta(NamedTuple):
     """A delta with its original JSON, which may contain fields that this version does not know."""
 
     text: bytes
@@ -27,12 +27,12 @@ class Entry(NamedTuple):
 
 
 def compact(
-    entries: Sequence[Entry],
+    entries: Sequence[StoredDelta],
     number_complete: int,
     complete_since: int,
     ungranted: Collection[EpochAndKey],
     refusals: Collection[EpochAndKey],
-) -> Iterator[tuple[list[Entry], int]]:
+) -> Iterator[tuple[list[StoredDelta], int]]:
     """Yield increasingly compact versions of a journal, each with the epoch since which its history is complete.
 
     The first version keeps the latest deltas intact, and the values that workers fall back to after a rejection. The
@@ -49,8 +49,8 @@ def compact(
 
 
 def prune(
-    entries: Sequence[Entry], number_complete: int, complete_since: int, rejected: Collection[EpochAndKey]
-) -> tuple[list[Entry], int]:
+    entries: Sequence[StoredDelta], number_complete: int, complete_since: int, rejected: Collection[EpochAndKey]
+) -> tuple[list[StoredDelta], int]:
     """Drop superseded assignments from all but the latest *number_complete* deltas.
 
     Returns the remaining entries and the epoch since which the history is complete. Nothing else may be dropped,
@@ -71,7 +71,7 @@ def prune(
         later = everything if (delta.epoch, key) in rejected else accepted
         return later.is_replaced(key, position + 1, delta.for_s > 0)
 
-    kept: list[Entry] = []
+    kept: list[StoredDelta] = []
     last_epoch = 0
     is_complete = True
     for position, entry in enumerate(entries[:number_old]):
@@ -102,15 +102,15 @@ def rejected_assignments(deltas: Iterable[Delta], refusals: Collection[EpochAndK
     }
 
 
-def _without_reason(entry: Entry) -> Entry:
+def _without_reason(entry: StoredDelta) -> StoredDelta:
     return _replace(entry, replace(entry.delta, reason="")) if entry.delta else entry
 
 
-def _without_purpose(entry: Entry) -> Entry:
+def _without_purpose(entry: StoredDelta) -> StoredDelta:
     return _replace(entry, replace(entry.delta, reason="", rollback=ABSENT, rollout=ABSENT)) if entry.delta else entry
 
 
-def without_keys(entry: Entry, superseded: Container[str]) -> Entry:
+def without_keys(entry: StoredDelta, superseded: Container[str]) -> StoredDelta:
     """Return a delta without the assignments to these keys."""
     assert entry.delta
     values = {key: value for key, value in entry.delta.values.items() if key not in superseded}
@@ -118,5 +118,5 @@ def without_keys(entry: Entry, superseded: Container[str]) -> Entry:
     return _replace(entry, replace(entry.delta, values=values, removed=removed))
 
 
-def _replace(entry: Entry, delta: Delta) -> Entry:
-    return Entry(encode_delta(delta, entry.text), delta)
+def _replace(entry: StoredDelta, delta: Delta) -> StoredDelta:
+    return StoredDelta(encode_delta(delta, entry.text), delta)

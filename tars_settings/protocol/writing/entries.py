@@ -25,10 +25,10 @@ from tars_settings.protocol.names import (
     to_marker,
 )
 from tars_settings.protocol.trust import Writer
-from tars_settings.protocol.writing.compaction import Entry
+from tars_settings.protocol.writing.compaction import StoredDelta
 
 
-def add_markers(kept: Sequence[Entry], journals: Iterable[Journal]) -> list[Entry]:
+def add_markers(kept: Sequence[StoredDelta], journals: Iterable[Journal]) -> list[StoredDelta]:
     """Return the deltas with a marker for each key that replaces older entries, or older markers, in *journals*."""
     first_epochs: dict[str, int] = {}
     for delta, key in _prefixed_keys(journals):
@@ -46,11 +46,11 @@ def add_markers(kept: Sequence[Entry], journals: Iterable[Journal]) -> list[Entr
             stored = as_stored(text, parsed)
             if missing := set(map(to_marker, needed - early)).difference(stored.keys):
                 text = encode_over(replace(stored, removed=(*stored.removed, *sorted(missing))), text)
-        result.append(Entry(text, parsed))
+        result.append(StoredDelta(text, parsed))
     return result
 
 
-def keep_covering(kept: Sequence[Entry], replaced: Iterable[Journal]) -> list[Entry]:
+def keep_covering(kept: Sequence[StoredDelta], replaced: Iterable[Journal]) -> list[StoredDelta]:
     """Return the deltas, plus a tombstone for each entry or marker without which they would not cover *replaced* (J4).
 
     This mainly concerns writers whose grants do not allow markers.
@@ -77,9 +77,9 @@ def _prefixed_keys(journals: Iterable[Journal]) -> Iterator[tuple[Delta, str]]:
                 yield from ((delta, key) for key in stored_keys(text, delta) if key.startswith(ENTRY))
 
 
-def _tombstones_at(delta: Delta, journal_keys: Iterable[str]) -> Entry:
+def _tombstones_at(delta: Delta, journal_keys: Iterable[str]) -> StoredDelta:
     unset = replace(delta, reason="", values={}, removed=tuple(sorted(journal_keys)), secret=())
-    return Entry(encode_delta(unset), unset)
+    return StoredDelta(encode_delta(unset), unset)
 
 
 def tombstones(push: Delta, assignments: Iterable[Assignment]) -> list[str]:

@@ -20,12 +20,12 @@ from tars_settings.protocol.journal import (
     encode_delta,
     parse_delta,
 )
-from tars_settings.protocol.lines import Line, is_nested_too_deeply, sign_line
+from tars_settings.protocol.lines import SignedLine, is_nested_too_deeply, sign_line
 from tars_settings.protocol.names import ENTRY, is_entry, is_key, is_plain, join_names, names_in, to_journal_key
 from tars_settings.protocol.reasons import ABSENT
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import Writer
-from tars_settings.protocol.writing.compaction import Entry, EpochAndKey, compact
+from tars_settings.protocol.writing.compaction import EpochAndKey, StoredDelta, compact
 from tars_settings.protocol.writing.entries import add_markers, keep_covering
 from tars_settings.protocol.writing.takeover import NO_TAKEOVER, Takeover
 
@@ -46,7 +46,7 @@ def sign_journal(
     takeover: Takeover = NO_TAKEOVER,
     refusals: Collection[EpochAndKey] = (),
     max_bytes: int = MAX_JOURNAL_BYTES,
-) -> Line:
+) -> SignedLine:
     """Return the writer's new signed journal: its current deltas plus the new ones, compacted (W2).
 
     *refusals* are the values that workers have rejected. Those workers fall back to the previous value, so the journal
@@ -64,13 +64,13 @@ def sign_journal(
     own_journals = [journal for journal in store.journals(scope) if journal.writer_id == writer.id and journal.is_used]
     new = {encode_delta(delta): delta for delta in new_deltas}
     deltas = collect_deltas(own_journals, takeover.deltas, new)
-    changed = Journal(Line("", b"", {}), writer.id, deltas_by_text=deltas)
+    changed = Journal(SignedLine("", b"", {}), writer.id, deltas_by_text=deltas)
     if (new_deltas or takeover.deltas) and any(journal.covers(changed) for journal in own_journals):
         # The old journal has the same epochs, so peers might prefer it. A write to the dummy key prevents that.
         revisions = [delta.epoch for delta in deltas.values() if delta and REVISION_KEY in delta.keys]
         revision = Delta(1 + max(revisions, default=0), 0, removed=(REVISION_KEY,), for_s=1)
         deltas[encode_delta(revision)] = revision
-    entries = sorted((Entry(text, delta) for text, delta in deltas.items()), key=attrgetter("epoch"))
+    entries = sorted((StoredDelta(text, delta) for text, delta in deltas.items()), key=attrgetter("epoch"))
     complete_since = max([takeover.complete_since, *(journal.complete_since for journal in own_journals)])
 
     ungranted = _ungranted_assignments(writer, scope, deltas)
@@ -110,7 +110,9 @@ def _ungranted_assignments(writer: Writer, scope: str, deltas: Deltas) -> set[Ep
     return {(delta.epoch, key) for delta in without_effect for key in delta.keys}
 
 
-def _sign(store: JournalStore, scope: str, signer: Signer, entries: Collection[Entry], complete_since: int) -> Line:
+def _sign(
+    store: JournalStore, scope: str, signer: Signer, entries: Collection[StoredDelta], complete_since: int
+) -> SignedLine:
     deltas = tuple(Raw(entry.text) for entry in entries)
     has_dict = any(isinstance(value, dict) for _, delta in entries if delta for value in delta.values.values())
     flag = KNOWS_ENTRIES if has_dict else ABSENT
@@ -135,7 +137,7 @@ def _check_readable(delta: Delta) -> None:
         )
 
 
-def _describe_largest(entries: Iterable[Entry]) -> str:
+def _describe_largest(entries: Iterable[StoredDelta]) -> str:
     """Return what takes the most space in a journal, and how to free it."""
     deltas = [entry.delta for entry in entries if entry.delta]
     sizes = {key: len(msgspec.json.encode(value)) for delta in deltas for key, value in delta.values.items()}

@@ -13,7 +13,7 @@ from tars_settings.protocol.names import KeySet, keys_above, service_of
 from tars_settings.protocol.reasons import encode_field
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import Writer
-from tars_settings.protocol.writing.compaction import Entry, without_keys
+from tars_settings.protocol.writing.compaction import StoredDelta, without_keys
 from tars_settings.protocol.writing.epochs import MAX_EPOCH_GAP, next_epoch
 
 
@@ -83,7 +83,7 @@ def _without_dead_tombstones(
     result = {}
     for text, delta in deltas.items():
         dead = {key for key in delta.keys if any(removed_at.get(upper, 0) >= delta.epoch for upper in keys_above(key))}
-        kept = without_keys(Entry(text, delta), dead) if dead else Entry(text, delta)
+        kept = without_keys(StoredDelta(text, delta), dead) if dead else StoredDelta(text, delta)
         if kept.delta and (kept.delta.keys or not dead):
             result[kept.text] = kept.delta
     return result, since

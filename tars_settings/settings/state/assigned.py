@@ -14,7 +14,7 @@ from tars_settings.protocol.names import join_names
 from tars_settings.settings.provenance import Assigned, Provenance
 from tars_settings.settings.state.object_tree import (
     MISSING,
-    Path,
+    AttributePath,
     are_equal,
     children,
     detached,
@@ -26,8 +26,8 @@ from tars_settings.settings.state.object_tree import (
 
 
 def record_assigned(
-    known: Mapping[Path, Assigned], built: BaseModel, settings: BaseModel, assignments: Iterable[Assignment]
-) -> dict[Path, Assigned]:
+    known: Mapping[AttributePath, Assigned], built: BaseModel, settings: BaseModel, assignments: Iterable[Assignment]
+) -> dict[AttributePath, Assigned]:
     """Return *known* plus the fields in which *settings* differs from what was *built* from the fleet's assignments."""
     result = dict(known)
     if paths := list(changed_fields(built, settings)):
@@ -41,7 +41,9 @@ def record_assigned(
     return result
 
 
-def active(assigned: Mapping[Path, Assigned], origins: Mapping[str, Any]) -> dict[Path, list[Assignment]]:
+def active(
+    assigned: Mapping[AttributePath, Assigned], origins: Mapping[str, Any]
+) -> dict[AttributePath, list[Assignment]]:
     """Return where assigned values apply, each with the later pushes that change only a part of it.
 
     *origins* is a result of `build_origins`.
@@ -59,7 +61,7 @@ def active(assigned: Mapping[Path, Assigned], origins: Mapping[str, Any]) -> dic
 class OwnValues(NamedTuple):
     """The values that the application has assigned to a joined object, recorded or not."""
 
-    paths: Sequence[Path] = ()
+    paths: Sequence[AttributePath] = ()
     overwritten_keys: Sequence[str] = ()
     """The pushed keys whose values they replace."""
 
@@ -77,7 +79,7 @@ def find_own_values(settings: BaseModel | None) -> OwnValues:
 
 
 def overridden_leaves(
-    assigned: Mapping[Path, Assigned], paths: Iterable[Path], origins: Mapping[str, Any]
+    assigned: Mapping[AttributePath, Assigned], paths: Iterable[AttributePath], origins: Mapping[str, Any]
 ) -> list[str]:
     """Return the pushed keys that the assigned values at some paths override."""
     return [
@@ -88,7 +90,7 @@ def overridden_leaves(
     ]
 
 
-def changed_fields(old: Any, new: Any, path: Path = ()) -> Iterator[Path]:
+def changed_fields(old: Any, new: Any, path: AttributePath = ()) -> Iterator[AttributePath]:
     """Yield the public fields in which two models differ, looking into nested models but not into dicts or lists."""
     before = children(old)
     fields, extras = type(new).__pydantic_fields__, new.model_extra or ()
@@ -104,5 +106,5 @@ def changed_fields(old: Any, new: Any, path: Path = ()) -> Iterator[Path]:
             yield (*path, name)
 
 
-def _pushes_at(origins: Mapping[str, Any], path: Path) -> dict[str, object]:
+def _pushes_at(origins: Mapping[str, Any], path: AttributePath) -> dict[str, object]:
     return {leaf: assignment.push for leaf, assignment in origins_at(origins, join_names(path)).items()}

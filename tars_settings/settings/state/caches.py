@@ -17,7 +17,7 @@ from tars_settings.settings.state.methods import (
     usages_of,
 )
 from tars_settings.settings.state.object_tree import (
-    Path,
+    AttributePath,
     PathSet,
     cached_names,
     children,
@@ -40,7 +40,7 @@ def _declared_cached_properties(model: type[BaseModel]) -> set[str]:
     return {name for name, member in members if isinstance(member, cached_property)} - model.__pydantic_fields__.keys()
 
 
-def is_cache_stale(model: type[BaseModel], path: Path, name: str, changed: PathSet) -> bool:
+def is_cache_stale(model: type[BaseModel], path: AttributePath, name: str, changed: PathSet) -> bool:
     """Return whether a cached property of the model at a path depends on one of the changed paths."""
     return changed.overlaps(*attribute_paths(path, _cache_dependencies(model, name)))
 
@@ -64,7 +64,7 @@ class _LazyAttribute:
     """Whether it is used only through a getter. After `connect()`, in contrast, other methods may rely on it."""
 
 
-def is_lazy_state_stale(model: BaseModel, path: Path, name: str, initial: Any, changed: PathSet) -> bool:
+def is_lazy_state_stale(model: BaseModel, path: AttributePath, name: str, initial: Any, changed: PathSet) -> bool:
     """Return whether a getter may have filled an attribute from a changed path, and can do so again.
 
     *path* leads to the model, and *initial* is the attribute's value in a new one.

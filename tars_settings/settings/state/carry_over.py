@@ -30,7 +30,7 @@ from tars_settings.settings.state.dependencies import (
 )
 from tars_settings.settings.state.object_tree import (
     MISSING,
-    Path,
+    AttributePath,
     PathSet,
     Tree,
     are_equal,
@@ -77,16 +77,16 @@ class _Outcome:
 
     changed: PathSet
     """The inputs and values that have really changed."""
-    kept: dict[Path, Any] = field(default_factory=dict)
+    kept: dict[AttributePath, Any] = field(default_factory=dict)
     """The earlier values that take the place of new ones."""
-    recomputed: set[Path] = field(default_factory=set)
+    recomputed: set[AttributePath] = field(default_factory=set)
 
 
 def carry_over(
     old: M,
     before: Provenance,
     new: M,
-    validate: Callable[[Mapping[Path, Any]], M | None],
+    validate: Callable[[Mapping[AttributePath, Any]], M | None],
     *,
     is_reproduction: bool = False,
 ) -> M:
@@ -121,9 +121,9 @@ class _Comparison:
     before: Provenance
     first: Tree
     after: Provenance
-    validate: Callable[[Mapping[Path, Any]], BaseModel | None]
+    validate: Callable[[Mapping[AttributePath, Any]], BaseModel | None]
     is_reproduction: bool
-    _dependencies: dict[Path, Dependencies] = field(default_factory=dict)
+    _dependencies: dict[AttributePath, Dependencies] = field(default_factory=dict)
 
     @cached_property
     def pushed(self) -> PathSet:
@@ -133,11 +133,11 @@ class _Comparison:
         return PathSet(changed_inputs(type(self.first.owners[()]), self.before, self.after))
 
     @cached_property
-    def differing(self) -> Set[Path]:
+    def differing(self) -> Set[AttributePath]:
         """Where the first new object differs from the previous one."""
         return differences(self.old.leaves, self.first.leaves)
 
-    def compare(self, new: Tree, pinnable: Container[Path] = ()) -> _Outcome:
+    def compare(self, new: Tree, pinnable: Container[AttributePath] = ()) -> _Outcome:
         """Decide for each value that differs, assuming that the *pinnable* ones will be pinned if they are kept."""
         outcome = _Outcome(PathSet(self.pushed.paths))
         undecided = set(self.differing) if new is self.first else differences(self.old.leaves, new.leaves)
@@ -161,7 +161,7 @@ class _Comparison:
                 outcome.changed.add(path)
                 undecided.remove(path)
 
-    def _classify(self, new: Tree, path: Path, changed: PathSet, *, is_pinned: bool) -> _Case:
+    def _classify(self, new: Tree, path: AttributePath, changed: PathSet, *, is_pinned: bool) -> _Case:
         if self.pushed.overlaps(path):
             return _Case.RESTORED if self._is_restored(new, path, changed) else _Case.PUSHED
         if path not in self.first.leaves or path not in new.leaves or not self._has_same_owners(new, path):
@@ -175,23 +175,23 @@ class _Comparison:
         is_alike = _are_alike(self.old.leaves.get(path, MISSING), new.leaves[path])
         return _Case.GENERATED if is_alike and self._is_generated(path) else _Case.RECOMPUTED
 
-    def dependencies(self, path: Path) -> Dependencies:
+    def dependencies(self, path: AttributePath) -> Dependencies:
         """Return what a value of the first new object can depend on."""
         if path not in self._dependencies:
             self._dependencies[path] = find_dependencies(self.first, path)
         return self._dependencies[path]
 
-    def _earlier_value(self, path: Path) -> Any:
+    def _earlier_value(self, path: AttributePath) -> Any:
         """Return the value that would be kept at a path."""
         if path in self.before.displaced and self.pushed.overlaps(path):
             return self.before.displaced[path].value
         return self.old.leaves.get(path, MISSING)
 
-    def _has_same_owners(self, new: Tree, path: Path) -> bool:
+    def _has_same_owners(self, new: Tree, path: AttributePath) -> bool:
         """Return whether a path leads through models and dataclasses of the same types in both objects."""
         return all(type(self.old.owners.get(above)) is type(new.owners[above]) for above in new.owners_above(path))
 
-    def _is_restored(self, new: Tree, path: Path, changed: PathSet) -> bool:
+    def _is_restored(self, new: Tree, path: AttributePath, changed: PathSet) -> bool:
         displaced = self.before.displaced.get(path)
         if displaced is None or type(displaced.value) is not type(new.leaves.get(path)):
             return False
@@ -199,7 +199,7 @@ class _Comparison:
             return False
         return path in self.first.leaves and self._is_generated(path)
 
-    def _is_generated(self, path: Path) -> bool:
+    def _is_generated(self, path: AttributePath) -> bool:
         """Return whether a value can come out differently for the same input."""
         value = self.first.leaves[path]
         if self.is_reproduction and self._is_assigned(path):
@@ -212,7 +212,7 @@ class _Comparison:
             return True
         return self._second_leaves is not None and not are_same(value, self._second_leaves.get(path, MISSING))
 
-    def _is_assigned(self, path: Path) -> bool:
+    def _is_assigned(self, path: AttributePath) -> bool:
         """Return whether the application has assigned the field that holds a value."""
         for above in self.first.owners_above(path):
             old, new, name = self.old.owners[above], self.first.owners[above], path[len(above)]
@@ -220,7 +220,7 @@ class _Comparison:
                 return True
         return False
 
-    def _is_from_factory(self, path: Path) -> bool:
+    def _is_from_factory(self, path: AttributePath) -> bool:
         """Return whether a value, or a field that contains it, is the result of a factory without arguments."""
         if is_private(path[-1]):  # A private dict or list may have been filled since.
             owner = self.first.owners.get(path[:-1])
@@ -234,12 +234,12 @@ class _Comparison:
         return False
 
     @cached_property
-    def _second_leaves(self) -> dict[Path, Any] | None:
+    def _second_leaves(self) -> dict[AttributePath, Any] | None:
         """The result of validating the same input again. Only a value of unclear nature makes that necessary."""
         second = self.validate({})
         return None if second is None else leaves(second)
 
-    def can_pin(self, path: Path) -> bool:
+    def can_pin(self, path: AttributePath) -> bool:
         """Return whether a value must be pinned to be kept: it is an immutable field that the class's code looks at."""
         owner, name, value = self.first.owners.get(path[:-1]), path[-1], self._earlier_value(path)
         if is_private(name) or name not in fields_of(type(owner)) or not is_immutable(value):
@@ -262,7 +262,7 @@ def _pin_fields(comparison: _Comparison) -> tuple[Tree, _Outcome]:
     """Return a new object in which the fields that need it are pinned, and what else that object keeps."""
     first = comparison.first
     pinnable = {path for path in comparison.differing & first.leaves.keys() if comparison.can_pin(path)}
-    unpinnable: set[Path] = set()
+    unpinnable: set[AttributePath] = set()
     while True:
         outcome = comparison.compare(first, pinnable)
         pins = {path: value for path, value in outcome.kept.items() if path in pinnable}
@@ -279,7 +279,7 @@ def _pin_fields(comparison: _Comparison) -> tuple[Tree, _Outcome]:
         unpinnable |= altered
 
 
-def _repeated_results(comparison: _Comparison) -> set[Path]:
+def _repeated_results(comparison: _Comparison) -> set[AttributePath]:
     """Return the fields whose factories have repeated the old value. They may not do so in the next validation."""
     first = comparison.first
     repeated = set()
@@ -296,16 +296,16 @@ def _copy_fields_set(source: Tree, target: Tree) -> None:
             object.__setattr__(model, "__pydantic_fields_set__", set(original.model_fields_set))
 
 
-def _cached_paths(tree: Tree) -> list[Path]:
+def _cached_paths(tree: Tree) -> list[AttributePath]:
     """Return the cached properties of models that hold a value."""
-    cached: list[Path] = []
+    cached: list[AttributePath] = []
     for path, model in tree.owners.items():
         if isinstance(model, BaseModel):
             cached += [(*path, name) for name in cached_names(model)]
     return cached
 
 
-def _keep_cached_properties(old: Tree, new: Tree, candidates: Iterable[Path], pushed: PathSet) -> None:
+def _keep_cached_properties(old: Tree, new: Tree, candidates: Iterable[AttributePath], pushed: PathSet) -> None:
     cached = [path for path in candidates if type(new.owners.get(path[:-1])) is type(old.owners[path[:-1]])]
     changed = PathSet(differences(old.leaves, new.leaves) | pushed.paths)
     # Validation has already computed some, and may have modified the result, as in `self.client.timeout = ...`.
@@ -319,7 +319,7 @@ def _keep_cached_properties(old: Tree, new: Tree, candidates: Iterable[Path], pu
             vars(new.owners[owner_path])[name] = vars(old.owners[owner_path])[name]
 
 
-def _displaced_after(comparison: _Comparison, outcome: _Outcome) -> dict[Path, Displaced]:
+def _displaced_after(comparison: _Comparison, outcome: _Outcome) -> dict[AttributePath, Displaced]:
     """Return the values that pushes have displaced, except those that are back or have become stale."""
     old, model = comparison.old, type(comparison.first.owners[()])
     displaced = dict(comparison.before.displaced)
@@ -328,7 +328,7 @@ def _displaced_after(comparison: _Comparison, outcome: _Outcome) -> dict[Path, D
         may_be_generated = is_immutable(value) and not has_static_default(old.owners.get(path[:-1]), path[-1], value)
         if may_be_generated and comparison.pushed.overlaps(path) and not has_input(model, comparison.before, path):
             displaced[path] = Displaced(value, frozenset(find_dependencies(old, path).if_pinned))
-    valid: dict[Path, Displaced] = {}
+    valid: dict[AttributePath, Displaced] = {}
     for path, entry in displaced.items():
         is_waiting = has_input(model, comparison.after, path) and not outcome.changed.overlaps(*entry.sources)
         if is_waiting and len(valid) < MAX_DISPLACED:

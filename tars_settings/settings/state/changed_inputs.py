@@ -11,10 +11,10 @@ from pydantic import BaseModel
 from tars_settings.protocol.names import join_names, keys_above
 from tars_settings.settings.fields import input_at, path_to
 from tars_settings.settings.provenance import LocalValues, Provenance
-from tars_settings.settings.state.object_tree import MISSING, Path, differences, leaves
+from tars_settings.settings.state.object_tree import MISSING, AttributePath, differences, leaves
 
 
-def changed_inputs(model: type[BaseModel], before: Provenance, after: Provenance) -> set[Path]:
+def changed_inputs(model: type[BaseModel], before: Provenance, after: Provenance) -> set[AttributePath]:
     """Return the paths at which a pushed, assigned or local value differs."""
     changed = differences(_pushed(before), _pushed(after))
     changed |= differences(_assigned(before), _assigned(after))
@@ -24,7 +24,7 @@ def changed_inputs(model: type[BaseModel], before: Provenance, after: Provenance
     return {_by_field_names(model, path) for path in changed}
 
 
-def has_input(model: type[BaseModel], provenance: Provenance, path: Path) -> bool:
+def has_input(model: type[BaseModel], provenance: Provenance, path: AttributePath) -> bool:
     """Return whether a push, an assignment or a local source sets the value at a path, or replaces its parent."""
     value: Any = provenance.requested
     for name in path:
@@ -41,23 +41,23 @@ def is_read_again(before: LocalValues, after: LocalValues) -> bool:
     return before.by_source is not after.by_source
 
 
-def _pushed(provenance: Provenance) -> dict[Path, Any]:
+def _pushed(provenance: Provenance) -> dict[AttributePath, Any]:
     values = _values_in(provenance.requested)
     if not provenance.unused:
         return values
     return {path: value for path, value in values.items() if provenance.unused.isdisjoint(keys_above(join_names(path)))}
 
 
-def _assigned(provenance: Provenance) -> dict[Path, Any]:
+def _assigned(provenance: Provenance) -> dict[AttributePath, Any]:
     return {path: provenance.local.assigned[path].value for path in provenance.pinned}
 
 
-def _values_in(tree: Mapping[str, Any]) -> dict[Path, Any]:
+def _values_in(tree: Mapping[str, Any]) -> dict[AttributePath, Any]:
     """Return the leaves of an input. An empty object sets nothing."""
     return {path: value for path, value in leaves(dict(tree)).items() if type(value) is not dict or value}
 
 
-def _by_field_names(model: type[BaseModel], path: Path) -> Path:
+def _by_field_names(model: type[BaseModel], path: AttributePath) -> AttributePath:
     """Return a path with its aliases resolved. If the class has no such key, return the nearest one above it."""
     for depth in range(len(path), 0, -1):
         if fields := path_to(model, join_names(path[:depth])):

@@ -24,7 +24,7 @@ from tars_settings.settings.state.bytecode import Store
 from tars_settings.settings.state.caches import lazy_dependencies
 from tars_settings.settings.state.construction import Routine, routines_for
 from tars_settings.settings.state.methods import EVERYTHING, attribute_paths
-from tars_settings.settings.state.object_tree import MISSING, Path, Tree, has_type, is_immutable, is_private
+from tars_settings.settings.state.object_tree import MISSING, AttributePath, Tree, has_type, is_immutable, is_private
 
 _LOCKS = (type(threading.Lock()), type(threading.RLock()), threading.Condition, asyncio.Lock, asyncio.Condition)
 
@@ -33,15 +33,15 @@ _LOCKS = (type(threading.Lock()), type(threading.RLock()), threading.Condition, 
 class Dependencies:
     """The parts of a settings object that one of its values can depend on. The empty path is the whole object."""
 
-    if_set: set[Path] = field(default_factory=set)
+    if_set: set[AttributePath] = field(default_factory=set)
     """What must be unchanged for the old value to be set on the new object after validation."""
-    if_pinned: set[Path] = field(default_factory=set)
+    if_pinned: set[AttributePath] = field(default_factory=set)
     """What must be unchanged for the old value to be passed to validation. That can be less, because the code that
     checks the value or builds on it then runs again with it."""
     is_handled: bool = False
     """Whether any code gets hold of the value during validation."""
 
-    def add(self, paths: set[Path], *, applies_if_pinned: bool = True) -> None:
+    def add(self, paths: set[AttributePath], *, applies_if_pinned: bool = True) -> None:
         """Add parts that the value depends on."""
         self.if_set |= paths
         if applies_if_pinned:
@@ -59,7 +59,7 @@ class _Origin(NamedTuple):
     """Whether there are several ways to make it."""
 
 
-def find_dependencies(tree: Tree, path: Path) -> Dependencies:
+def find_dependencies(tree: Tree, path: AttributePath) -> Dependencies:
     """Return what the value at a path can depend on."""
     prefixes = tree.owners_above(path)
     inner = prefixes[-1]
@@ -91,13 +91,15 @@ def _find_origin(owner: Any, name: str, routines: Sequence[Routine]) -> _Origin:
     )
 
 
-def _routines_at(tree: Tree, prefix: Path, path: Path) -> Sequence[Routine]:
+def _routines_at(tree: Tree, prefix: AttributePath, path: AttributePath) -> Sequence[Routine]:
     """Return the routines of the object at *prefix* that can concern the value at *path*."""
     owner: type = type(tree.owners[prefix])
     return routines_for(owner, path[len(prefix)], is_nested=bool(prefix))
 
 
-def _add_stores(result: Dependencies, routine: Routine, prefix: Path, path: Path, origin: _Origin) -> None:
+def _add_stores(
+    result: Dependencies, routine: Routine, prefix: AttributePath, path: AttributePath, origin: _Origin
+) -> None:
     """Add what a routine reads when it stores the value, or an object that contains it.
 
     A pinned value ignores conditions, because they run again with it. That does not hold if the conditions
@@ -116,7 +118,7 @@ def _inputs_of(store: Store, routine: Routine) -> frozenset[str]:
 
 
 def _add_handling(
-    result: Dependencies, routine: Routine, tree: Tree, prefix: Path, path: Path, origin: _Origin
+    result: Dependencies, routine: Routine, tree: Tree, prefix: AttributePath, path: AttributePath, origin: _Origin
 ) -> None:
     """Add everything that a routine reads and stores, if it can get hold of the value.
 
@@ -138,7 +140,7 @@ def _add_handling(
     result.add(attribute_paths(prefix, names), applies_if_pinned=is_origin)
 
 
-def _leads_to(handle: tuple[str, ...], rest: Path, child: Any) -> bool:
+def _leads_to(handle: tuple[str, ...], rest: AttributePath, child: Any) -> bool:
     """Return whether code that holds `self.<handle>` can reach `self.<rest>`. *child* is the object at `rest[0]`."""
     if handle[0] == EVERYTHING:
         return not is_private(rest[0])
@@ -148,7 +150,7 @@ def _leads_to(handle: tuple[str, ...], rest: Path, child: Any) -> bool:
     return not is_other_field
 
 
-def _can_be_input(owner: Any, rest: Path) -> bool:
+def _can_be_input(owner: Any, rest: AttributePath) -> bool:
     is_unset = isinstance(owner, BaseModel) and rest[0] not in owner.model_fields_set
     return not is_unset and not any(map(is_private, rest))
 

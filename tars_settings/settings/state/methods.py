@@ -10,7 +10,7 @@ from pydantic import BaseModel
 
 from tars_settings.settings.fields import fields_of
 from tars_settings.settings.state.bytecode import SelfUsage, read_self_usage
-from tars_settings.settings.state.object_tree import Path
+from tars_settings.settings.state.object_tree import AttributePath
 
 EVERYTHING = "*"
 """Stands for all attributes in a set of names."""
@@ -129,6 +129,6 @@ def names_behind(owner: type, names: Iterable[str]) -> frozenset[str]:
     return names_read([direct, *usages_called(owner, names_used(direct))])
 
 
-def attribute_paths(owner_path: Path, names: Iterable[str]) -> set[Path]:
+def attribute_paths(owner_path: AttributePath, names: Iterable[str]) -> set[AttributePath]:
     """Return the paths of some attributes of the object at *owner_path*."""
     return {owner_path if name == EVERYTHING else (*owner_path, name) for name in names}

@@ -24,7 +24,7 @@ from pydantic import BaseModel, RootModel, Secret, SecretBytes, SecretStr
 from pydantic_core import PydanticUndefined
 from pydantic_settings import BaseSettings
 
-Path = tuple[str, ...]
+AttributePath = tuple[str, ...]
 T = TypeVar("T")
 
 MISSING: Any = PydanticUndefined
@@ -138,12 +138,12 @@ class Tree:
     """
 
     def __init__(self, root: Any) -> None:
-        self.leaves: dict[Path, Any] = {}
-        self.owners: dict[Path, Any] = {}
+        self.leaves: dict[AttributePath, Any] = {}
+        self.owners: dict[AttributePath, Any] = {}
         self.owner_ids: set[int] = set()
         self._add(root, children(root), (), ())
 
-    def _add(self, node: Any, values: Mapping[str, Any], path: Path, above: tuple[int, ...]) -> None:
+    def _add(self, node: Any, values: Mapping[str, Any], path: AttributePath, above: tuple[int, ...]) -> None:
         above, has_attributes = (*above, id(node)), is_owner(node)
         if has_attributes:
             self.owners[path] = node
@@ -155,7 +155,7 @@ class Tree:
             else:
                 self.leaves[(*path, name)] = value
 
-    def owners_above(self, path: Path) -> list[Path]:
+    def owners_above(self, path: AttributePath) -> list[AttributePath]:
         """Return the paths of the models and dataclasses that contain a leaf, outermost first."""
         return [path[:depth] for depth in range(len(path)) if path[:depth] in self.owners]
 
@@ -163,18 +163,18 @@ class Tree:
 class PathSet:
     """A set of paths that can tell in constant time whether it has one at, above or below another path."""
 
-    def __init__(self, paths: Iterable[Path] = ()) -> None:
-        self.paths: set[Path] = set()
-        self._prefixes: set[Path] = set()
+    def __init__(self, paths: Iterable[AttributePath] = ()) -> None:
+        self.paths: set[AttributePath] = set()
+        self._prefixes: set[AttributePath] = set()
         for path in paths:
             self.add(path)
 
-    def add(self, path: Path) -> None:
+    def add(self, path: AttributePath) -> None:
         """Add a path."""
         self.paths.add(path)
         self._prefixes.update(path[:depth] for depth in range(len(path) + 1))
 
-    def overlaps(self, *paths: Path) -> bool:
+    def overlaps(self, *paths: AttributePath) -> bool:
         """Return whether the set has a path at, above or below any of *paths*."""
         for path in paths:
             if path in self._prefixes or any(path[:depth] in self.paths for depth in range(len(path))):
@@ -182,18 +182,18 @@ class PathSet:
         return False
 
 
-def leaves(value: Any) -> dict[Path, Any]:
+def leaves(value: Any) -> dict[AttributePath, Any]:
     """Return all leaves by path."""
     return Tree(value).leaves
 
 
-def differences(old: Mapping[Path, Any], new: Mapping[Path, Any]) -> set[Path]:
+def differences(old: Mapping[AttributePath, Any], new: Mapping[AttributePath, Any]) -> set[AttributePath]:
     """Return the paths at which two results of `leaves` differ."""
     rebuilt = (path for path, value in new.items() if old.get(path, MISSING) is not value)
     return {path for path in rebuilt if not are_same(old.get(path, MISSING), new[path])} | (old.keys() - new.keys())
 
 
-def value_at(value: Any, path: Path) -> Any:
+def value_at(value: Any, path: AttributePath) -> Any:
     """Return the value at a path, or MISSING."""
     for name in path:
         is_field = isinstance(value, BaseModel) and name in value.__pydantic_fields__

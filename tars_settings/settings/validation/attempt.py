@@ -26,7 +26,7 @@ from tars_settings.settings.fields import fields_of, is_secret, key_at, path_to,
 from tars_settings.settings.provenance import LocalValues, Provenance
 from tars_settings.settings.redact import ErrorId, Redactor, error_id
 from tars_settings.settings.state.assigned import active, overridden_leaves
-from tars_settings.settings.state.object_tree import Path, children, detached, value_at
+from tars_settings.settings.state.object_tree import AttributePath, children, detached, value_at
 from tars_settings.settings.validation.inputs import build_input
 from tars_settings.settings.validation.partial_update import partial_validator
 
@@ -56,7 +56,7 @@ class Attempt(Generic[S]):
         local: LocalValues,
         assignments: Iterable[Assignment],
         kept: Mapping[str, Any],
-        pins: Mapping[Path, Any] | None = None,
+        pins: Mapping[AttributePath, Any] | None = None,
     ) -> None:
         self.kept = kept
         self._local = local
@@ -147,7 +147,7 @@ class Attempt(Generic[S]):
     def dropped_keys(self) -> list[str]:
         """Return the pushed keys that valid settings lack, such as a field of another member of a union."""
         dropped = []
-        contents: dict[Path, Mapping[str, Any]] = {}
+        contents: dict[AttributePath, Mapping[str, Any]] = {}
         for assignment in (a for a in self.assignments if "." in a.key and not a.is_unset):
             *parents, name = names_in(assignment.key)
             path = tuple(parents)

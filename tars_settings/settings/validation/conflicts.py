@@ -28,10 +28,10 @@ from tars_settings.protocol.merge import Assignment, build_origins, effective, o
 from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.status import Refusal
 from tars_settings.protocol.temporary import CANCEL_TTL_S
+from tars_settings.settings.validation.assignment_history import AssignmentHistory
 from tars_settings.settings.validation.attempt import AssignmentId, Attempt, S, assignment_id, top_level_field
 from tars_settings.settings.validation.invalid_values import is_invalid_alone
 from tars_settings.settings.validation.resolver import Resolver
-from tars_settings.settings.validation.timeline import Timeline
 
 MAX_WORK = 100_000
 """Limits the validations of one replay: about 900 for a few pushes, and 40 for 2,500 of them. After that, fields with
@@ -55,7 +55,7 @@ class Selection(Generic[S]):
     ) -> None:
         self._resolver = resolver
         self._first = first
-        self._timeline = Timeline(assignments)
+        self._timeline = AssignmentHistory(assignments)
         self._events = self._timeline.events
         self._pinned = set(map(assignment_id, pinned))
         """In use and never rejected, although they would not pass validation again."""
@@ -80,7 +80,7 @@ class Selection(Generic[S]):
         previous = {id_: refusal for id_, refusal in excluded.items() if id_ in present}
         in_effect = _in_effect(received, excluded)
 
-        position = self._timeline.find_end_of(Timeline(received)) if received else None
+        position = self._timeline.find_end_of(AssignmentHistory(received)) if received else None
         if position is not None and _in_effect(self._timeline.assignments(position), previous) == in_effect:
             # A validator can depend on the outside world: a missing file may exist by now.
             chosen = self._finish(self._replay(self._retry(previous, position), position, end))

@@ -11,9 +11,9 @@ from pydantic_settings import BaseSettings
 
 from tars_settings.protocol.merge import overlay, put
 from tars_settings.protocol.names import join_names, quote_name
-from tars_settings.settings.fields import Field, fields_of, find_field, has_keys, types_in
+from tars_settings.settings.fields import ModelField, fields_of, find_field, has_keys, types_in
 from tars_settings.settings.provenance import LocalValues
-from tars_settings.settings.state.object_tree import MISSING, Path, value_at
+from tars_settings.settings.state.object_tree import MISSING, AttributePath, value_at
 from tars_settings.settings.testing_state import overrides
 from tars_settings.settings.validation.partial_update import update_object
 from tars_settings.settings.validation.value_parsing import to_field_input
@@ -41,7 +41,7 @@ class ValidationInput:
         placed = _place([self.model], values, self.values, {}, "", ValidationInput(self.model))
         self.values = _unpin(overlay(self.values, placed))
 
-    def pin(self, values: Mapping[Path, Any], parts: Mapping[str, Any]) -> dict[str, Any]:
+    def pin(self, values: Mapping[AttributePath, Any], parts: Mapping[str, Any]) -> dict[str, Any]:
         """Add Python values by path, and merge the pushed *parts* over them.
 
         Top-level fields without pushed parts need no validation, so their values are returned instead of added.
@@ -145,7 +145,7 @@ def _place(
     return placed
 
 
-def _base_value(field_: Field, owner: Any, fleet: Mapping[str, Any], base: Any, result: ValidationInput) -> Any:
+def _base_value(field_: ModelField, owner: Any, fleet: Mapping[str, Any], base: Any, result: ValidationInput) -> Any:
     """Return the value that a partial push modifies: the field's value in *base*, or else its default."""
     if isinstance(base, Mapping):
         value = base.get(field_.input_in(base), PydanticUndefined)

@@ -15,9 +15,9 @@ from pydantic_core import PydanticUndefined
 from tars_settings.limits import MAX_LOCAL_LENGTH, MAX_STATUS_ITEMS, MAX_STATUS_TEXT_LENGTH
 from tars_settings.protocol.names import join_names, keys_above
 from tars_settings.protocol.status import LocalKeys
-from tars_settings.settings.fields import Field, fields_of, path_to, types_in, variables
+from tars_settings.settings.fields import ModelField, fields_of, path_to, types_in, variables
 from tars_settings.settings.provenance import ASSIGNMENT, DOTENV, ENVIRONMENT, SOURCE_NAMES, LocalValues
-from tars_settings.settings.state.object_tree import Path, are_equal
+from tars_settings.settings.state.object_tree import AttributePath, are_equal
 
 
 class LocalKey(NamedTuple):
@@ -56,7 +56,7 @@ def local_keys(model: type[BaseModel], local: LocalValues) -> list[LocalKey]:
     return list(found.values())
 
 
-def assigned_keys(model: type[BaseModel], paths: Iterable[Path]) -> Iterator[LocalKey]:
+def assigned_keys(model: type[BaseModel], paths: Iterable[AttributePath]) -> Iterator[LocalKey]:
     """Yield the settings that contain the *paths* to which the application has assigned a value."""
     for path in paths:
         names: list[str] = []
@@ -83,11 +83,11 @@ def group_by_source(keys: Iterable[LocalKey]) -> tuple[LocalKeys, ...] | None:
     return tuple(LocalKeys(source, tuple(group), *flags) for (source, *flags), group in groups.items())
 
 
-def _declared(types: Sequence[Any]) -> dict[str, Field]:
+def _declared(types: Sequence[Any]) -> dict[str, ModelField]:
     return {name: field for type_ in reversed(types) for name, field in fields_of(type_).items()}
 
 
-def _input_of(field: Field, values: Mapping[str, Any]) -> Any:
+def _input_of(field: ModelField, values: Mapping[str, Any]) -> Any:
     """Return the value that *values* holds for a field, or PydanticUndefined."""
     if field.inputs and (name := field.input_in(values)) in values:
         return values[name]
@@ -97,7 +97,7 @@ def _input_of(field: Field, values: Mapping[str, Any]) -> Any:
     return next((value for value in found if value is not PydanticUndefined), PydanticUndefined)
 
 
-def _keys_in(types: Sequence[Any], values: Mapping[str, Any], path: Path = ()) -> Iterator[str]:
+def _keys_in(types: Sequence[Any], values: Mapping[str, Any], path: AttributePath = ()) -> Iterator[str]:
     """Yield the keys of the declared fields that *values* sets."""
     for name, field in _declared(types).items() if values else ():
         if (value := _input_of(field, values)) is PydanticUndefined:
@@ -109,7 +109,9 @@ def _keys_in(types: Sequence[Any], values: Mapping[str, Any], path: Path = ()) -
             yield join_names((*path, name))
 
 
-def _lost_defaults(types: Sequence[Any], values: Mapping[str, Any], path: Path = ()) -> Iterator[tuple[str, str]]:
+def _lost_defaults(
+    types: Sequence[Any], values: Mapping[str, Any], path: AttributePath = ()
+) -> Iterator[tuple[str, str]]:
     """Yield the keys that lose their default because a source sets another part of their model, and that model's key.
 
     With `audio: Audio = Audio(rate=8000)`, setting `audio.gain` makes pydantic take `rate` from the class `Audio`.

@@ -16,7 +16,7 @@ from tars_settings.settings.fields import fields_of
 from tars_settings.settings.provenance import LocalValues, Provenance
 from tars_settings.settings.state.carry_over import carry_over
 from tars_settings.settings.state.construction import fields_behind
-from tars_settings.settings.state.object_tree import Path, are_equal, detached
+from tars_settings.settings.state.object_tree import AttributePath, are_equal, detached
 from tars_settings.settings.validation.attempt import Attempt, S, top_level_field
 from tars_settings.settings.validation.inputs import build_input
 
@@ -94,7 +94,7 @@ class Resolver(Generic[S]):
         if self._carry_over_from is None or self._purpose is Purpose.DRY_RUN:
             return chosen.settings
 
-        def validate(pins: Mapping[Path, Any]) -> S | None:
+        def validate(pins: Mapping[AttributePath, Any]) -> S | None:
             settings = None if self._settings is None else self._model.__new__(self._model)
             attempt = Attempt(self._model, settings, self._local, chosen.assignments, chosen.kept, pins)
             return attempt.settings if attempt.error is None else None

@@ -10,13 +10,13 @@ from typing import Any, get_args, get_origin
 from pydantic import SecretStr
 from pydantic_settings import BaseSettings, EnvSettingsSource
 
-from tars_settings.settings.fields import Field, find_field, types_in
+from tars_settings.settings.fields import ModelField, find_field, types_in
 
 _STRING_TYPES = (str, SecretStr)
 _COLLECTIONS = (tuple, set, frozenset)
 
 
-def to_field_input(model: type[BaseSettings], field: Field, value: Any) -> Any:
+def to_field_input(model: type[BaseSettings], field: ModelField, value: Any) -> Any:
     """Return a pushed value as input for a field.
 
     The result is a copy, because several settings objects are built from one push and the application may mutate them.
@@ -35,7 +35,7 @@ def to_field_input(model: type[BaseSettings], field: Field, value: Any) -> Any:
     return to_input([annotation], value)
 
 
-def _parse_string(model: type[BaseSettings], field: Field, types: Sequence[Any], text: str) -> Any:
+def _parse_string(model: type[BaseSettings], field: ModelField, types: Sequence[Any], text: str) -> Any:
     """Parse a string the way pydantic-settings parses an environment variable."""
     # For a union, the operator's side has already decoded everything that is not a string.
     if field.info is None or len(types) != 1 or not isinstance(types[0], type | GenericAlias):

@@ -5,7 +5,7 @@ from typing import Any
 from pydantic import BaseModel, Field, SecretStr, create_model
 
 from tars_settings import Settings
-from tars_settings.cli.compat_check.changes import Changes
+from tars_settings.cli.compat_check.changes import ReleaseChanges
 from tars_settings.schema.model import parse_schema
 from tars_settings.settings.schema_builder import encode_schema
 
@@ -26,7 +26,7 @@ def test_the_class_defaults_that_an_older_worker_publishes_under_a_factory_are_n
     model = application(Db, Field(default_factory=lambda: Db(host="a")))
     running = encode_schema(model).replace(b'{"type":"string"}', b'{"type":"string","default":"localhost"}')
     assert b"localhost" in running
-    changes = Changes(model, [parse_schema(running)])
+    changes = ReleaseChanges(model, [parse_schema(running)])
     assert changes.is_unchanged("db")
     assert changes.is_unchanged("db.host")
 
@@ -34,11 +34,11 @@ def test_the_class_defaults_that_an_older_worker_publishes_under_a_factory_are_n
 def test_the_none_that_an_older_worker_withholds_is_no_change() -> None:
     model = application(Login | None, None)
     running = encode_schema(model).replace(b'"default":null,', b"")
-    assert Changes(model, [parse_schema(running)]).is_unchanged("db")
+    assert ReleaseChanges(model, [parse_schema(running)]).is_unchanged("db")
 
 
 def test_a_nested_field_that_gets_a_factory_of_its_own_is_changed() -> None:
     computing = create_model("Db", host=(str, Field(default_factory=str)))
     running = encode_schema(application(Db, Field(default_factory=Db)))
-    changes = Changes(application(computing, Field(default_factory=computing)), [parse_schema(running)])
+    changes = ReleaseChanges(application(computing, Field(default_factory=computing)), [parse_schema(running)])
     assert not changes.is_unchanged("db.host")

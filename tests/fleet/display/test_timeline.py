@@ -10,8 +10,8 @@ from pydantic import SecretStr
 from tars_settings import Settings
 from tars_settings.fleet.display import timeline
 from tars_settings.fleet.display.differences import find_differences
-from tars_settings.fleet.display.entries import Entry
 from tars_settings.fleet.display.timeline import Timeline
+from tars_settings.fleet.display.timeline_entries import TimelineEntry
 from tars_settings.mask import MASK
 from tars_settings.protocol.reasons import Rollback, canary_marker, undo_marker
 from tars_settings.testing import InMemoryFleet
@@ -39,11 +39,11 @@ def fleet(tars_fleet: InMemoryFleet) -> InMemoryFleet:
     return tars_fleet
 
 
-def entries(fleet: InMemoryFleet, scope: str = "app", **filters: Any) -> list[Entry]:
+def entries(fleet: InMemoryFleet, scope: str = "app", **filters: Any) -> list[TimelineEntry]:
     return Timeline(fleet.snapshot(), scope).page(**filters).entries
 
 
-def changes(entry: Entry) -> list[tuple[str, object, object]]:
+def changes(entry: TimelineEntry) -> list[tuple[str, object, object]]:
     return [(it.label, it.old_source or it.old, it.new_source or it.new) for it in entry.differences]
 
 

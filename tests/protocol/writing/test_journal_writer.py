@@ -13,7 +13,7 @@ from tars_settings.limits import MAX_JOURNAL_BYTES
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import merge
 from tars_settings.protocol.store import JournalStore
-from tars_settings.protocol.writing.compaction import Entry, prune, rejected_assignments
+from tars_settings.protocol.writing.compaction import StoredDelta, prune, rejected_assignments
 from tars_settings.protocol.writing.epochs import next_epoch
 from tars_settings.protocol.writing.journal_writer import sign_journal
 from tars_settings.protocol.writing.takeover import take_over
@@ -222,7 +222,7 @@ def test_a_refused_value_does_not_push_the_one_before_it_out_of_the_journal(
 @given(st.lists(deltas(), max_size=14), st.lists(st.tuples(st.integers(1, 6), st.sampled_from([*KEYS, ""]))))
 def test_invented_refusals_only_make_a_journal_keep_more(pushes: list[Delta], refusals: list[tuple[int, str]]) -> None:
     pushes.sort(key=lambda delta: delta.epoch)
-    entries = [Entry(msgspec.json.encode(delta), delta) for delta in pushes]
+    entries = [StoredDelta(msgspec.json.encode(delta), delta) for delta in pushes]
     fewer, more = (
         {(delta.epoch, key, str(delta.values.get(key))) for _, delta in kept for key in delta.keys}
         for kept, _ in (prune(entries, 0, 0, rejected_assignments(pushes, named)) for named in ([], refusals))

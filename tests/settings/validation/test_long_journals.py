@@ -10,7 +10,7 @@ from tars_settings import Settings
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.reasons import undo_marker
-from tars_settings.protocol.writing.compaction import Entry, prune, rejected_assignments
+from tars_settings.protocol.writing.compaction import StoredDelta, prune, rejected_assignments
 from tars_settings.settings.model import read_local_values
 from tars_settings.settings.validation import conflicts
 from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot
@@ -53,7 +53,7 @@ class Journals:
     """The journals of several scopes, compacted as a writer does, and a worker that follows them."""
 
     def __init__(self) -> None:
-        self.entries: dict[str, list[Entry]] = {SERVICE: [], GROUP: []}
+        self.entries: dict[str, list[StoredDelta]] = {SERVICE: [], GROUP: []}
         self.epoch = 0
         self.local = read_local_values(App)
         self.running = build_snapshot(App, self.local, [])
@@ -65,7 +65,7 @@ class Journals:
     def add(self, values: dict[str, Any], scope: str = SERVICE, at: int = 0, **fields: Any) -> None:
         self.epoch += 1
         delta = Delta(self.epoch, at or 10 * self.epoch, values=values, **fields)
-        self.entries[scope].append(Entry(b"{}", delta))
+        self.entries[scope].append(StoredDelta(b"{}", delta))
 
     def push_entries(self, number: int, scope: str = SERVICE) -> None:
         for _ in range(number):

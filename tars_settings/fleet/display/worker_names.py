@@ -25,7 +25,7 @@ class Subject(NamedTuple):
         return f"{self.text} ({self.detail})" if self.detail else self.text
 
 
-class Roster:
+class WorkerNames:
     """The known workers of a scope, and their groups."""
 
     def __init__(self, workers: Iterable[Worker]) -> None:

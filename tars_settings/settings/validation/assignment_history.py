@@ -21,7 +21,7 @@ LATEST_PER_FIELD = 3
 """How many of the events that change a top-level field count as its latest ones."""
 
 
-class Event(NamedTuple):
+class Step(NamedTuple):
     """A push, or the expiry of a temporary push."""
 
     assignments: tuple[Assignment, ...]
@@ -32,7 +32,7 @@ class Event(NamedTuple):
         """Whether the push undoes earlier ones."""
         return rolled_back_since(self.assignments[0]) is not None
 
-    def is_part_of(self, other: "Event") -> bool:
+    def is_part_of(self, other: "Step") -> bool:
         """Return whether this is the same event as *other*, apart from the assignments that compaction has dropped."""
         if self.is_expiry != other.is_expiry or self.assignments[0].push != other.assignments[0].push:
             return False
@@ -40,7 +40,7 @@ class Event(NamedTuple):
         return all(contents.get(own.key) == (own.value, own.is_unset) for own in self.assignments)
 
 
-class Timeline:
+class AssignmentHistory:
     """The history of a worker's assignments. A *position* is an index into `events`."""
 
     def __init__(self, assignments: Sequence[Assignment]) -> None:
@@ -52,7 +52,7 @@ class Timeline:
         self._running = {id_: tuple(map(_before_expiry, push)) for id_, push in pushes.items()}
         # Within a scope, epochs decide the order, whatever the writers' clocks said.
         by_scope = [
-            [(order_of(id_.at, pushes[id_][0].order), Event(self._running[id_])) for id_ in ids]
+            [(order_of(id_.at, pushes[id_][0].order), Step(self._running[id_])) for id_ in ids]
             for _, ids in groupby(pushes, attrgetter("scope"))
         ]
         events = [event for _, event in heapq.merge(*by_scope, key=itemgetter(0))]
@@ -74,7 +74,7 @@ class Timeline:
                     if assignment_id(assignment) in pinned:
                         yield _before_expiry(assignment) if assignment.is_unset else assignment
 
-    def find_end_of(self, earlier: "Timeline") -> int | None:
+    def find_end_of(self, earlier: "AssignmentHistory") -> int | None:
         """Return the position of the first event that an *earlier* timeline lacks. Compaction makes no difference.
 
         Returns None if this timeline does not continue the earlier one, for example because a push arrived late.
@@ -218,14 +218,14 @@ def _before_expiry(assignment: Assignment) -> Assignment:
     )
 
 
-def _with_expiries(events: Iterable[Event], pushes: dict[PushId, list[Assignment]]) -> Iterator[Event]:
+def _with_expiries(events: Iterable[Step], pushes: dict[PushId, list[Assignment]]) -> Iterator[Step]:
     """Yield the pushes, and each expiry before the first push that was made after it."""
-    pending: list[tuple[int, int, Event]] = []
+    pending: list[tuple[int, int, Step]] = []
     for number, event in enumerate(events):
         first = event.assignments[0]
         while pending and pending[0][0] <= first.at:
             yield heapq.heappop(pending)[2]
         yield event
         if pushes[first.push][0].is_ended and not first.is_ended:
-            heapq.heappush(pending, (ends_at(first), number, Event(event.assignments, is_expiry=True)))
+            heapq.heappush(pending, (ends_at(first), number, Step(event.assignments, is_expiry=True)))
     yield from (event for _, _, event in sorted(pending))

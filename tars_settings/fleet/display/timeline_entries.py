@@ -17,7 +17,7 @@ from tars_settings.protocol.reasons import Rollback
 from tars_settings.text import author, format_exact_duration
 
 
-class Entry(Struct, frozen=True):
+class TimelineEntry(Struct, frozen=True):
     """One user action. Secrets are masked unless the timeline reveals them."""
 
     kind: Literal["push", "rollback", "rollout", "canary"]
@@ -48,7 +48,7 @@ class Entry(Struct, frozen=True):
     rollout: Rollout | None
 
 
-def format_author(entry: Entry, user: str = "") -> str:
+def format_author(entry: TimelineEntry, user: str = "") -> str:
     """Return who made an entry, who re-signed it, and whether the key was removed. *user* is a shorter `author`."""
     is_key_notable = entry.is_revoked or bool(entry.signers)
     parts = [user if user and not is_key_notable else author(entry)]
@@ -58,7 +58,7 @@ def format_author(entry: Entry, user: str = "") -> str:
     return ", ".join(parts)
 
 
-def format_label(entry: Entry) -> str:
+def format_label(entry: TimelineEntry) -> str:
     """Return the kind of action, such as `Rollback of revision 3`. Empty for an ordinary push and for a rollout."""
     if entry.rollback is None:
         return "Canary stage" if entry.kind == "canary" else ""
@@ -67,12 +67,12 @@ def format_label(entry: Entry) -> str:
     return f"Rollback to revision {entry.rollback.to}"
 
 
-def format_ttl(entry: Entry) -> str:
+def format_ttl(entry: TimelineEntry) -> str:
     """Return the TTL, such as `for 10m`. Empty if the values are permanent."""
     return f"for {format_exact_duration(entry.for_s)}" if entry.for_s else ""
 
 
-def format_changes(snapshot: FleetSnapshot, entry: Entry) -> list[DiffLine]:
+def format_changes(snapshot: FleetSnapshot, entry: TimelineEntry) -> list[DiffLine]:
     """Return an entry's diff, followed by a line for each key that the diff does not mention."""
     formatter = partial(format_value, snapshot, entry.scope)
     lines = format_differences(with_typed_labels(snapshot, entry.scope, entry.differences), formatter)
@@ -92,7 +92,7 @@ def format_changes(snapshot: FleetSnapshot, entry: Entry) -> list[DiffLine]:
     return lines
 
 
-def list_texts(snapshot: FleetSnapshot, entry: Entry) -> Iterator[str]:
+def list_texts(snapshot: FleetSnapshot, entry: TimelineEntry) -> Iterator[str]:
     """Yield everything that the history shows of an entry, except times, whose digits would match most numbers."""
     yield from (f"{entry.scope}:", format_author(entry), format_label(entry), entry.reason)
     if entry.epoch:
