@@ -16,7 +16,7 @@ from tars_settings.protocol.merge import (
     origins_at,
     without_removed,
 )
-from tars_settings.protocol.names import is_at_or_above, overlap
+from tars_settings.protocol.names import is_at_or_above, overlap, top_level_field
 
 
 def shadowed_values(assignments: Sequence[Assignment]) -> list[tuple[Assignment, Assignment]]:
@@ -65,7 +65,7 @@ def _set_keys(assignments: Sequence[Assignment], key: str) -> list[str]:
 
 
 def _field(assignment: Assignment) -> str:
-    return assignment.key.partition(".")[0]
+    return top_level_field(assignment.key)
 
 
 def _contains(value: Any, part: Any) -> bool:

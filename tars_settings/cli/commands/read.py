@@ -57,7 +57,7 @@ from tars_settings.fleet.snapshot import (
 )
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment, effective, look_up, sets_value_at, without_removed
-from tars_settings.protocol.names import ALL, is_at_or_above, overlap, quote_name
+from tars_settings.protocol.names import ALL, is_at_or_above, overlap, quote_name, top_level_field
 from tars_settings.protocol.query import InUse
 from tars_settings.protocol.reasons import format_reason
 from tars_settings.schema.lookup import suggest
@@ -134,7 +134,7 @@ def _settings_table(
     is_compact = is_terminal()
     overrides = defaultdict[str, list[Override]](list)
     for override in list_overrides(snapshot, scope):
-        overrides[override.assignment.key.partition(".")[0]].append(override)
+        overrides[top_level_field(override.assignment.key)].append(override)
     details: Overflow = "wrap" if is_search else "drop"
     kind, set_by, description = Column("TYPE", details), Column("SET BY"), Column("DESCRIPTION", details)
     services = Column("SERVICES")
@@ -146,7 +146,7 @@ def _settings_table(
         columns.remove(services)
     rows = []
     for s in settings:
-        others = format_overrides(snapshot, scope, s, overrides[s.info.key.partition(".")[0]], reveal=reveal)
+        others = format_overrides(snapshot, scope, s, overrides[top_level_field(s.info.key)], reveal=reveal)
         cells = {
             services: ", ".join(s.services),
             KEY_COLUMN: format_key(snapshot, scope, s.info.key),

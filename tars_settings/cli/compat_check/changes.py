@@ -4,11 +4,11 @@ from collections.abc import Sequence
 
 from msgspec import UNSET
 
+from tars_settings.protocol.names import top_level_field
 from tars_settings.schema.model import Schema, parse_schema
 from tars_settings.settings.fields import path_to
 from tars_settings.settings.model import Settings
 from tars_settings.settings.schema_builder import encode_schema
-from tars_settings.settings.validation.attempt import top_level_field
 from tars_settings.settings.validation.fingerprints import FILES, fingerprints
 
 _LOWER_BOUNDS = ("minimum", "exclusive_minimum", "min_length", "min_items")

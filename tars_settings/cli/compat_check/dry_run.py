@@ -18,7 +18,7 @@ from pydantic_core import PydanticUndefined
 from pydantic_settings import BaseSettings
 
 from tars_settings.protocol.merge import Assignment, overlay
-from tars_settings.protocol.names import overlap
+from tars_settings.protocol.names import overlap, top_level_field
 from tars_settings.protocol.query import LocalInput
 from tars_settings.settings.constructor import Call
 from tars_settings.settings.fields import (
@@ -33,7 +33,7 @@ from tars_settings.settings.fields import (
 from tars_settings.settings.model import FleetSettingsSource, Settings
 from tars_settings.settings.provenance import DOTENV, ENVIRONMENT, SOURCE_NAMES, LocalValues
 from tars_settings.settings.validation.aliases import resolve_shared_names, use_field_names
-from tars_settings.settings.validation.attempt import Attempt, top_level_field
+from tars_settings.settings.validation.attempt import Attempt
 from tars_settings.settings.validation.resolver import Resolver
 from tars_settings.settings.validation.snapshot import Snapshot, select
 

@@ -12,6 +12,7 @@ from tars_settings.fleet.queries import Source, parse_source
 from tars_settings.fleet.snapshot import FleetSnapshot, Worker, worker_views
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.names import top_level_field
 from tars_settings.protocol.query import Answer, LocalInput
 from tars_settings.protocol.status import Refusal, Status, is_frozen
 from tars_settings.schema.model import Schema
@@ -59,7 +60,7 @@ def _evidence(snapshot: FleetSnapshot, worker: Worker, answer: Answer | None, ha
         return Evidence(schemas, pushed, status.refused, answer.local, True, frozenset(), "", aliases=aliases)
     inputs = {key: LocalInput(UNKNOWN_SOURCE, key) for key in sorted(view.find_startup_keys())}
     inputs |= {it.key: it for it in _from_effective_values(answer, schemas)} if answer else {}
-    described = {setting.key.partition(".")[0] for setting in answer.settings} if answer else set()
+    described = {top_level_field(setting.key) for setting in answer.settings} if answer else set()
     is_described = bool(described) and all(described >= schema.properties.keys() for schema in schemas)
     has_all_keys = view.local is not None or is_described
     # An offline status lists no overrides. Until a fleet is upgraded, keep trusting its pushes, as older versions did.

@@ -15,10 +15,9 @@ from tars_settings.cli.compat_check.dry_run import UNKNOWN_SOURCE, DryRun, Relea
 from tars_settings.cli.compat_check.evidence import Evidence
 from tars_settings.fleet.snapshot import Note
 from tars_settings.protocol.merge import effective
-from tars_settings.protocol.names import KeySet, overlap
+from tars_settings.protocol.names import KeySet, overlap, top_level_field
 from tars_settings.protocol.query import LocalInput
 from tars_settings.settings.fields import fields_of, path_to, variables
-from tars_settings.settings.validation.attempt import top_level_field
 
 Kind = Literal["problem", "unverified", "lost", "old problem", "assumed", "not set"]
 

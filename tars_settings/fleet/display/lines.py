@@ -12,6 +12,7 @@ from msgspec import UNSET, Struct
 from tars_settings.fleet.display.differences import TEMPORARY, Difference, key_of_part
 from tars_settings.fleet.display.words import Passage
 from tars_settings.mask import MASK
+from tars_settings.protocol.names import top_level_field
 from tars_settings.text import plural
 
 _BLANK_LOOKING = re.compile(
@@ -70,7 +71,7 @@ def format_differences(differences: Sequence[Difference], formatter: Formatter |
 
 
 def _field_of(difference: Difference) -> str:
-    return difference.key.partition(".")[0]
+    return top_level_field(difference.key)
 
 
 def _keeps_value(difference: Difference) -> bool:

@@ -23,7 +23,7 @@ from tars_settings.fleet.snapshot.application import Application
 from tars_settings.fleet.snapshot.formatting import mask_secrets
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, application_of
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.names import ALL, keys_above, overlap, service_of
+from tars_settings.protocol.names import ALL, keys_above, overlap, service_of, top_level_field
 from tars_settings.protocol.reasons import format_reason, is_canary, rollback_of, without_marker
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.schema.aliases import find_names
@@ -230,7 +230,7 @@ class Timeline:
             return find_differences(key, old, new, mask, report.find(key))
 
         # The default of a nested field depends on the other fields of its models. Entries of a dict are independent.
-        top_level = key.partition(".")[0]
+        top_level = top_level_field(key)
         context = key if top_level in report.settings else top_level
         before, fallback = self._assignments_before(action, scope, context)
         after = [*before, *(replace(assignment, scope=scope) for assignment in assignments_of(push, context))]

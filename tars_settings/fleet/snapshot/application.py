@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from tars_settings.fleet.history.journals import Journals
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.names import KeySet
+from tars_settings.protocol.names import KeySet, top_level_field
 from tars_settings.schema.aliases import find_own_name, rename_fields
 from tars_settings.schema.model import SettingInfo
 from tars_settings.schema.shared_names import SharedNames
@@ -56,7 +56,7 @@ class Application:
 
     def field_of(self, key: str) -> str:
         """Return the top-level field of a key. Settings that share a name across classes have one field."""
-        name = key.partition(".")[0]
+        name = top_level_field(key)
         return self._shared_names.shared_key(name) or name
 
     def find_class_keys(self, key: str) -> list[str]:

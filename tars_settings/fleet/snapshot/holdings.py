@@ -26,7 +26,7 @@ from tars_settings.protocol.merge import (
     origins_at,
     without_removed,
 )
-from tars_settings.protocol.names import ALL, KeySet, keys_above, overlap
+from tars_settings.protocol.names import ALL, KeySet, keys_above, overlap, top_level_field
 from tars_settings.protocol.shadowing import shadowed_values, unsets_other_entries
 from tars_settings.protocol.status import LocalKeys, Refusal, Shadow, is_frozen
 from tars_settings.protocol.temporary import ends_at
@@ -202,7 +202,7 @@ class WorkerView:
         """Return the settings for which the worker's status can show an obstacle that others do not have."""
         keys = {*self.hidden_keys, *self.restart_keys, *self.outdated_fields}
         for group in self.local or ():
-            keys.update(key.partition(".")[0] for key in group.keys)  # One field can create a whole model.
+            keys.update(top_level_field(key) for key in group.keys)  # One field can create a whole model.
         if self._refusals or self._has_expired_early:
             pushed = self.application.rename(self._pushes.assignments(self.scopes))
             keys.update(it.key for it in pushed if self.may_reject_more or self.has_expired(it) or self._is_covered(it))
@@ -327,12 +327,12 @@ class WorkerView:
         self, key: str, assignments: Sequence[Assignment], *, only_effective: bool = True
     ) -> Sequence[Assignment]:
         """Return the assignments, with those to a name that classes share repeated under the own name of *key*."""
-        name, field = key.partition(".")[0], self.application.field_of(key)
+        name, field = top_level_field(key), self.application.field_of(key)
         if name == field:
             return assignments
         if only_effective:
             return expand_shared_names(assignments, {name: field})
-        shared = (it for it in assignments if it.key.partition(".")[0] == field)
+        shared = (it for it in assignments if top_level_field(it.key) == field)
         return [*assignments, *(replace(it, key=name + it.key.removeprefix(field)) for it in shared)]
 
     @cached_property
@@ -372,7 +372,7 @@ class WorkerView:
     @cached_property
     def outdated_fields(self) -> Sequence[str]:
         """The fields for which the worker's version of tars-settings computes another value from the same pushes."""
-        fields = dict.fromkeys(self.own_name(key).partition(".")[0] for key in self._outdated_keys)
+        fields = dict.fromkeys(top_level_field(self.own_name(key)) for key in self._outdated_keys)
         return [field for field in fields if self.defines(field) or not self.application.is_known]
 
     @cached_property
@@ -441,7 +441,7 @@ class WorkerView:
         return obstacles + [it for it in self.find_overrides(scope, keys) if not unused.overlaps(it.key)]
 
     def _find_outdated(self, pushed: KeySet) -> list[PushObstacle]:
-        fields = {self.own_name(key).partition(".")[0] for key in pushed.overlapping(self._outdated_keys)}
+        fields = {top_level_field(self.own_name(key)) for key in pushed.overlapping(self._outdated_keys)}
         message = f"version {self._status.release} computes different dict entries: upgrade the worker"
         return [PushObstacle("old version", field, message) for field in self.outdated_fields if field in fields]
 
@@ -513,7 +513,7 @@ class WorkerView:
         """Return whether *scope* has unset a key, and the scopes over it set none of the entries that this removes."""
         name, scopes = self.own_name(key), (scope, *self.scopes_over(scope))
         contested = [it for it in assignments if it.scope in scopes]
-        has_one_name = len({it.key.partition(".")[0] for it in contested}) == 1  # Each class can have its own.
+        has_one_name = len({top_level_field(it.key) for it in contested}) == 1  # Each class can have its own.
         return has_one_name and unsets_other_entries(scope, name, contested)
 
     def _describe(self, shadow: Shadow) -> PushObstacle:

@@ -19,7 +19,7 @@ from tars_settings.protocol.merge import (
     whole_keys_of,
     without_hidden,
 )
-from tars_settings.protocol.names import KeySet, overlap, service_of
+from tars_settings.protocol.names import KeySet, overlap, service_of, top_level_field
 from tars_settings.schema.defaults import find_default
 from tars_settings.schema.model import Schema, SettingInfo
 
@@ -108,7 +108,7 @@ def build_settings(
     common = {key: part.common for key, part in parts if part.common}
     # A name that several classes of an application share is listed only if it has a value.
     without_value = {key for key in common.values() if not any(overlap(a.key, key) for a in current if not a.is_unset)}
-    known = {key: info for key, info in infos.items() if key.partition(".")[0] not in without_value}
+    known = {key: info for key, info in infos.items() if top_level_field(key) not in without_value}
     current = expand_shared_names(current, {key: name for key, name in common.items() if key != name})
     values, origins = merge(current), build_origins(current)
     known_keys = KeySet(known)

@@ -21,7 +21,16 @@ from tars_settings.protocol.journal import (
     parse_delta,
 )
 from tars_settings.protocol.lines import SignedLine, is_nested_too_deeply, sign_line
-from tars_settings.protocol.names import ENTRY, is_entry, is_key, is_plain, join_names, names_in, to_journal_key
+from tars_settings.protocol.names import (
+    ENTRY,
+    is_entry,
+    is_key,
+    is_plain,
+    join_names,
+    names_in,
+    to_journal_key,
+    top_level_field,
+)
 from tars_settings.protocol.reasons import ABSENT
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import Writer
@@ -143,7 +152,7 @@ def _describe_largest(entries: Iterable[StoredDelta]) -> str:
     sizes = {key: len(msgspec.json.encode(value)) for delta in deltas for key, value in delta.values.items()}
     removed = Counter[str]()
     for key in (key for delta in deltas for key in delta.removed if "." in key):
-        removed[key.partition(".")[0]] += len(key)
+        removed[top_level_field(key)] += len(key)
     if removed.total() > sum(sizes.values()):
         field = max(removed, key=removed.__getitem__)
         return f"removed entries of {field} take the most space. To free it, push or unset {field} as a whole."

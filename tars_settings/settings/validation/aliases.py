@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from pydantic import BaseModel
 
 from tars_settings.protocol.merge import Assignment, order_by_specificity
-from tars_settings.protocol.names import join_names
+from tars_settings.protocol.names import join_names, top_level_field
 from tars_settings.settings.fields import fields_of, path_to, variables
 
 
@@ -55,7 +55,7 @@ def field_key(model: type[BaseModel], key: str) -> str:
 def resolve_shared_names(model: type[BaseModel], assignments: Sequence[Assignment]) -> Sequence[Assignment]:
     """Apply `order_by_specificity` if any assignment addresses a field by its environment variable."""
     names = _fields_by_variable(model)
-    has_variable_keys = any(assignment.key.partition(".")[0] in names for assignment in assignments)
+    has_variable_keys = any(top_level_field(assignment.key) in names for assignment in assignments)
     return order_by_specificity(assignments, names) if has_variable_keys else assignments
 
 

@@ -11,11 +11,11 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from tars_settings.protocol.merge import Assignment, PushId
-from tars_settings.protocol.names import KeySet, keys_above
+from tars_settings.protocol.names import KeySet, keys_above, top_level_field
 from tars_settings.protocol.reasons import rolled_back_since
 from tars_settings.protocol.temporary import CANCEL_TTL_S, ends_at
 from tars_settings.protocol.writing.epochs import order_of
-from tars_settings.settings.validation.attempt import AssignmentId, assignment_id, top_level_field
+from tars_settings.settings.validation.attempt import AssignmentId, assignment_id
 
 LATEST_PER_FIELD = 3
 """How many of the events that change a top-level field count as its latest ones."""

@@ -19,7 +19,7 @@ from tars_settings.protocol.merge import (
     origins_at,
     whole_keys_of,
 )
-from tars_settings.protocol.names import is_at_or_above, keys_above, names_in, quote_name
+from tars_settings.protocol.names import is_at_or_above, keys_above, names_in, quote_name, top_level_field
 from tars_settings.protocol.status import Refusal
 from tars_settings.settings.constructor import Call, run_init
 from tars_settings.settings.fields import fields_of, is_secret, key_at, path_to, variables
@@ -209,11 +209,6 @@ class Attempt(Generic[S]):
         unused = {*self.input.hidden, *self.input.unknown}
         leaves = origins_at(self._origins, key) if key else {}
         return [assignment for leaf, assignment in leaves.items() if unused.isdisjoint(keys_above(leaf))]
-
-
-def top_level_field(key: str) -> str:
-    """Return the name of the top-level field that a key belongs to."""
-    return key.partition(".")[0]
 
 
 def assignment_id(assignment: Assignment) -> AssignmentId:

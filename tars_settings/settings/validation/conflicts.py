@@ -25,11 +25,11 @@ from typing import Generic
 
 from tars_settings.protocol.last_write import LastWriteIndex
 from tars_settings.protocol.merge import Assignment, build_origins, effective, origins_at
-from tars_settings.protocol.names import KeySet
+from tars_settings.protocol.names import KeySet, top_level_field
 from tars_settings.protocol.status import Refusal
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.settings.validation.assignment_history import AssignmentHistory
-from tars_settings.settings.validation.attempt import AssignmentId, Attempt, S, assignment_id, top_level_field
+from tars_settings.settings.validation.attempt import AssignmentId, Attempt, S, assignment_id
 from tars_settings.settings.validation.invalid_values import is_invalid_alone
 from tars_settings.settings.validation.resolver import Resolver
 

@@ -12,12 +12,13 @@ from tars_settings.protocol.merge import (
     effective,
     merge,
 )
+from tars_settings.protocol.names import top_level_field
 from tars_settings.settings.fields import fields_of
 from tars_settings.settings.provenance import LocalValues, Provenance
 from tars_settings.settings.state.carry_over import carry_over
 from tars_settings.settings.state.construction import fields_behind
 from tars_settings.settings.state.object_tree import AttributePath, are_equal, detached
-from tars_settings.settings.validation.attempt import Attempt, S, top_level_field
+from tars_settings.settings.validation.attempt import Attempt, S
 from tars_settings.settings.validation.inputs import build_input
 
 
