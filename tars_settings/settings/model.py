@@ -17,13 +17,13 @@ from tars_settings.errors import ConfigurationError, FrozenSettingsError
 from tars_settings.protocol.names import is_name
 from tars_settings.settings.constructor import STEP, Call, capture_arguments
 from tars_settings.settings.fields import declare_restart, fields_of, settings_classes_in
+from tars_settings.settings.fingerprints.digests import record_source_code
 from tars_settings.settings.local_files import LOCAL_FILES, LocalFiles, LocalFilesSource, record_local_files
 from tars_settings.settings.nested_secrets import read_nested_secrets
 from tars_settings.settings.provenance import LocalValues, Provenance, local_values_of
 from tars_settings.settings.redact import Redactor
 from tars_settings.settings.state.object_tree import detached
 from tars_settings.settings.testing_state import objects, overrides
-from tars_settings.settings.validation.fingerprints import record_source_code
 from tars_settings.text import printable
 
 if TYPE_CHECKING:

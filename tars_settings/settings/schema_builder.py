@@ -17,9 +17,9 @@ from pydantic_settings import ForceDecode, NoDecode
 from tars_settings.limits import MAX_SCHEMA_BYTES, MAX_SCHEMA_PARTS
 from tars_settings.schema.model import EnvOptions, Schema, mask_defaults
 from tars_settings.settings.fields import ModelField, is_secret, needs_restart, path_to, variables
+from tars_settings.settings.fingerprints.digests import digests
 from tars_settings.settings.nested_secrets import read_nested_secrets
 from tars_settings.settings.redact import has_nested_secret
-from tars_settings.settings.validation.fingerprints import digests
 
 _log = logging.getLogger("tars_settings")
 

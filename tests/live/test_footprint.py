@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tars_settings.settings.validation.fingerprints import digests
-from tars_settings.settings.validation.statements import defined_names, outline
+from tars_settings.settings.fingerprints.digests import digests
+from tars_settings.settings.fingerprints.statements import defined_names, outline
 from tests.support.fleets import BrokerFleet
 
 MAX_OWN_MODULES = 110

@@ -7,9 +7,9 @@ from msgspec import UNSET
 from tars_settings.protocol.names import top_level_field
 from tars_settings.schema.model import Schema, parse_schema
 from tars_settings.settings.fields import path_to
+from tars_settings.settings.fingerprints.digests import FILES, fingerprints
 from tars_settings.settings.model import Settings
 from tars_settings.settings.schema_builder import encode_schema
-from tars_settings.settings.validation.fingerprints import FILES, fingerprints
 
 _LOWER_BOUNDS = ("minimum", "exclusive_minimum", "min_length", "min_items")
 _UPPER_BOUNDS = ("maximum", "exclusive_maximum", "max_length", "max_items")

@@ -19,8 +19,8 @@ from typing import Any, NamedTuple
 from pydantic import BaseModel
 
 from tars_settings.settings.fields import fields_of
-from tars_settings.settings.validation.source_code import function_source, module_source
-from tars_settings.settings.validation.statements import Statement, defined_names, outline
+from tars_settings.settings.fingerprints.source_code import function_source, module_source
+from tars_settings.settings.fingerprints.statements import Statement, defined_names, outline
 
 FILES = "files"
 """The name of the entry for the options that select dotenv files and secrets directories."""

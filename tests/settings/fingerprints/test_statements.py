@@ -4,7 +4,7 @@ import ast
 
 import pytest
 
-from tars_settings.settings.validation.statements import Statement, defined_names, outline
+from tars_settings.settings.fingerprints.statements import Statement, defined_names, outline
 
 SOURCE = """\
 # LIMIT = 0

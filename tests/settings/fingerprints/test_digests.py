@@ -13,8 +13,8 @@ from typing import Annotated, Any, Literal
 import pytest
 from pydantic import Field, create_model
 
-from tars_settings.settings.validation.fingerprints import MAX_HELPERS, digests, fingerprints
-from tars_settings.settings.validation.source_code import function_source, module_source
+from tars_settings.settings.fingerprints.digests import MAX_HELPERS, digests, fingerprints
+from tars_settings.settings.fingerprints.source_code import function_source, module_source
 
 Load = Callable[..., ModuleType]
 
