@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from tars_settings.limits import MAX_CONTENT_BYTES, MAX_INTEGER, MAX_JOURNALS, MAX_TOPIC_BYTES
 from tars_settings.protocol.crypto import sealed_size
 from tars_settings.protocol.last_write import LastWriteIndex
+from tars_settings.protocol.legacy.keys import ENTRY, from_journal_key, is_entry, is_marker, to_journal_key
 from tars_settings.protocol.lines import (
     MARK,
     VERSION,
@@ -21,16 +22,7 @@ from tars_settings.protocol.lines import (
     prepare_parsing,
     replace_marks,
 )
-from tars_settings.protocol.names import (
-    ENTRY,
-    from_journal_key,
-    is_entry,
-    is_key,
-    is_marker,
-    keys_above,
-    names_in,
-    to_journal_key,
-)
+from tars_settings.protocol.names import is_key, keys_above, names_in
 from tars_settings.protocol.reasons import ABSENT
 from tars_settings.protocol.trust import Writer
 

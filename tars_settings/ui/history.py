@@ -14,7 +14,7 @@ from tars_settings.fleet.display import (
 )
 from tars_settings.fleet.history import Rollout, RolloutState, Stage, find_restored
 from tars_settings.fleet.snapshot import FleetSnapshot
-from tars_settings.protocol.reasons import promotion_note
+from tars_settings.protocol.legacy.markers import promotion_note
 
 FAILED_SHOWN_S = 24 * 3600
 """How long an aborted or expired rollout is mentioned, so that an operator who returns sees why it ended."""

@@ -21,9 +21,9 @@ from tars_settings.fleet.history import PastPush, Rollout
 from tars_settings.fleet.push import draft_push
 from tars_settings.fleet.rollout import DEFAULT_BAKE_S
 from tars_settings.limits import MAX_INTEGER
+from tars_settings.protocol.legacy.markers import as_free_text
 from tars_settings.protocol.names import ALL
 from tars_settings.protocol.query import InUse
-from tars_settings.protocol.reasons import as_free_text
 from tars_settings.schema.parsing import write_text
 from tars_settings.ui.answers import (
     MAX_PUSHES,

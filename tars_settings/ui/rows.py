@@ -7,10 +7,9 @@ from typing import Any, Literal
 
 from msgspec import Struct
 
-from tars_settings.fleet.display import format_user
+from tars_settings.fleet.display import format_reason, format_user
 from tars_settings.fleet.queries import Source, format_source, parse_source
 from tars_settings.fleet.snapshot import FleetSnapshot
-from tars_settings.protocol.reasons import format_reason
 from tars_settings.schema.json_input import CONTAINERS, has_text_parser, needs_json, non_null_options
 from tars_settings.schema.model import Schema
 from tars_settings.ui.answers import SettingAnswer

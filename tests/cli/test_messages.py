@@ -9,7 +9,7 @@ import pytest
 
 from tars_settings import Settings
 from tars_settings.cli.registry import COMMANDS
-from tars_settings.protocol.reasons import format_reason
+from tars_settings.fleet.display import format_reason
 from tests.support.command_line import Person, Workers
 from tests.support.waiting import wait_until
 

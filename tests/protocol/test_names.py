@@ -2,17 +2,8 @@
 
 import pytest
 
-from tars_settings.protocol.names import (
-    KeySet,
-    Topics,
-    from_journal_key,
-    is_key,
-    is_scope,
-    overlap,
-    scopes_above,
-    to_journal_key,
-    to_name,
-)
+from tars_settings.protocol.legacy.keys import from_journal_key, to_journal_key
+from tars_settings.protocol.names import KeySet, Topics, is_key, is_scope, overlap, scopes_above, to_name
 
 TOPICS, ID = Topics("a/b"), "0f" * 16
 

@@ -11,10 +11,10 @@ from tars_settings.protocol import events
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.events import Effect, Event, Now
 from tars_settings.protocol.gossip.peer import Peer
+from tars_settings.protocol.legacy.entries import values_of_old_worker
 from tars_settings.protocol.merge import Assignment, Period
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import TrustDocument
-from tars_settings.protocol.writing.entries import values_of_old_worker
 from tests.simulator.fleet import FLEET_KEY, Fleet
 from tests.simulator.world import TOPICS, Host, Task
 

@@ -17,11 +17,11 @@ from tars_settings.cli.views.common import describe_loss, describe_push, format_
 from tars_settings.cli.views.keys import explain_worker_url, format_add_command
 from tars_settings.errors import PushError
 from tars_settings.fleet.admin import Keys, Replacement, find_replacement, load_operator_config
+from tars_settings.fleet.display import format_reason
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.crypto import FleetKey
 from tars_settings.protocol.merge import Assignment, split_assignments
-from tars_settings.protocol.reasons import format_reason
 from tars_settings.text import author, list_names
 
 FLEET_KEY = "TARS_SETTINGS_FLEET_KEY"

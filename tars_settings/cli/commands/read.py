@@ -37,7 +37,7 @@ from tars_settings.cli.views.settings import (
     value_warnings,
 )
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.display import WorkerNames, format_key, format_user
+from tars_settings.fleet.display import WorkerNames, format_key, format_reason, format_user
 from tars_settings.fleet.fleet import ask_worker, focused, require_snapshot
 from tars_settings.fleet.queries import format_source
 from tars_settings.fleet.snapshot import (
@@ -59,7 +59,6 @@ from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment, effective, look_up, sets_value_at, without_removed
 from tars_settings.protocol.names import ALL, is_at_or_above, overlap, quote_name, top_level_field
 from tars_settings.protocol.query import InUse
-from tars_settings.protocol.reasons import format_reason
 from tars_settings.schema.lookup import suggest
 from tars_settings.text import list_names, plural, to_text
 

@@ -9,14 +9,14 @@ from tars_settings.cli.terminal.output import Table, format_duration, format_tim
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.terminal.table import Column
 from tars_settings.fleet.admin import Replacement
-from tars_settings.fleet.display import ImpactLine, WorkerNames, format_key, format_user
+from tars_settings.fleet.display import ImpactLine, WorkerNames, format_key, format_reason, format_user
 from tars_settings.fleet.history import PastPush, find_open, for_all_at
 from tars_settings.fleet.push import Changes
 from tars_settings.fleet.snapshot import FleetSnapshot, Note, format_value
 from tars_settings.mask import mask_value
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import KeySet
-from tars_settings.protocol.reasons import format_reason, is_canary
+from tars_settings.protocol.reasons import is_canary
 from tars_settings.protocol.temporary import ends_at
 from tars_settings.schema.model import SettingInfo
 from tars_settings.text import author, to_text

@@ -28,10 +28,10 @@ from tars_settings.fleet.push.signing import write_journal
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
 from tars_settings.protocol.journal import Delta
+from tars_settings.protocol.legacy.markers import undo_marker, with_note
 from tars_settings.protocol.lines import join_lines, sign_line
 from tars_settings.protocol.merge import Assignment, split_assignments
 from tars_settings.protocol.names import ALL, is_name
-from tars_settings.protocol.reasons import undo_marker, with_note
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.protocol.trust import FREE_VERSIONS, TrustDocument, Writer, encode_document, is_grant

@@ -11,6 +11,7 @@ from tars_settings.fleet.display.impacts import (
 from tars_settings.fleet.display.keys import format_key
 from tars_settings.fleet.display.lines import DiffLine, Formatter, Piece, Role, format_differences
 from tars_settings.fleet.display.masked_pushes import mask_push, mask_rollout, masked_history
+from tars_settings.fleet.display.reasons import format_reason
 from tars_settings.fleet.display.timeline import Timeline, is_by
 from tars_settings.fleet.display.timeline_entries import (
     TimelineEntry,
@@ -41,6 +42,7 @@ __all__ = [
     "format_differences",
     "format_key",
     "format_label",
+    "format_reason",
     "format_ttl",
     "format_user",
     "is_by",

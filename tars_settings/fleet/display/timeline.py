@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from tars_settings.fleet.display.differences import DEFAULT, Difference, find_differences
 from tars_settings.fleet.display.past_differences import DEFAULT_OR_INHERITED, UNKNOWN, PastView, compare_views
+from tars_settings.fleet.display.reasons import format_reason
 from tars_settings.fleet.display.timeline_entries import TimelineEntry, list_texts
 from tars_settings.fleet.history.log import PastPush
 from tars_settings.fleet.history.past_values import PastValues, Position, assignments_of, push_keys
@@ -22,9 +23,10 @@ from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.snapshot.application import Application
 from tars_settings.fleet.snapshot.formatting import mask_secrets
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, application_of
+from tars_settings.protocol.legacy.markers import without_marker
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, keys_above, overlap, service_of, top_level_field
-from tars_settings.protocol.reasons import format_reason, is_canary, rollback_of, without_marker
+from tars_settings.protocol.reasons import is_canary, rollback_of
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.schema.aliases import find_names
 from tars_settings.text import has_words, to_text

@@ -10,8 +10,8 @@ from typing import NamedTuple
 from tars_settings.fleet.history.archive import JournalArchive
 from tars_settings.fleet.history.inversions import find_order_problems
 from tars_settings.fleet.history.log import PastPush, find_gaps, find_revoked, group_pushes, list_assignments, rename
-from tars_settings.fleet.history.lost_entries import find_lost_entries
 from tars_settings.fleet.history.roster import Removal, Roster
+from tars_settings.fleet.legacy.lost_entries import find_lost_entries
 from tars_settings.protocol.journal import Journal
 from tars_settings.protocol.merge import Assignment, Period
 from tars_settings.protocol.names import ALL, service_of

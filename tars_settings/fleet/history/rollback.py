@@ -15,9 +15,9 @@ from tars_settings.errors import PushError
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.history.log import PastPush, rename
 from tars_settings.fleet.history.restored import find_restored
+from tars_settings.protocol.legacy.markers import restore_marker, undo_marker
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge, split_assignments
 from tars_settings.protocol.names import KeySet, keys_above
-from tars_settings.protocol.reasons import restore_marker, undo_marker
 from tars_settings.protocol.temporary import CANCEL_TTL_S, ends_at
 from tars_settings.schema.shared_names import SharedNames, list_permanent_values
 

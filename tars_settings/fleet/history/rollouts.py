@@ -13,8 +13,9 @@ from typing import Any, Literal
 from msgspec import Struct
 
 from tars_settings.fleet.history.log import CANARY_MARGIN_S, PastPush
+from tars_settings.protocol.legacy.markers import promotion_note, without_marker
 from tars_settings.protocol.names import KeySet
-from tars_settings.protocol.reasons import RolloutStep, is_canary, promotion_note, without_marker
+from tars_settings.protocol.reasons import RolloutStep, is_canary
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.text import author
 

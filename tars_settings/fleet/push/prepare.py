@@ -15,28 +15,20 @@ from msgspec.structs import replace
 from tars_settings.errors import PushError
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.credentials import login_name
-from tars_settings.fleet.snapshot.old_versions import is_on_first_entry_version
+from tars_settings.fleet.legacy.old_workers import is_on_first_entry_version
 from tars_settings.fleet.snapshot.settings import Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.limits import MAX_REASON_LENGTH
 from tars_settings.protocol.journal import Delta
+from tars_settings.protocol.legacy.entries import has_pushed_entries_as_dict, may_predate_entries, tombstones
+from tars_settings.protocol.legacy.keys import ENTRY, is_entry, to_journal_key
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge, put
-from tars_settings.protocol.names import (
-    ENTRY,
-    KeySet,
-    is_at_or_above,
-    is_entry,
-    is_key,
-    join_names,
-    names_in,
-    to_journal_key,
-)
+from tars_settings.protocol.names import KeySet, is_at_or_above, is_key, join_names, names_in
 from tars_settings.protocol.reasons import Rollback, RolloutStep, encode_field, marked_rollback
 from tars_settings.protocol.signed_secrets import SignedSecrets
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.protocol.trust import Writer
-from tars_settings.protocol.writing.entries import has_pushed_entries_as_dict, may_predate_entries, tombstones
 from tars_settings.schema.encoding import encode_value
 
 
@@ -60,7 +52,7 @@ def prepare_delta(
     removed = tuple(dict.fromkeys(changes.unset))
     # Workers on 0.4.0 normally learn from a marker that a dict replaces its entries (K2).
     is_marker_enough = not changes.for_s and (writer is None or writer.may_set(scope, ENTRY))
-    if not is_marker_enough and any(map(is_on_first_entry_version, snapshot.workers(scope))):
+    if not is_marker_enough and any(is_on_first_entry_version(it.status) for it in snapshot.workers(scope)):
         removed += tuple(tombstones(Delta(0, 0, values=values, removed=removed), snapshot.pushes.assignments([scope])))
     snapshot.report(scope).check_masks(values)
     return Delta(

@@ -29,9 +29,9 @@ from tars_settings.fleet.rollout.plan import Plan, require_testable
 from tars_settings.fleet.snapshot.notes import Note, status_notes
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.legacy.markers import promotion_note
 from tars_settings.protocol.merge import Assignment, PushId
 from tars_settings.protocol.names import KeySet
-from tars_settings.protocol.reasons import promotion_note
 from tars_settings.schema.shared_names import SharedNames
 from tars_settings.text import author
 

@@ -13,8 +13,9 @@ from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.history.unfinished import find_open
 from tars_settings.fleet.push.plan import Validation
 from tars_settings.fleet.push.publisher import TIMEOUT_S
+from tars_settings.protocol.legacy.markers import with_note
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.reasons import MAX_OUTCOME_LENGTH, with_note
+from tars_settings.protocol.reasons import MAX_OUTCOME_LENGTH
 from tars_settings.text import author
 
 if TYPE_CHECKING:

@@ -15,9 +15,10 @@ from tars_settings.fleet.history.rollouts import GRACE_S
 from tars_settings.fleet.push.publisher import TIMEOUT_S
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
+from tars_settings.protocol.legacy.markers import canary_marker, with_note
 from tars_settings.protocol.merge import look_up
 from tars_settings.protocol.names import ALL, KeySet, overlap, quote_name
-from tars_settings.protocol.reasons import RolloutStep, canary_marker, with_note
+from tars_settings.protocol.reasons import RolloutStep
 
 DEFAULT_BAKE_S = 600
 UNUSED_KINDS = ("hidden", "unknown", "restart")

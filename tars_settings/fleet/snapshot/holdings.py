@@ -12,8 +12,8 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from tars_settings.fleet.history.journals import Journals
+from tars_settings.fleet.legacy.old_workers import OldVersions
 from tars_settings.fleet.snapshot.application import Application
-from tars_settings.fleet.snapshot.old_versions import OldVersions
 from tars_settings.fleet.snapshot.settings import Setting, build_settings, expand_shared_names
 from tars_settings.fleet.snapshot.workers import Worker, has_received, may_be_running
 from tars_settings.limits import MAX_STATUS_ITEMS
@@ -377,7 +377,7 @@ class WorkerView:
 
     @cached_property
     def _outdated_keys(self) -> Sequence[str]:
-        return self._old.differing_keys(self._worker) if self.is_online else ()
+        return self._old.differing_keys(self._worker.status, self._worker.scopes) if self.is_online else ()
 
     def overriding_source(self, key: str) -> str:
         """Return the local source that takes precedence over a push of *key*. Empty if the worker has reported none."""

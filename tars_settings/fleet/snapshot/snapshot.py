@@ -18,10 +18,10 @@ from tars_settings.fleet.history.log import PastPush, rename
 from tars_settings.fleet.history.rollback import RollbackPlanner
 from tars_settings.fleet.history.rollouts import Rollout, RolloutReader
 from tars_settings.fleet.history.unfinished import require_no_rollout_to_undo
+from tars_settings.fleet.legacy.old_workers import may_differ
 from tars_settings.fleet.snapshot.application import Application
 from tars_settings.fleet.snapshot.index import WorkerIndex
 from tars_settings.fleet.snapshot.notes import Note, describe_problems, find_notes, in_own_terms
-from tars_settings.fleet.snapshot.old_versions import may_differ
 from tars_settings.fleet.snapshot.outliers import Override, ScopeUsage, find_overrides
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.settings import Setting, build_settings
@@ -258,7 +258,7 @@ class FleetSnapshot:
         itself. A graceful shutdown is not a problem. A push has a grace period of ten seconds to reach each worker.
         """
         notes = list(find_notes(worker, self.pushes.store, self.pushes.now()))
-        if may_differ(worker) or any(note.key for note in notes):
+        if may_differ(worker.status) or any(note.key for note in notes):
             return in_own_terms(notes, worker, self._views.of(worker))
         return notes
 

@@ -20,22 +20,14 @@ from tars_settings.protocol.journal import (
     encode_delta,
     parse_delta,
 )
+from tars_settings.protocol.legacy.entries import add_markers, keep_covering
+from tars_settings.protocol.legacy.keys import ENTRY, is_entry, is_plain, to_journal_key
 from tars_settings.protocol.lines import SignedLine, is_nested_too_deeply, sign_line
-from tars_settings.protocol.names import (
-    ENTRY,
-    is_entry,
-    is_key,
-    is_plain,
-    join_names,
-    names_in,
-    to_journal_key,
-    top_level_field,
-)
+from tars_settings.protocol.names import is_key, join_names, names_in, top_level_field
 from tars_settings.protocol.reasons import ABSENT
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import Writer
 from tars_settings.protocol.writing.compaction import EpochAndKey, StoredDelta, compact
-from tars_settings.protocol.writing.entries import add_markers, keep_covering
 from tars_settings.protocol.writing.takeover import NO_TAKEOVER, Takeover
 
 COMPLETE_DELTAS = 10

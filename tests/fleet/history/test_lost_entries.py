@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tars_settings.fleet.history.lost_entries import find_lost_entries
+from tars_settings.fleet.legacy.lost_entries import find_lost_entries
 from tars_settings.protocol.journal import Delta
 from tests.simulator.fleet import COLLEAGUE, OPS
 from tests.support.journals import journals_of, new_store

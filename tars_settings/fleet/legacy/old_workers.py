@@ -1,26 +1,26 @@
 """Where workers on older versions cannot follow the rules for dict entries (PROTOCOL rule K2)."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from functools import reduce
 from typing import Any
 
 from msgspec import UNSET
 
-from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.legacy.entries import values_of_old_worker
 from tars_settings.protocol.merge import Period, merge, overlay
 from tars_settings.protocol.names import quote_name
+from tars_settings.protocol.status import Status
 from tars_settings.protocol.store import JournalStore
-from tars_settings.protocol.writing.entries import values_of_old_worker
 
 
-def is_on_first_entry_version(worker: Worker) -> bool:
+def is_on_first_entry_version(status: Status) -> bool:
     """Return whether a worker runs 0.4.0, which reads entries but does not let a dict replace them."""
-    return worker.status.entries and worker.status.release.startswith("0.4.")
+    return status.entries and status.release.startswith("0.4.")
 
 
-def may_differ(worker: Worker) -> bool:
+def may_differ(status: Status) -> bool:
     """Return whether a worker's version can compute other values than this one."""
-    return not worker.status.entries or is_on_first_entry_version(worker)
+    return not status.entries or is_on_first_entry_version(status)
 
 
 class OldVersions:
@@ -31,14 +31,14 @@ class OldVersions:
         self._ended = ended
         self._keys: dict[object, list[str]] = {}
 
-    def differing_keys(self, worker: Worker) -> list[str]:
+    def differing_keys(self, status: Status, worker_scopes: Iterable[str]) -> list[str]:
         """Return the keys at which a worker computes another value."""
-        if not may_differ(worker):
+        if not may_differ(status):
             return []
-        scopes = tuple(filter(self._store.journals, worker.scopes))
-        kind = scopes, worker.status.entries  # Most workers of a large fleet are alike.
+        scopes = tuple(filter(self._store.journals, worker_scopes))
+        kind = scopes, status.entries  # Most workers of a large fleet are alike.
         if kind not in self._keys:
-            self._keys[kind] = self._compare(scopes, reads_entries=worker.status.entries)
+            self._keys[kind] = self._compare(scopes, reads_entries=status.entries)
         return self._keys[kind]
 
     def _compare(self, scopes: tuple[str, ...], *, reads_entries: bool) -> list[str]:

@@ -4,10 +4,11 @@ from collections.abc import Iterable, Iterator
 
 from msgspec import UNSET
 
+from tars_settings.protocol.legacy.entries import may_predate_entries
+from tars_settings.protocol.legacy.keys import is_entry
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge
-from tars_settings.protocol.names import is_entry, keys_above, overlap
+from tars_settings.protocol.names import keys_above, overlap
 from tars_settings.protocol.store import JournalStore
-from tars_settings.protocol.writing.entries import may_predate_entries
 
 MAX_PROBLEMS = 5
 

@@ -6,13 +6,13 @@ import pytest
 from msgspec.structs import replace
 
 from tars_settings.protocol.journal import Delta, Journal
-from tars_settings.protocol.merge import Period
-from tars_settings.protocol.writing.entries import (
+from tars_settings.protocol.legacy.entries import (
     has_pushed_entries_as_dict,
     may_predate_entries,
     tombstones,
     values_of_old_worker,
 )
+from tars_settings.protocol.merge import Period
 from tests.simulator.fleet import NARROW, OPS
 from tests.simulator.world import SERVICE
 from tests.support.journals import journals_of, new_store

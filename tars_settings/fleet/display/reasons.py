@@ -1,0 +1,14 @@
+"""Words the reason of a push, whose stored form can start with a marker."""
+
+from tars_settings.protocol.legacy.markers import parse_marker
+
+_LABELS = {"undo": "Rollback of revision", "to": "Rollback to revision", "service": "Canary for"}
+
+
+def format_reason(reason: str) -> str:
+    """Return a reason for display, with its marker replaced by a description."""
+    marker = parse_marker(reason)
+    if marker is None:
+        return reason
+    label = f"{_LABELS[marker.kind]} {marker.argument}"
+    return f"{label}: {marker.note}" if marker.note else label

@@ -1,0 +1,69 @@
+"""The phrases at the start of a reason that identify rollbacks and canaries (PROTOCOL rule W7).
+
+They are wire format, because versions up to 0.4.0 write and parse only those. No other module interprets a reason.
+"""
+
+import re
+from typing import NamedTuple
+
+from tars_settings.limits import MAX_REASON_LENGTH
+
+_MARKER = re.compile(
+    r"(?:take back push (?P<undo>[0-9]{1,20})|return to push (?P<to>[0-9]{1,20})"
+    r"|first try for (?P<service>[a-z0-9_-]+))(?:: |\Z)"
+)
+
+
+class Marker(NamedTuple):
+    """A reason that starts with a marker."""
+
+    kind: str
+    """`undo` or `to` for a rollback, and `service` for a canary."""
+    argument: str
+    """The revision or the service."""
+    note: str
+    """The free text that follows."""
+
+
+def parse_marker(reason: str) -> Marker | None:
+    """Return the parts of a reason, or None if it has no marker."""
+    match = _MARKER.match(reason)
+    if match is None or match.lastgroup is None:
+        return None
+    return Marker(kind=match.lastgroup, argument=match[match.lastgroup], note=reason[match.end() :])
+
+
+def with_note(marker: str, note: str) -> str:
+    """Return a marker followed by free text, unless it already ends with that text."""
+    return f"{marker}: {note}"[:MAX_REASON_LENGTH] if note and not marker.endswith(f": {note}") else marker
+
+
+def undo_marker(epoch: int) -> str:
+    """Return the reason for the rollback of one push."""
+    return f"take back push {epoch}"
+
+
+def restore_marker(epoch: int) -> str:
+    """Return the reason for a rollback to the state after a push."""
+    return f"return to push {epoch}"
+
+
+def canary_marker(service: str) -> str:
+    """Return the reason for a canary stage of a rollout to a service."""
+    return f"first try for {service}"
+
+
+def promotion_note(service: str) -> str:
+    """Return the text after the marker of a rollback that ends a stage of a completed rollout."""
+    return f"pushed to {service}"
+
+
+def as_free_text(reason: str) -> str:
+    """Return a user's reason as it is signed. One that reads like a marker gets a leading space, so it is not one."""
+    return f" {reason}" if _MARKER.match(reason) else reason
+
+
+def without_marker(reason: str) -> str:
+    """Return the free text of a reason."""
+    marker = parse_marker(reason)
+    return marker.note if marker else reason
