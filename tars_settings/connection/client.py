@@ -5,8 +5,7 @@ import math
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Iterable
 from random import SystemRandom
 
 from tars_settings.connection.address import BrokerAddress
@@ -14,17 +13,15 @@ from tars_settings.connection.backoff import Backoff
 from tars_settings.connection.fork import clients, diagnose_fork, join_before_fork, process_lock
 from tars_settings.connection.handler import ClientHandler, Subscriptions
 from tars_settings.connection.notifier import Notifier
-from tars_settings.connection.problems import INCOMPLETE_READ, NO_THREAD
+from tars_settings.connection.problems import NO_THREAD
 from tars_settings.connection.runtime import Runtime
 from tars_settings.connection.saver import Saver
 from tars_settings.connection.servers import TransientError, mark_failed
 from tars_settings.connection.transport import Transport
 from tars_settings.errors import BrokerError, LoginRefusedError
 from tars_settings.limits import MAX_PACKET_BYTES
-from tars_settings.progress import blocking_step
 from tars_settings.protocol.crypto import FleetKey
 from tars_settings.protocol.events import (
-    CatchUpRequested,
     Connected,
     Disconnected,
     Effect,
@@ -33,17 +30,12 @@ from tars_settings.protocol.events import (
     Publish,
     Received,
     Save,
-    ScopesAdded,
     SettingsChanged,
     Subscribe,
     Subscribed,
-    TakenBack,
     TimerElapsed,
-    Written,
 )
-from tars_settings.protocol.gossip.catchup import MAX_DURATION_S
 from tars_settings.protocol.gossip.peer import Peer
-from tars_settings.protocol.lines import SignedLine
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import State
 from tars_settings.storage.replica import Replica
@@ -88,12 +80,14 @@ class Client:
         """One message for each problem that an operator needs to fix."""
         self.address = address
         self._name = name
-        self._replica = replica
+        self.replica = replica
         self._handler: ClientHandler
         self._thread: threading.Thread | None = None
         self._session: Subscriptions | None = None
-        self._connect_problem = ""
-        self._is_transient = False
+        self.connect_problem = ""
+        """Why the last connection failed. Empty once the peer is in sync again."""
+        self.is_problem_transient = False
+        """Whether another attempt may get past `connect_problem`."""
         self.disconnected_at = 0.0
         """The Unix timestamp at which the connection was lost, or 0."""
         self._logged_problems: frozenset[str] = frozenset()
@@ -115,6 +109,11 @@ class Client:
     def has_new_settings(self) -> bool:
         """Whether new settings have arrived and their report is still being delayed."""
         return self._next_report_s < math.inf
+
+    @property
+    def has_queued_events(self) -> bool:
+        """Whether the thread has yet to pick up events from `send`."""
+        return bool(self._inbox)
 
     @property
     def is_closed(self) -> bool:
@@ -163,95 +162,22 @@ class Client:
             self._inbox += events
         self.wake()
 
-    def fail_over(self, reason: str) -> None:
-        """Drop the current server as failed, and block until it is dropped. `catch_up` then reads from the next."""
-        if session := self._session:
-            self.send(Disconnected(reason))
-            self.signal.wait(lambda: self._session is not session and not self._inbox, CONNECT_TIMEOUT_S)
-
     def hurry_until(self, end_s: float) -> None:
         """Keep the delays between connection attempts short until a monotonic time, because the caller is waiting."""
         with self.signal.lock:
             self._backoff.hurry_until_s = end_s
 
-    @blocking_step("Reading from the broker")
-    def catch_up(
-        self, timeout_s: float, *topics: str, max_duration_s: float = MAX_DURATION_S, is_retried: bool = True
-    ) -> float:
-        """Block until the retained messages of *topics*, or of all topics, are read. Return the elapsed seconds.
-
-        Raises BrokerError if the read is incomplete: it failed, stalled for *timeout_s*, or exceeded *max_duration_s*.
-        A transient connection failure is retried for *timeout_s*, or for the runtime's `retry_s`.
-        """
-        start_s = time.monotonic()
-        retry_s = min(timeout_s if self.runtime.retry_s is None else self.runtime.retry_s, max_duration_s)
-        offset_s = start_s - self.runtime.clock.monotonic()  # Converts the peer's clock to real time.
+    def skip_backoff(self) -> None:
+        """Forget `connect_problem`, and make the next connection attempt due now. Does not wake the thread."""
         with self.signal.lock:
-            completed = self.peer.completed_catch_ups
-            self._connect_problem, self._next_attempt_s = "", 0.0  # Skip any reconnect backoff.
-            self._backoff.hurry_until_s = start_s + retry_s
-        self.send(CatchUpRequested(topics))
-
-        def progress() -> object:
-            return self.peer.completed_catch_ups, self.peer.is_connected, self._connect_problem
-
-        with self.signal.lock:
-            while self.peer.completed_catch_ups == completed:
-                end_s = min(max(start_s, self.peer.progress_s + offset_s) + timeout_s, start_s + max_duration_s)
-                if self._connect_problem and not self.peer.is_connected:
-                    end_s = start_s + (retry_s if self._is_transient and is_retried else 0)
-                if time.monotonic() >= end_s:
-                    break
-                seen = progress()
-                self.signal.wait(lambda: progress() != seen, end_s - time.monotonic())  # noqa: B023
-            if self.peer.completed_catch_ups == completed or self.peer.is_truncated:
-                raise BrokerError(self._connect_problem or f"{self.server} is not responding: {INCOMPLETE_READ}")
-        return time.monotonic() - start_s
-
-    def catch_up_or_fail_over(self, timeout_s: float, *topics: str) -> float:
-        """Like `catch_up`, but if one of several servers does not respond, read from the next one instead.
-
-        A hung server is otherwise noticed only after two keepalive intervals.
-        """
-        transport = self.transport
-        try:
-            return self.catch_up(timeout_s, *topics)
-        except BrokerError:
-            if not (transport and transport is self.transport and transport.server.is_one_of_several):
-                raise
-        self.fail_over("the server is not responding")
-        return self.catch_up(timeout_s)
-
-    def add_scopes(self, scopes: Iterable[str]) -> None:
-        """Start replicating the journals of additional scopes."""
-        self.send(ScopesAdded(tuple(scopes), self._replica.load()))
-
-    def write(self, topic: str, lines: Sequence[SignedLine]) -> None:
-        """Publish a topic's lines after this process has signed one, and read them back to confirm (W5)."""
-        is_trust = topic == self.peer.store.topics.trust  # A new trust document forces a full catch-up (R5).
-        self.send(Written(topic, tuple(lines)), CatchUpRequested(() if is_trust else (topic,)))
-
-    def take_back(self, topic: str, payload: bytes) -> None:
-        """Revert a `write` that the broker did not accept, restoring the topic's previous *payload*.
-
-        Raises StorageError if the replica cannot be updated. This host will then republish the reverted message.
-        """
-        self.send(TakenBack(topic, payload))
-        with suppress(BrokerError):
-            # Once this returns, `_save` can no longer store the reverted message.
-            self.catch_up(CONNECT_TIMEOUT_S, is_retried=False)
-        self._replica.save({topic: payload})
+            self.connect_problem = ""
+            self._next_attempt_s = 0.0
 
     def save_now(self, topics: Iterable[str]) -> None:
         """Write these topics to the local replica immediately. Raises StorageError."""
         with self.signal.lock:
             messages = self.peer.messages(topics)
-        self._replica.save(messages)
-
-    def past(self, topic: str) -> list[tuple[str, bytes]]:
-        """Return a topic's archived payloads as `(day replaced, payload)`, latest first. Raises StorageError."""
-        self.save_now([topic])  # The current message may not have been saved yet.
-        return self._replica.past(topic)
+        self.replica.save(messages)
 
     def publish(self, topic: str, payload: bytes, *, retain: bool = True) -> None:
         """Publish a message that is neither a journal nor a trust document."""
@@ -297,7 +223,7 @@ class Client:
         except RuntimeError:
             self._is_paused, self.signal.retry = True, self.wake
             self._handle(Disconnected())  # To the rest of the library, this looks like a network outage.
-            self._connect_problem, self._is_transient = NO_THREAD, False
+            self.connect_problem, self.is_problem_transient = NO_THREAD, False
             self._report()
         else:
             self._thread = thread
@@ -363,13 +289,13 @@ class Client:
             optional = {*self._handler.optional_topics(), *self._handler.own_topics()}
             self._session_drops.update(optional.intersection(session.connection.unanswered))
             session.connection.abandon()
-        self._is_transient = can_switch or isinstance(error, TransientError)
+        self.is_problem_transient = can_switch or isinstance(error, TransientError)
         self.disconnected_at = self.disconnected_at or self.runtime.clock.time()
         session_s = time.monotonic() - session.started_s if session else None
         delay_s = self._backoff.next_delay_s(session_s, is_unreachable=is_unreachable, can_switch=can_switch)
         self._next_attempt_s = time.monotonic() + delay_s
         is_switching = can_switch and not delay_s  # Nobody gives up before the next server was tried.
-        self._connect_problem = "" if is_switching else str(error)
+        self.connect_problem = "" if is_switching else str(error)
         if is_switching:
             _log.warning("%s", error)
 
@@ -439,9 +365,9 @@ class Client:
         session, peer_problems = self._session, self.peer.problems(self.runtime.now())
         state = self._compute_state(bool(peer_problems))
         if state in ("ready", "degraded"):
-            self._connect_problem = ""
+            self.connect_problem = ""
         fork_problem = self._handler.continues_after_fork and diagnose_fork()
-        own_problems = (self._saver.problem, self._connect_problem, fork_problem)
+        own_problems = (self._saver.problem, self.connect_problem, fork_problem)
         problems = [problem for problem in (*peer_problems, *own_problems) if problem]
         problems += session.problems() if session else ()
         for problem in (it for it in problems if it not in self._logged_problems):

@@ -10,10 +10,11 @@ from weakref import WeakSet
 from msgspec import Struct
 from msgspec.structs import replace
 
-from tars_settings.connection.client import MAX_WAIT_S, Client
+from tars_settings.connection.client import MAX_WAIT_S
 from tars_settings.connection.handler import ClientHandler
 from tars_settings.errors import NotOpenError
 from tars_settings.fleet.ages import MAX_SILENCE_S, StatusAges
+from tars_settings.fleet.client import OperatorClient
 from tars_settings.fleet.history.journals import Journals, LocalHistory
 from tars_settings.fleet.snapshot.index import WorkerIndex
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
@@ -77,7 +78,7 @@ class Recording:
 class Observer(ClientHandler):
     """Receives what workers publish. That data is unsigned, so it is informational and never decides a value."""
 
-    def __init__(self, client: Client, history: LocalHistory, focus: Focus = WHOLE_FLEET) -> None:
+    def __init__(self, client: OperatorClient, history: LocalHistory, focus: Focus = WHOLE_FLEET) -> None:
         self.client = client
         self.focus = focus
         self._history = history

@@ -4,12 +4,12 @@ from collections.abc import Collection, Sequence
 
 from tars_settings.config import CompleteConfig
 from tars_settings.connection.address import BrokerAddress
-from tars_settings.connection.client import Client
 from tars_settings.connection.probe import FreshnessGuard
 from tars_settings.connection.runtime import Runtime
 from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.admin.backup import restore_lines
 from tars_settings.fleet.admin.keys import Keys
+from tars_settings.fleet.client import OperatorClient
 from tars_settings.fleet.credentials import MESSAGES_FILE
 from tars_settings.fleet.history.archive import JournalArchive
 from tars_settings.fleet.history.journals import LocalHistory
@@ -43,7 +43,7 @@ class Session:
         self._backup_problems = restore_lines(backup, config.fleet_key, topics, replica, archive) if backup else []
         self._cached_scopes = topics.scopes_in(replica.load())  # The broker may have lost these scopes.
         scopes = {*filter(focus.includes, self._cached_scopes), *scopes_above(focus.scope)}
-        self.client = Client(address, "operator", config.fleet_key, topics, scopes, replica, runtime)
+        self.client = OperatorClient(address, "operator", config.fleet_key, topics, scopes, replica, runtime)
         self.observer = Observer(self.client, LocalHistory(archive, self.roster, replica), focus)
         self.publisher = Publisher(self.observer, config)
         self.keys = Keys(self.observer, config, self.roster, self.require_fresh_server)

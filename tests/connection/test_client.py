@@ -8,12 +8,12 @@ from unittest.mock import Mock, patch
 import pytest
 
 from tars_settings.connection.address import BrokerAddress
-from tars_settings.connection.client import Client
 from tars_settings.connection.handler import ClientHandler
 from tars_settings.connection.problems import NO_THREAD
 from tars_settings.connection.runtime import Runtime
 from tars_settings.errors import BrokerError
 from tars_settings.fleet.admin.create import create_keys
+from tars_settings.fleet.client import OperatorClient
 from tars_settings.limits import MAX_PACKET_BYTES
 from tars_settings.protocol.events import Connected, Disconnected, Publish, Received, Subscribed
 from tars_settings.protocol.names import Topics
@@ -68,7 +68,7 @@ class Scene:
         self.transport = Mock(wraps=InMemoryConnection)
         runtime = Runtime(self.clock, first_report_delay_s=1, save_delay_s=10, transport=self.transport)
         address = BrokerAddress.parse("memory://client")
-        self.client = Client(address, "n" * 200, KEYS.fleet, TOPICS, ["app"], self.replica, runtime)
+        self.client = OperatorClient(address, "n" * 200, KEYS.fleet, TOPICS, ["app"], self.replica, runtime)
 
     def start(self):
         self.client.start(self.handler)

@@ -1,6 +1,7 @@
 """Access to a running worker where `Live` offers none. A redesign of the worker changes only this module."""
 
 import math
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -9,7 +10,7 @@ from tars_settings.connection.fork import clients
 from tars_settings.live import startup
 from tars_settings.live.worker import FrozenWorker
 from tars_settings.protocol.crypto import Cipher
-from tars_settings.protocol.events import Disconnected
+from tars_settings.protocol.events import CatchUpRequested, Disconnected
 from tests.support.waiting import wait_until
 
 
@@ -20,7 +21,14 @@ def wake(live: Live[Any]) -> None:
 
 def catch_up(live: Live[Any]) -> None:
     """Block until the worker has received everything that the broker has sent so far."""
-    live._worker.client.catch_up(30)
+    client = live._worker.client
+    with client.signal.lock:
+        completed = client.peer.completed_catch_ups
+        client.skip_backoff()
+        client.hurry_until(time.monotonic() + 30)
+    client.send(CatchUpRequested(()))
+    assert client.signal.wait(lambda: client.peer.completed_catch_ups != completed, 60)
+    assert not client.peer.is_truncated
 
 
 def reconnect(live: Live[Any]) -> None:

@@ -7,6 +7,7 @@ from unittest.mock import patch
 from tars_settings import Live
 from tars_settings.protocol.events import Publish
 from tars_settings.protocol.gossip.repair import Schedule
+from tests.support.worker_internals import catch_up
 
 
 def stop_completely(live: Live[Any]) -> None:
@@ -23,7 +24,7 @@ def get_last_will(live: Live[Any]) -> Publish:
 
 def wait_for_subscriptions(live: Live[Any]) -> None:
     """Wait until the broker has handled everything that a worker has sent."""
-    live._worker.client.catch_up(30)
+    catch_up(live)
 
 
 def full_disk(live: Live[Any]) -> AbstractContextManager[object]:

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tars_settings.connection.client import Client
+from tars_settings.fleet.client import OperatorClient
 from tests.support.command_line import OldSttSettings, Person, SttSettings
 
 Join = Callable[..., Any]
@@ -100,8 +100,8 @@ def test_what_no_message_can_hold_is_found_before_the_first_push(
 
 
 def test_many_new_services_are_read_at_once(ann: Person, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    questions, catch_up = [], Client.catch_up
-    monkeypatch.setattr(Client, "catch_up", lambda *arguments: questions.append(1) or catch_up(*arguments))
+    questions, catch_up = [], OperatorClient.catch_up
+    monkeypatch.setattr(OperatorClient, "catch_up", lambda *arguments: questions.append(1) or catch_up(*arguments))
     (tmp_path / "fleet.yaml").write_text("\n".join(f"new-{number}: {{}}" for number in range(30)))
     ann.type("apply", tmp_path / "fleet.yaml")
     assert len(questions) < 10

@@ -13,8 +13,8 @@ import pytest
 from dotenv import dotenv_values
 
 from tars_settings import Fleet, Settings
-from tars_settings.connection import client
 from tars_settings.fleet.admin import keys
+from tars_settings.fleet.client import OperatorClient
 from tars_settings.fleet.history import roster as record
 from tars_settings.protocol.crypto import Cipher, FleetKey
 from tars_settings.protocol.status import Status
@@ -448,7 +448,7 @@ def test_the_old_root_key_is_useless_after_a_rotation(ann: Person, tmp_path: Pat
 def test_the_root_key_is_not_lost_if_the_broker_answers_late(
     ann: Person, broker: Mosquitto, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    write = client.Client.write
+    write = OperatorClient.write
 
     def write_late(*arguments: Any) -> None:
         broker.pause()
@@ -456,7 +456,7 @@ def test_the_root_key_is_not_lost_if_the_broker_answers_late(
 
     with monkeypatch.context() as slow_broker:
         slow_broker.setattr(keys, "TIMEOUT_S", 0.1)
-        slow_broker.setattr(client.Client, "write", write_late)
+        slow_broker.setattr(OperatorClient, "write", write_late)
         ann.type("keys", "rotate", "root", exit_code=3)
     broker.resume()
     ann.type("keys", "rotate", "root")
@@ -559,10 +559,10 @@ def test_a_rotation_is_not_finished_until_the_broker_has_every_message(
         ann.type("keys", "rotate", "read")
         broker.change_acl(f"topic read #\ntopic readwrite {TOPICS.trust}")
         broker.restart()
-        catch_up = client.Client.catch_up
+        catch_up = OperatorClient.catch_up
         with monkeypatch.context() as impatient:
             # Only the wait for the denied message may time out.
-            impatient.setattr(client.Client, "catch_up", lambda self, _, *topics: catch_up(self, 60, *topics))
+            impatient.setattr(OperatorClient, "catch_up", lambda self, _, *topics: catch_up(self, 60, *topics))
             impatient.setattr(keys, "TIMEOUT_S", 1.0)
             assert "system/config/app/" in ann.type("keys", "rotate", "read", "--finish", exit_code=3)
 

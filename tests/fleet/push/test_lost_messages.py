@@ -18,8 +18,8 @@ from unittest.mock import patch
 import pytest
 
 from tars_settings import Fleet, Live, PushResult, Settings, join
-from tars_settings.connection.client import Client
 from tars_settings.errors import BrokerError, PushError
+from tars_settings.fleet.client import OperatorClient
 from tars_settings.fleet.push import pending as push
 from tars_settings.fleet.push import publisher
 from tars_settings.limits import MAX_JOURNAL_BYTES
@@ -106,13 +106,13 @@ def test_a_push_counts_although_the_disk_is_full(fleet: BrokerFleet) -> None:
 def pause_at_next_push(broker: Mosquitto, monkeypatch: pytest.MonkeyPatch) -> None:
     """Let the broker stop to answer just before it gets the next push."""
 
-    def pause_and_write(client: Client, *arguments: Any) -> None:
+    def pause_and_write(client: OperatorClient, *arguments: Any) -> None:
         broker.pause()
         write(client, *arguments)
 
-    write = Client.write
+    write = OperatorClient.write
     monkeypatch.setattr(push, "REPUBLISH_AFTER_S", 0.1)
-    monkeypatch.setattr(Client, "write", pause_and_write)
+    monkeypatch.setattr(OperatorClient, "write", pause_and_write)
 
 
 def test_a_push_that_did_not_reach_the_broker_does_not_go_out_with_the_next_command(
@@ -198,16 +198,16 @@ def test_a_push_is_not_taken_back_because_the_broker_is_slow(
     fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(push, "REPUBLISH_AFTER_S", 0.2)
-    catch_up = Client.catch_up
+    catch_up = OperatorClient.catch_up
 
-    def resume_and_catch_up(client: Client, timeout_s: float, *topics: str) -> float:
+    def resume_and_catch_up(client: OperatorClient, timeout_s: float, *topics: str) -> float:
         fleet.broker.resume()
         return catch_up(client, 60)
 
     with fleet.operator() as operator:
         operator.push("web", {"volume": 7}, force=True)
         pause_at_next_push(fleet.broker, monkeypatch)
-        monkeypatch.setattr(Client, "catch_up", resume_and_catch_up)
+        monkeypatch.setattr(OperatorClient, "catch_up", resume_and_catch_up)
         assert operator.push("web", {"volume": 8}, force=True, timeout_s=0.5).is_stored
         assert operator.values("web") == {"volume": 8}
 
@@ -230,15 +230,15 @@ def test_a_push_that_the_broker_does_not_accept_is_taken_back(tmp_path: Path, mo
 @pytest.fixture
 def sign_together(monkeypatch: pytest.MonkeyPatch) -> Callable[[], None]:
     """After this call, two hosts publish their next pushes only when both have signed them."""
-    write, barrier = Client.write, threading.Barrier(2)
+    write, barrier = OperatorClient.write, threading.Barrier(2)
 
-    def wait_and_write(client: Client, *arguments: Any) -> None:
+    def wait_and_write(client: OperatorClient, *arguments: Any) -> None:
         with suppress(threading.BrokenBarrierError):
             barrier.wait(60)
             barrier.abort()  # Later journals do not wait.
         write(client, *arguments)
 
-    return lambda: monkeypatch.setattr(Client, "write", wait_and_write)
+    return lambda: monkeypatch.setattr(OperatorClient, "write", wait_and_write)
 
 
 @pytest.mark.parametrize(("former_bytes", "new_bytes"), [(45_000, 100), (100, 45_000)], ids=["room", "did not fit"])
@@ -266,7 +266,7 @@ def test_of_two_hosts_that_push_one_setting_with_one_key_the_loser_learns_which_
 ) -> None:
     both_have_written = threading.Barrier(2)
 
-    def write_and_read_both(client: Client, *arguments: Any) -> None:
+    def write_and_read_both(client: OperatorClient, *arguments: Any) -> None:
         write(client, *arguments)
         client.catch_up(60)  # The broker has this journal,
         with suppress(threading.BrokenBarrierError):
@@ -276,8 +276,8 @@ def test_of_two_hosts_that_push_one_setting_with_one_key_the_loser_learns_which_
 
     with fleet.operator("one") as one, fleet.operator("two") as two, ThreadPoolExecutor() as pool:
         sign_together()
-        write = Client.write
-        monkeypatch.setattr(Client, "write", write_and_read_both)
+        write = OperatorClient.write
+        monkeypatch.setattr(OperatorClient, "write", write_and_read_both)
         results = list(
             pool.map(lambda host, volume: host.push("web", {"volume": volume}, force=True), (one, two), (6, 7))
         )
@@ -375,15 +375,15 @@ def test_a_broker_without_wildcards_is_enough(fleet: BrokerFleet) -> None:
 def test_a_push_is_not_repeated_before_it_was_published(fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch) -> None:
     """The repetition would be the previous journal, and replace the push on the broker."""
     monkeypatch.setattr(push, "REPUBLISH_AFTER_S", 0.01)
-    write, catch_up, held = Client.write, Client.catch_up, []
+    write, catch_up, held = OperatorClient.write, OperatorClient.catch_up, []
 
-    def write_and_catch_up(client: Client, timeout_s: float, *topics: str, **options: Any) -> float:
+    def write_and_catch_up(client: OperatorClient, timeout_s: float, *topics: str, **options: Any) -> float:
         while held:
             write(client, *held.pop(0))
         return catch_up(client, 60, *topics, **options)
 
     with fleet.operator() as operator:
         operator.push("web", {"volume": 7}, force=True)
-        monkeypatch.setattr(Client, "write", lambda _, *arguments: held.append(arguments))
-        monkeypatch.setattr(Client, "catch_up", write_and_catch_up)
+        monkeypatch.setattr(OperatorClient, "write", lambda _, *arguments: held.append(arguments))
+        monkeypatch.setattr(OperatorClient, "catch_up", write_and_catch_up)
         assert operator.push("web", {"volume": 8}, force=True, timeout_s=0.1).is_stored
