@@ -34,7 +34,7 @@ from tars_settings.settings.state.object_tree import (
     is_private,
     leaves,
 )
-from tars_settings.settings.validation.attempt import Attempt
+from tars_settings.settings.validation.attempt import run_attempt
 from tars_settings.settings.validation.resolver import Purpose
 from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot
 
@@ -91,12 +91,12 @@ def with_assigned(
     if are_equal(assigned, local.assigned):
         return local, None
     model, extended = type(instance), replace(local, assigned=assigned)
-    attempt = Attempt(model, None, extended, built.assignments, {})
+    attempt = run_attempt(model, None, extended, built.assignments, {})
     # At startup, cached values that conflict with the application's own are rejected like any push.
-    without_fleet = Attempt(model, None, extended, (), {}) if is_startup else None
+    without_fleet = run_attempt(model, None, extended, (), {}) if is_startup else None
     if attempt.error is None or (without_fleet and without_fleet.error is None):
         return extended, None
-    if Attempt(model, None, local, built.assignments, {}).error is not None:
+    if run_attempt(model, None, local, built.assignments, {}).error is not None:
         return local, None  # The assigned values are not the cause.
     return local, f"pushes are validated without them, because they are invalid: {attempt.message}. {_ADVICE}"
 

@@ -33,7 +33,7 @@ from tars_settings.settings.fields import (
 from tars_settings.settings.model import FleetSettingsSource, Settings
 from tars_settings.settings.provenance import DOTENV, ENVIRONMENT, SOURCE_NAMES, LocalValues
 from tars_settings.settings.validation.aliases import resolve_shared_names, use_field_names
-from tars_settings.settings.validation.attempt import Attempt
+from tars_settings.settings.validation.attempt import Attempt, run_attempt
 from tars_settings.settings.validation.resolver import Resolver
 from tars_settings.settings.validation.snapshot import Snapshot, select
 
@@ -71,7 +71,7 @@ class _Resolver(Resolver[Settings]):
         self._skipped = skipped
 
     def attempt(self, assignments: Iterable[Assignment]) -> Attempt[Settings]:
-        return Attempt(self._model, None, self._local, assignments, self._skipped)
+        return run_attempt(self._model, None, self._local, assignments, self._skipped)
 
 
 def keys_set_by(model: type[Settings], inputs: Iterable[LocalInput]) -> list[tuple[str, LocalInput]]:

@@ -86,7 +86,7 @@ def carry_over(
     old: M,
     before: Provenance,
     new: M,
-    validate: Callable[[Mapping[AttributePath, Any]], M | None],
+    revalidate: Callable[[Mapping[AttributePath, Any]], M | None],
     *,
     is_reproduction: bool = False,
 ) -> M:
@@ -96,18 +96,27 @@ def carry_over(
         old: The previous settings. They are not modified.
         before: What *old* was built from.
         new: The new settings, in which everything was generated afresh. They may be modified and returned.
-        validate: Validates the input of *new* again, with some values pinned. It returns None if that fails.
+        revalidate: `Attempt.revalidate` for *new*: validates its input again with some values pinned, or returns None.
         is_reproduction: Whether *old* is the application's own object and *new* has the same input. Any difference is
             then either generated or the application's doing, and makes nothing else stale.
     """
     after: Provenance = new.__provenance__  # type: ignore[attr-defined]
-    comparison = _Comparison(Tree(old), before, Tree(new), after, validate, is_reproduction)
+    comparison = _Comparison(
+        old=Tree(old),
+        before=before,
+        first=Tree(new),
+        after=after,
+        revalidate=revalidate,
+        is_reproduction=is_reproduction,
+    )
     final, outcome = _pin_fields(comparison)
     settings: M = final.owners[()]
     for path, value in outcome.kept.items():
         set_child(value_at(settings, path[:-1]), path[-1], value)
     if cached := _cached_paths(comparison.old):
-        _keep_cached_properties(comparison.old, Tree(settings) if outcome.kept else final, cached, comparison.pushed)
+        if outcome.kept:
+            final = Tree(settings)
+        _keep_cached_properties(comparison.old, final, cached, comparison.pushed)
     provenance = replace(after, displaced=_displaced_after(comparison, outcome), recomputed=outcome.recomputed)
     object.__setattr__(settings, "__provenance__", provenance)
     return settings
@@ -121,7 +130,7 @@ class _Comparison:
     before: Provenance
     first: Tree
     after: Provenance
-    validate: Callable[[Mapping[AttributePath, Any]], BaseModel | None]
+    revalidate: Callable[[Mapping[AttributePath, Any]], BaseModel | None]
     is_reproduction: bool
     _dependencies: dict[AttributePath, Dependencies] = field(default_factory=dict)
 
@@ -142,7 +151,9 @@ class _Comparison:
         outcome = _Outcome(PathSet(self.pushed.paths))
         undecided = set(self.differing) if new is self.first else differences(self.old.leaves, new.leaves)
         while True:  # A value that changes can make others stale, so repeat until no further one changes.
-            stale, recomputed, outcome.kept = set(), set(), {}
+            stale = set()
+            recomputed = set()
+            outcome.kept = {}
             for path in undecided:
                 match self._classify(new, path, outcome.changed, is_pinned=path in pinnable):
                     case _Case.PUSHED | _Case.DERIVED | _Case.UNKNOWN:
@@ -153,27 +164,40 @@ class _Comparison:
                         outcome.kept[path] = self._earlier_value(path)
                     case _Case.REFERENCE:
                         pass
-            if not (stale or recomputed):
-                return outcome
-            if not stale:  # Until then, a change that is still to be found might explain them.
+            if stale:  # These come first, because they may explain the values that look recomputed.
+                newly_changed = stale
+            elif recomputed:
+                newly_changed = recomputed
                 outcome.recomputed |= recomputed
-            for path in stale or recomputed:
+            else:
+                return outcome
+            for path in newly_changed:
                 outcome.changed.add(path)
                 undecided.remove(path)
 
     def _classify(self, new: Tree, path: AttributePath, changed: PathSet, *, is_pinned: bool) -> _Case:
+        """Return why the value at a path differs, given the inputs and values that are known to have *changed*."""
         if self.pushed.overlaps(path):
-            return _Case.RESTORED if self._is_restored(new, path, changed) else _Case.PUSHED
-        if path not in self.first.leaves or path not in new.leaves or not self._has_same_owners(new, path):
+            if self._is_restored(new, path, changed):
+                return _Case.RESTORED
+            return _Case.PUSHED
+
+        still_exists = path in self.first.leaves and path in new.leaves
+        if not still_exists or not self._has_same_owners(new, path):
             return _Case.DERIVED
+
         dependencies = self.dependencies(path)
         sources = dependencies.if_pinned if is_pinned else dependencies.if_set
         if not self.is_reproduction and changed.overlaps(*sources):
-            return _Case.UNKNOWN if () in sources else _Case.DERIVED
-        if id(new.leaves[path]) in new.owner_ids or type(new.leaves[path]) in _WEAK_REFERENCES:
+            may_depend_on_anything = () in sources  # The empty path is the whole settings object.
+            return _Case.UNKNOWN if may_depend_on_anything else _Case.DERIVED
+
+        value = new.leaves[path]
+        if id(value) in new.owner_ids or type(value) in _WEAK_REFERENCES:
             return _Case.REFERENCE
-        is_alike = _are_alike(self.old.leaves.get(path, MISSING), new.leaves[path])
-        return _Case.GENERATED if is_alike and self._is_generated(path) else _Case.RECOMPUTED
+        if _are_alike(self.old.leaves.get(path, MISSING), value) and self._is_generated(path):
+            return _Case.GENERATED
+        return _Case.RECOMPUTED
 
     def dependencies(self, path: AttributePath) -> Dependencies:
         """Return what a value of the first new object can depend on."""
@@ -192,6 +216,7 @@ class _Comparison:
         return all(type(self.old.owners.get(above)) is type(new.owners[above]) for above in new.owners_above(path))
 
     def _is_restored(self, new: Tree, path: AttributePath, changed: PathSet) -> bool:
+        """Return whether the generated value that a push displaced at a path can return."""
         displaced = self.before.displaced.get(path)
         if displaced is None or type(displaced.value) is not type(new.leaves.get(path)):
             return False
@@ -215,7 +240,9 @@ class _Comparison:
     def _is_assigned(self, path: AttributePath) -> bool:
         """Return whether the application has assigned the field that holds a value."""
         for above in self.first.owners_above(path):
-            old, new, name = self.old.owners[above], self.first.owners[above], path[len(above)]
+            old = self.old.owners[above]
+            new = self.first.owners[above]
+            name = path[len(above)]
             if isinstance(new, BaseModel) and name in old.model_fields_set and name not in new.model_fields_set:
                 return True
         return False
@@ -226,7 +253,8 @@ class _Comparison:
             owner = self.first.owners.get(path[:-1])
             return is_from_factory(owner, path[-1]) and is_immutable(self.first.leaves[path])
         for above in reversed(self.first.owners_above(path)):
-            owner, field_path = self.first.owners[above], path[: len(above) + 1]
+            owner = self.first.owners[above]
+            field_path = path[: len(above) + 1]
             if is_from_factory(owner, field_path[-1]) and (field_path == path or not self.pushed.overlaps(field_path)):
                 return True
             if isinstance(owner, BaseSettings) and is_read_again(self.before.local, self.after.local):
@@ -236,12 +264,14 @@ class _Comparison:
     @cached_property
     def _second_leaves(self) -> dict[AttributePath, Any] | None:
         """The result of validating the same input again. Only a value of unclear nature makes that necessary."""
-        second = self.validate({})
+        second = self.revalidate({})
         return None if second is None else leaves(second)
 
     def can_pin(self, path: AttributePath) -> bool:
         """Return whether a value must be pinned to be kept: it is an immutable field that the class's code looks at."""
-        owner, name, value = self.first.owners.get(path[:-1]), path[-1], self._earlier_value(path)
+        owner = self.first.owners.get(path[:-1])
+        name = path[-1]
+        value = self._earlier_value(path)
         if is_private(name) or name not in fields_of(type(owner)) or not is_immutable(value):
             return False
         return not has_static_default(owner, name, value) and self.dependencies(path).is_handled
@@ -268,8 +298,10 @@ def _pin_fields(comparison: _Comparison) -> tuple[Tree, _Outcome]:
         pins = {path: value for path, value in outcome.kept.items() if path in pinnable}
         if not pins:
             return first, outcome
-        pins |= {path: first.leaves[path] for path in _repeated_results(comparison) - unpinnable}
-        pinned = Tree(comparison.validate(pins))
+        for path in _repeated_results(comparison) - unpinnable:
+            pins[path] = first.leaves[path]
+        # If validation fails, the tree has none of the pinned values, so they all count as altered.
+        pinned = Tree(comparison.revalidate(pins))
         # Some values do not survive validation: a validator that hashes a value would hash the old hash.
         altered = {path for path, value in pins.items() if not are_equal(pinned.leaves.get(path, MISSING), value)}
         if not altered:
@@ -292,7 +324,8 @@ def _repeated_results(comparison: _Comparison) -> set[AttributePath]:
 def _copy_fields_set(source: Tree, target: Tree) -> None:
     """Undo the effect of pinning on `model_fields_set`."""
     for path, model in target.owners.items():
-        if isinstance(model, BaseModel) and isinstance(original := source.owners.get(path), BaseModel):
+        original = source.owners.get(path)
+        if isinstance(model, BaseModel) and isinstance(original, BaseModel):
             object.__setattr__(model, "__pydantic_fields_set__", set(original.model_fields_set))
 
 
@@ -306,6 +339,7 @@ def _cached_paths(tree: Tree) -> list[AttributePath]:
 
 
 def _keep_cached_properties(old: Tree, new: Tree, candidates: Iterable[AttributePath], pushed: PathSet) -> None:
+    """Copy the cached properties that no change has made stale from the *old* object to the *new* one."""
     cached = [path for path in candidates if type(new.owners.get(path[:-1])) is type(old.owners[path[:-1]])]
     changed = PathSet(differences(old.leaves, new.leaves) | pushed.paths)
     # Validation has already computed some, and may have modified the result, as in `self.client.timeout = ...`.
@@ -321,7 +355,8 @@ def _keep_cached_properties(old: Tree, new: Tree, candidates: Iterable[Attribute
 
 def _displaced_after(comparison: _Comparison, outcome: _Outcome) -> dict[AttributePath, Displaced]:
     """Return the values that pushes have displaced, except those that are back or have become stale."""
-    old, model = comparison.old, type(comparison.first.owners[()])
+    old = comparison.old
+    model = type(comparison.first.owners[()])
     displaced = dict(comparison.before.displaced)
     for path in outcome.changed.paths & old.leaves.keys():
         value = old.leaves[path]

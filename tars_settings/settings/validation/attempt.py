@@ -1,7 +1,8 @@
 """One validation attempt with a subset of the fleet's values, and attributing its errors to those values."""
 
 from collections.abc import Container, Iterable, Mapping, Sequence
-from functools import cached_property
+from dataclasses import dataclass
+from functools import cached_property, partial
 from itertools import chain
 from typing import Any, Generic, NamedTuple, TypeVar
 
@@ -27,7 +28,7 @@ from tars_settings.settings.provenance import LocalValues, Provenance
 from tars_settings.settings.redact import ErrorId, Redactor, error_id
 from tars_settings.settings.state.assigned import active, overridden_leaves
 from tars_settings.settings.state.object_tree import AttributePath, children, detached, value_at
-from tars_settings.settings.validation.inputs import build_input
+from tars_settings.settings.validation.inputs import ValidationInput, build_input
 from tars_settings.settings.validation.partial_update import partial_validator
 
 S = TypeVar("S", bound=BaseSettings)
@@ -46,60 +47,107 @@ class _Problem(NamedTuple):
     """None if the error has no location."""
 
 
-class Attempt(Generic[S]):
-    """One validation of the local values together with some of the fleet's assignments."""
+def run_attempt(
+    model: type[S],
+    settings: S | None,
+    local: LocalValues,
+    assignments: Iterable[Assignment],
+    kept: Mapping[str, Any],
+    pins: Mapping[AttributePath, Any] | None = None,
+) -> "Attempt[S]":
+    """Run the class's validators on the local values together with *assignments*. Their error is part of the result.
 
-    def __init__(
-        self,
-        model: type[S],
-        settings: S | None,
-        local: LocalValues,
-        assignments: Iterable[Assignment],
-        kept: Mapping[str, Any],
-        pins: Mapping[AttributePath, Any] | None = None,
-    ) -> None:
-        self.kept = kept
-        self._local = local
-        self.assignments = tuple(effective(assignments))
-        whole_keys = whole_keys_of(self.assignments)
-        self.input = build_input(model, merge_effective(self.assignments), local, whole_keys)
-        assigned = active(local.assigned, self._origins) if local.assigned else {}
-        own = {path: detached(local.assigned[path].value) for path in assigned}
+    Args:
+        model: The settings class.
+        settings: The object to initialise. If None, a new object with read-only fields is created.
+        local: The local values, including those that the application has assigned.
+        assignments: Some of the fleet's assignments, in the order that `merge` expects.
+        kept: The top-level fields that get these values without validation.
+        pins: Python values that take the place of the input at their paths.
+    """
+    in_effect = tuple(effective(assignments))
+    input_ = build_input(model, merge_effective(in_effect), local, whole_keys_of(in_effect))
+
+    # The values that the application has assigned and no push has replaced, each with the pushes to its parts.
+    assigned = {}
+    if local.assigned:
+        origins = build_origins(in_effect)
+        assigned = active(local.assigned, origins)
         if assigned:
-            self.input.hidden += overridden_leaves(local.assigned, assigned, self._origins)
-        unvalidated = self.input.pin({**(pins or {}), **own}, merge(chain(*assigned.values())))
-        self.settings = model.__new__(model) if settings is None else settings
-        # Validators may modify their input, and a model among the local values is part of every snapshot's input.
-        values = detached(self.input.values) if settings is None else self.input.values
-        self.error = _validate(self.settings, values, {**kept, **unvalidated}, local.call)
-        for name, value in unvalidated.items() if self.error is None else ():
+            input_.hidden += overridden_leaves(local.assigned, assigned, origins)
+    assigned_values = {path: detached(local.assigned[path].value) for path in assigned}
+    pushed_parts = merge(chain(*assigned.values()))
+    unvalidated = input_.pin({**(pins or {}), **assigned_values}, pushed_parts)
+
+    is_live = settings is None
+    if settings is None:
+        settings = model.__new__(model)
+    # Validators may modify their input, and a model among the local values is part of every snapshot's input.
+    values = detached(input_.values) if is_live else input_.values
+    error = _validate(settings, values, {**kept, **unvalidated}, local.call)
+
+    if error is None:
+        for name, value in unvalidated.items():
             # A constructor may have extended an assigned list again.
-            if (name,) in own and vars(self.settings).get(name) is value:
-                vars(self.settings)[name] = detached(local.assigned[name,].value)
-        if self.error is None:
-            provenance = Provenance(
-                local,
-                self.assignments,
-                is_live=settings is None,
-                requested=self.input.requested,
-                unused=frozenset((*self.input.hidden, *self.input.unknown)),
-                pinned=frozenset(assigned),
-            )
-            object.__setattr__(self.settings, "__provenance__", provenance)
+            if (name,) in assigned and vars(settings).get(name) is value:
+                vars(settings)[name] = detached(local.assigned[name,].value)
+        provenance = Provenance(
+            local,
+            in_effect,
+            is_live=is_live,
+            requested=input_.requested,
+            unused=frozenset((*input_.hidden, *input_.unknown)),
+            pinned=frozenset(assigned),
+        )
+        object.__setattr__(settings, "__provenance__", provenance)
+    return Attempt(
+        settings=settings, error=error, local=local, assignments=in_effect, kept=kept, input=input_, is_live=is_live
+    )
+
+
+@dataclass(frozen=True, eq=False, repr=False)  # A repr would show secrets.
+class Attempt(Generic[S]):
+    """The outcome of one validation of the local values together with some of the fleet's assignments."""
+
+    settings: S
+    """Not valid if there is an error."""
+    error: Exception | None
+    """What validation raised, with no secrets masked: see `masked_error`."""
+    local: LocalValues
+    assignments: tuple[Assignment, ...]
+    """The assignments that are neither superseded nor expired."""
+    kept: Mapping[str, Any]
+    """The values that were exempt from validation, by top-level field."""
+    input: ValidationInput
+    is_live: bool
+    """Whether the settings are a new object with read-only fields, not one that the caller supplied."""
+
+    def revalidate(self, pins: Mapping[AttributePath, Any]) -> S | None:
+        """Return a new object from the same input with some values pinned, or None if it is invalid."""
+        model = type(self.settings)
+        settings = None if self.is_live else model.__new__(model)
+        again = run_attempt(model, settings, self.local, self.assignments, self.kept, pins)
+        return again.settings if again.error is None else None
 
     def raise_local_errors(self, without_fleet: "Attempt[S]") -> None:
         """Raise the errors that the fleet did not cause: those with a location that also occur without its values."""
         remaining = {problem.id for problem in without_fleet._problems if problem.id}
-        local_errors = {
-            problem.id for problem in self._problems if problem.id in remaining and not self._causes_of(problem)
-        }
+        local_errors = set()
+        for problem in self._problems:
+            if problem.id in remaining and not self._causes_of(problem):
+                local_errors.add(problem.id)
         if local_errors:
             raise self.masked_error(local_errors)
 
     def masked_error(self, only: Container[ErrorId] | None = None) -> Exception:
         """Return the error, or *only* some of its entries, with secrets masked and hints added."""
         assert self.error is not None
-        hints = {problem.id: text for problem in self._problems if problem.id and (text := self._hint_for(problem))}
+        hints = {}
+        for problem in self._problems:
+            if problem.id is None:
+                continue
+            if hint := self._hint_for(problem):
+                hints[problem.id] = hint
         return self._redactor.mask_error(self.error, only, hints)
 
     def _hint_for(self, problem: _Problem) -> str:
@@ -107,7 +155,8 @@ class Attempt(Generic[S]):
         if causes := self._causes_of(problem):
             return f" (revision {causes[-1].epoch} of {causes[-1].scope})"
         model = type(self.settings)
-        service, names = model.model_config.get("service"), variables(model, problem.key)
+        service = model.model_config.get("service")
+        names = variables(model, problem.key)
         if not (problem.is_missing and service and names):
             return ""
         # Without a value, `push` prompts for it, which keeps a secret out of the shell history.
@@ -132,11 +181,10 @@ class Attempt(Generic[S]):
 
     def reject(self, push: Iterable[Assignment]) -> dict[AssignmentId, Refusal]:
         """Return rejections for the assignments of a push that caused the error, or for all if none is identified."""
-        causes = {
-            assignment_id(cause): _to_refusal(cause, cause.key, problem)
-            for problem in self._problems
-            for cause in self._causes_of(problem)
-        }
+        causes = {}
+        for problem in self._problems:
+            for cause in self._causes_of(problem):
+                causes[assignment_id(cause)] = _to_refusal(cause, cause.key, problem)
         named = {id_: causes[id_] for id_ in map(assignment_id, push) if id_ in causes}
         return named or self.reject_all(push)
 
@@ -148,7 +196,9 @@ class Attempt(Generic[S]):
         """Return the pushed keys that valid settings lack, such as a field of another member of a union."""
         dropped = []
         contents: dict[AttributePath, Mapping[str, Any]] = {}
-        for assignment in (a for a in self.assignments if "." in a.key and not a.is_unset):
+        for assignment in self.assignments:
+            if "." not in assignment.key or assignment.is_unset:
+                continue
             *parents, name = names_in(assignment.key)
             path = tuple(parents)
             if path not in contents:
@@ -160,7 +210,10 @@ class Attempt(Generic[S]):
 
     def in_use(self) -> set[AssignmentId]:
         """Return the assignments in effect: those that no higher-precedence scope or local value overrides."""
-        return {assignment_id(a) for name in self._origins for a in self._assignments_at(quote_name(name))}
+        ids: set[AssignmentId] = set()
+        for name in self._origins:
+            ids.update(map(assignment_id, self._assignments_at(quote_name(name))))
+        return ids
 
     @property
     def message(self) -> str:
@@ -173,23 +226,23 @@ class Attempt(Generic[S]):
 
     @cached_property
     def _redactor(self) -> Redactor:
-        return Redactor(type(self.settings), self.input.values, self.assignments, local=self._local)
+        return Redactor(type(self.settings), self.input.values, self.assignments, local=self.local)
 
     @cached_property
     def _problems(self) -> list[_Problem]:
         if self.error is None:
             return []
         if not isinstance(self.error, ValidationError):
-            return [_Problem("", False, self._redactor.mask(f"{type(self.error).__name__}: {self.error}"))]
-        model, lines = type(self.settings), self.error.errors(include_url=False, include_input=False)
+            message = self._redactor.mask(f"{type(self.error).__name__}: {self.error}")
+            return [_Problem(key="", is_missing=False, message=message)]
         return [
             _Problem(
-                key_at(model, line["loc"]),
-                line["type"] == "missing",
-                self._redactor.mask(line["msg"].removeprefix("Value error, ")),
-                error_id(line) if line["loc"] else None,
+                key=key_at(type(self.settings), line["loc"]),
+                is_missing=line["type"] == "missing",
+                message=self._redactor.mask(line["msg"].removeprefix("Value error, ")),
+                id=error_id(line) if line["loc"] else None,
             )
-            for line in lines
+            for line in self.error.errors(include_url=False, include_input=False)
         ]
 
     def _causes_of(self, problem: _Problem) -> list[Assignment]:
@@ -229,21 +282,11 @@ def _validate(
     settings: BaseModel, values: dict[str, Any], kept: Mapping[str, Any], call: Call | None
 ) -> Exception | None:
     """Initialise *settings* and return the error, if any. The fields in *kept* get these values without validation."""
-    model = type(settings)
-
-    def initialise(_arguments: object = None) -> None:
-        if not kept:
-            BaseModel.__init__(settings, **values)
-            return
-        for name, value in kept.items():
-            values[fields_of(model)[name].input_in(values)] = value
-        partial_validator(model, tuple(kept)).validate_python(values, self_instance=settings)
-
     try:
         if call is None:
-            initialise()
+            _initialise(settings, values, kept)
         else:
-            run_init(settings, call, initialise)
+            run_init(settings, call, partial(_initialise, settings, values, kept))
     except Exception as error:  # Validators can raise anything.
         return error
     except KeyboardInterrupt:
@@ -251,3 +294,16 @@ def _validate(
     except BaseException as error:  # such as SystemExit, or a panic in a Rust extension
         return RuntimeError(f"a validator tried to exit the process: {error!r}")
     return None
+
+
+def _initialise(
+    settings: BaseModel, values: dict[str, Any], kept: Mapping[str, Any], _init_arguments: object = None
+) -> None:
+    """Hand the input to pydantic. What a class's own `__init__` passes on is ignored: *values* already contains it."""
+    if not kept:
+        BaseModel.__init__(settings, **values)
+        return
+    model = type(settings)
+    for name, value in kept.items():
+        values[fields_of(model)[name].input_in(values)] = value
+    partial_validator(model, tuple(kept)).validate_python(values, self_instance=settings)

@@ -1,6 +1,6 @@
 """Running the validation attempts for one snapshot, and carrying values over from the previous settings."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Sequence
 from dataclasses import replace
 from enum import Enum, auto
 from typing import Any, Generic
@@ -17,8 +17,8 @@ from tars_settings.settings.fields import fields_of
 from tars_settings.settings.provenance import LocalValues, Provenance
 from tars_settings.settings.state.carry_over import carry_over
 from tars_settings.settings.state.construction import fields_behind
-from tars_settings.settings.state.object_tree import AttributePath, are_equal, detached
-from tars_settings.settings.validation.attempt import Attempt, S
+from tars_settings.settings.state.object_tree import are_equal, detached
+from tars_settings.settings.validation.attempt import Attempt, S, run_attempt
 from tars_settings.settings.validation.inputs import build_input
 
 
@@ -67,63 +67,91 @@ class Resolver(Generic[S]):
         """
         if self._previous is None or self._accepted is None:
             return ()
-        before, now = self._accepted.local.values, self._local.values
-        fields = [field_ for field_ in fields_of(self._model).values() if field_.inputs]
-        same = {f.name for f in fields if are_equal(before.get(f.input_in(before)), now.get(f.input_in(now)))}
-        while (current := self.attempt(self._accepted.assignments)).error is not None:
-            # An error such as KeyError identifies no field. It can also come from validating a default.
-            suspects = (current.invalid_fields(), self._previous.model_fields_set, same)
-            names = next((new for some in suspects if (new := same & some - self._kept.keys())), None)
-            if names is None:
+        unchanged = self._fields_with_same_input(self._accepted.local)
+        while True:
+            current = self.attempt(self._accepted.assignments)
+            if current.error is None:
+                return self._accepted.assignments if self._kept else ()
+            candidates = unchanged - self._kept.keys()
+            suspects = candidates & current.invalid_fields()
+            if not suspects:  # An error such as KeyError identifies no field.
+                suspects = candidates & self._previous.model_fields_set
+            if not suspects:  # It can also come from validating a default.
+                suspects = candidates
+            if not suspects:
                 return None
-            self._kept |= {name: getattr(self._previous, name) for name in names}
-        return self._accepted.assignments if self._kept else ()
+            for name in suspects:
+                self._kept[name] = getattr(self._previous, name)
 
     def attempt(self, assignments: Iterable[Assignment]) -> Attempt[S]:
         """Validate the local values together with *assignments*."""
         assignments = list(assignments)
-        now = effective(assignments) if self._kept else ()
         kept = {}
-        for name in self._kept:
-            value = self._keep(name, now)
-            if value is not PydanticUndefined and not self._has_new_sources(name, now):
-                kept[name] = detached(value)
-        return Attempt(self._model, self._settings, self._local, assignments, kept)
+        if self._kept:
+            in_effect = effective(assignments)
+            for name in self._kept:
+                value = self._value_to_keep(name, in_effect)
+                if value is not PydanticUndefined and not self._has_new_sources(name, in_effect):
+                    kept[name] = detached(value)
+        return run_attempt(self._model, self._settings, self._local, assignments, kept)
 
     def finish(self, chosen: Attempt[S]) -> S:
         """Return the settings of a valid attempt, with the generated values and cached properties that they keep."""
         if self._carry_over_from is None or self._purpose is Purpose.DRY_RUN:
             return chosen.settings
-
-        def validate(pins: Mapping[AttributePath, Any]) -> S | None:
-            settings = None if self._settings is None else self._model.__new__(self._model)
-            attempt = Attempt(self._model, settings, self._local, chosen.assignments, chosen.kept, pins)
-            return attempt.settings if attempt.error is None else None
-
         before: Provenance = getattr(self._carry_over_from, "__provenance__", None) or Provenance(self._local)
         is_reproduction = self._purpose is Purpose.REPRODUCE
-        return carry_over(self._carry_over_from, before, chosen.settings, validate, is_reproduction=is_reproduction)
+        return carry_over(
+            self._carry_over_from, before, chosen.settings, chosen.revalidate, is_reproduction=is_reproduction
+        )
+
+    def _fields_with_same_input(self, earlier: LocalValues) -> set[str]:
+        """Return the top-level fields that take input, and whose local input is the same as in *earlier*."""
+        same = set()
+        for field in fields_of(self._model).values():
+            if not field.inputs:
+                continue
+            before = earlier.values.get(field.input_in(earlier.values))
+            now = self._local.values.get(field.input_in(self._local.values))
+            if are_equal(before, now):
+                same.add(field.name)
+        return same
 
     def _has_new_sources(self, name: str, assignments: Iterable[Assignment]) -> bool:
         """Return whether a push changes another field that the value of a field is computed from."""
         sources = fields_behind(self._model, name) - {name}
         accepted = self._accepted.assignments if self._accepted else ()
-        before = [assignment for assignment in accepted if top_level_field(assignment.key) in sources]
-        return before != [assignment for assignment in assignments if top_level_field(assignment.key) in sources]
+        return _to_fields(accepted, sources) != _to_fields(assignments, sources)
 
-    def _keep(self, name: str, assignments: Iterable[Assignment]) -> Any:
+    def _value_to_keep(self, name: str, assignments: Iterable[Assignment]) -> Any:
         """Return the value to keep for a field, or PydanticUndefined if it was set again and must be revalidated.
 
         If only some parts of an object were set, only those parts are validated.
         """
         accepted = self._accepted.assignments if self._accepted else ()
-        before, now = ([a for a in some if top_level_field(a.key) == name] for some in (accepted, assignments))
+        before = _to_fields(accepted, {name})
+        now = _to_fields(assignments, {name})
+        kept = self._kept[name]
+        if before == now:
+            return kept
+
         changes = [assignment for assignment in now if assignment not in before]
-        if before == now or not changes:
-            return self._kept[name] if before == now else PydanticUndefined
-        if any("." not in change.key or change.is_unset for change in changes) or effective([*before, *changes]) != now:
+        if not changes:
+            return PydanticUndefined  # An accepted assignment has gone.
+        sets_only_parts = all("." in change.key and not change.is_unset for change in changes)
+        if not sets_only_parts:
             return PydanticUndefined
+        if effective([*before, *changes]) != now:
+            return PydanticUndefined  # The changes do more than add to the accepted assignments.
+
         input_name = fields_of(self._model)[name].input_in(self._local.values)
-        local = replace(self._local, values={**self._local.values, input_name: self._kept[name]})
-        value = build_input(self._model, merge(changes), local).values[input_name]
-        return value if type(value) is type(self._kept[name]) and not isinstance(value, dict) else PydanticUndefined
+        local = replace(self._local, values={**self._local.values, input_name: kept})
+        updated = build_input(self._model, merge(changes), local).values[input_name]
+        if isinstance(updated, dict) or type(updated) is not type(kept):
+            return PydanticUndefined  # The new parts have not passed validation: see `update_object`.
+        return updated
+
+
+def _to_fields(assignments: Iterable[Assignment], names: Container[str]) -> list[Assignment]:
+    """Return the assignments at or below some top-level fields."""
+    return [assignment for assignment in assignments if top_level_field(assignment.key) in names]

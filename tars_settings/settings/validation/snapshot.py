@@ -87,7 +87,14 @@ def build_snapshot(
     Raises:
         ValidationError: the local values are invalid or incomplete. Raised only if they are new.
     """
-    resolver = Resolver(model, local, previous.settings if previous else None, carry_over_from, settings, purpose)
+    resolver = Resolver(
+        model,
+        local,
+        previous=previous.settings if previous else None,
+        carry_over_from=carry_over_from,
+        settings=settings,
+        purpose=purpose,
+    )
     if previous is None:
         assignments = assignments or last_known_good()
     assignments = resolve_shared_names(model, assignments)
@@ -96,15 +103,17 @@ def build_snapshot(
     if first.error is None:
         snapshot = _to_snapshot(first, resolver.finish(first), received=named)
     else:
-        snapshot = _build_partial(first, named, previous, lambda: use_field_names(model, last_known_good()), resolver)
+        snapshot = _build_partial(first, named, previous, last_known_good, resolver)
     return _for_status(snapshot, PushedNames(assignments, named))
 
 
 def reject_changes(previous: Snapshot[S], assignments: Sequence[Assignment], message: str) -> Snapshot[S]:
     """Return the previous snapshot, with a rejection of every push that it does not reflect."""
     known = {(assignment.push, assignment.is_ended) for assignment in previous.received or previous.assignments}
-    new = (a for a in assignments if (a.push, a.is_ended) not in known)
-    rejected = [Refusal(assignment.scope, assignment.epoch, "", message) for assignment in new]
+    rejected = []
+    for assignment in assignments:
+        if (assignment.push, assignment.is_ended) not in known:
+            rejected.append(Refusal(assignment.scope, assignment.epoch, "", message))
     earlier = [refusal for refusal in previous.refused if refusal in previous.excluded.values() or refusal.key]
     return replace(previous, refused=_unique([*earlier, *rejected]))
 
@@ -124,12 +133,16 @@ def select(model: type[S], resolver: Resolver[S], assignments: Sequence[Assignme
 
 def _for_status(snapshot: Snapshot[S], names: PushedNames) -> Snapshot[S]:
     """Return the snapshot with shadowed values added, and with keys spelled as they were pushed."""
-    refused = tuple(Refusal(r.scope, r.epoch, names.key(r.scope, r.epoch, r.key), r.message) for r in snapshot.refused)
-    shadowed = tuple(
-        Shadow(value.scope, names.key(value.scope, value.epoch, value.key), by.scope, by.epoch)
-        for value, by in shadowed_values(snapshot.assignments)
-    )
-    return replace(snapshot, refused=refused, hidden=names.with_aliases(snapshot.hidden), shadowed=shadowed)
+    refused = []
+    for refusal in snapshot.refused:
+        key = names.key(refusal.scope, refusal.epoch, refusal.key)
+        refused.append(Refusal(refusal.scope, refusal.epoch, key, refusal.message))
+    shadowed = []
+    for value, by in shadowed_values(snapshot.assignments):
+        key = names.key(value.scope, value.epoch, value.key)
+        shadowed.append(Shadow(value.scope, key, by.scope, by.epoch))
+    hidden = names.with_aliases(snapshot.hidden)
+    return replace(snapshot, refused=tuple(refused), hidden=hidden, shadowed=tuple(shadowed))
 
 
 def _build_partial(
@@ -140,26 +153,40 @@ def _build_partial(
     resolver: Resolver[S],
 ) -> Snapshot[S]:
     """Return a snapshot with a subset of the assignments, after the *first* attempt with all of them has failed."""
-    has_new_values = resolver.has_new_local_values
-    if has_new_values:
-        first.raise_local_errors(resolver.attempt(()))
+    model = type(first.settings)
+    if resolver.has_new_local_values:
+        first.raise_local_errors(without_fleet=resolver.attempt(()))
+
     if previous is None:
-        saved = last_known_good()
+        saved = use_field_names(model, last_known_good())
         assignments = with_fallbacks(assignments, in_use=saved, seen=saved)
     else:
-        assignments = with_fallbacks(assignments, previous.assignments, previous.received or previous.assignments)
+        seen = previous.received or previous.assignments
+        assignments = with_fallbacks(assignments, in_use=previous.assignments, seen=seen)
+
     accepted = resolver.keep_accepted()
     if accepted is not None:
-        selection = Selection(resolver, assignments, accepted, first)
-        progress = (previous.received, previous.excluded) if previous and not has_new_values else ()
-        chosen, excluded = selection.choose(*progress)
+        selection = Selection(resolver, assignments, pinned=accepted, first=first)
+        if previous is None or resolver.has_new_local_values:
+            chosen, excluded = selection.choose()
+        else:
+            chosen, excluded = selection.choose(previous.received, previous.excluded)
         if chosen.error is None:
-            return _to_snapshot(chosen, resolver.finish(chosen), selection.rejections(excluded), assignments, excluded)
-    if previous is not None:
-        if has_new_values:
-            raise first.masked_error()
-        return reject_changes(previous, assignments, first.message)
-    for fallback in (last_known_good(), ()):
+            settings = resolver.finish(chosen)
+            refused = selection.rejections(excluded)
+            return _to_snapshot(chosen, settings, refused, received=assignments, excluded=excluded)
+
+    # The replay has found no valid settings.
+    if previous is None:
+        return _build_fallback(first, use_field_names(model, last_known_good()), resolver)
+    if resolver.has_new_local_values:
+        raise first.masked_error()
+    return reject_changes(previous, assignments, first.message)
+
+
+def _build_fallback(first: Attempt[S], saved: Sequence[Assignment], resolver: Resolver[S]) -> Snapshot[S]:
+    """Return a snapshot of the *saved* assignments, or else of the local values alone, or raise the *first* error."""
+    for fallback in (saved, ()):
         current = resolver.attempt(fallback)
         if current.error is None:
             rejected = first.reject_all(_without(first.assignments, fallback))
@@ -175,8 +202,15 @@ def _to_snapshot(
     excluded: Excluded = NOTHING,
 ) -> Snapshot[S]:
     dropped = attempt.dropped_keys() if attempt.error is None else []
-    hidden, unknown = tuple(attempt.input.hidden), tuple(dict.fromkeys((*attempt.input.unknown, *dropped)))
-    return Snapshot(settings, attempt.assignments, _unique(refused), hidden, unknown, received, excluded)
+    return Snapshot(
+        settings,
+        assignments=attempt.assignments,
+        refused=_unique(refused),
+        hidden=tuple(attempt.input.hidden),
+        unknown=tuple(dict.fromkeys((*attempt.input.unknown, *dropped))),
+        received=received,
+        excluded=excluded,
+    )
 
 
 def _without(assignments: Iterable[Assignment], used: Iterable[Assignment]) -> Iterator[Assignment]:
