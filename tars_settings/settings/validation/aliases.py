@@ -20,20 +20,24 @@ from tars_settings.settings.fields import fields_of, path_to, variables
 def use_field_names(model: type[BaseModel], assignments: Iterable[Assignment]) -> list[Assignment]:
     """Return the assignments with aliases and environment variable names replaced by field names."""
     fields = fields_of(model)  # Checked first: more keys than `field_key` caches would make every lookup miss.
-    return [
-        assignment
-        if assignment.key in fields or (key := field_key(model, assignment.key)) == assignment.key
-        else replace(assignment, key=key)
-        for assignment in assignments
-    ]
+    named = []
+    for assignment in assignments:
+        key = assignment.key if assignment.key in fields else field_key(model, assignment.key)
+        if key == assignment.key:
+            named.append(assignment)
+        else:
+            named.append(replace(assignment, key=key))
+    return named
 
 
 class PushedNames:
     """Maps keys back to the names that operators pushed. *named* is the result of `use_field_names` for *pushed*."""
 
     def __init__(self, pushed: Iterable[Assignment], named: Iterable[Assignment]) -> None:
-        pairs = zip(pushed, named, strict=True)
-        self._names = {(new.scope, new.epoch, new.key): old.key for old, new in pairs if old is not new}
+        self._names: dict[tuple[str, int, str], str] = {}
+        for old, new in zip(pushed, named, strict=True):
+            if old is not new:
+                self._names[new.scope, new.epoch, new.key] = old.key
 
     def key(self, scope: str, epoch: int, key: str) -> str:
         """Return a key as one push spelled it."""
@@ -63,7 +67,9 @@ def resolve_shared_names(model: type[BaseModel], assignments: Sequence[Assignmen
 def _fields_by_variable(model: type[BaseModel]) -> dict[str, str]:
     """Map environment variables to field names, omitting variables that are also a field name or alias."""
     fields = fields_of(model)
-    names = {name for field in fields.values() for name in (field.name, *field.inputs)}
+    names: set[str] = set()
+    for field in fields.values():
+        names.update((field.name, *field.inputs))
     found = {}
     for name, field in fields.items():
         # Version 0.5.0 published the prefixed name even if an alias repeats it, so values can be stored under that key.

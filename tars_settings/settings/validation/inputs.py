@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
 from pydantic import BaseModel, RootModel
 from pydantic_core import PydanticUndefined
@@ -38,7 +38,8 @@ class ValidationInput:
 
     def override(self, values: Mapping[str, Any]) -> None:
         """Add values, as nested dicts by field name, that take precedence over all others."""
-        placed = _place([self.model], values, self.values, {}, "", ValidationInput(self.model))
+        root = _Level(types=[self.model], fleet=values, base=self.values, above={})
+        placed = _place(root, ValidationInput(self.model))
         self.values = _unpin(overlay(self.values, placed))
 
     def pin(self, values: Mapping[AttributePath, Any], parts: Mapping[str, Any]) -> dict[str, Any]:
@@ -46,22 +47,37 @@ class ValidationInput:
 
         Top-level fields without pushed parts need no validation, so their values are returned instead of added.
         """
-        top_level, nested = {}, dict[str, Any]()
+        fields = fields_of(self.model)
+        top_level = {}
+        nested: dict[str, Any] = {}
         for path, value in values.items():
             if value_at(self.overridden, path) is not MISSING:
                 continue
-            if (
-                len(path) == 1
-                and path[0] not in parts
-                and (field_ := fields_of(self.model).get(path[0]))
-                and field_.inputs
-            ):
+            field_ = fields.get(path[0]) if len(path) == 1 else None
+            if field_ and field_.inputs and path[0] not in parts:
                 top_level[path[0]] = value
             else:
                 put(nested, join_names(path), _Pinned(value))
-        for layer in filter(None, (nested, parts)):
-            self.override(layer)
+        if nested:
+            self.override(nested)
+        if parts:
+            self.override(parts)
         return top_level
+
+
+class _Level(NamedTuple):
+    """One object in the settings, either the root or a nested one, and the layers of values that set its fields."""
+
+    types: Sequence[Any]
+    """The object's type, or the members of a union that it may be."""
+    fleet: Mapping[str, Any]
+    """The values to place, by field name."""
+    base: Any
+    """What they modify: the local values by input name, or a default."""
+    above: Mapping[str, Any]
+    """The local values that override them, by input name."""
+    prefix: str = ""
+    """The object's key and a dot. Empty for the root."""
 
 
 @dataclass(frozen=True)
@@ -88,7 +104,7 @@ def build_input(
     """Merge the fleet's values (nested dicts by field name) with the local values (by input name)."""
     result = ValidationInput(model, whole_keys, requested=fleet)
     above = local.values if local.above is None else local.above
-    placed = _place([model], fleet, local.values, above, "", result)
+    placed = _place(_Level(types=[model], fleet=fleet, base=local.values, above=above), result)
     result.values = overlay(local.values, placed)
     for overridden, values in tuple(overrides):
         if issubclass(model, overridden):
@@ -98,55 +114,66 @@ def build_input(
     return result
 
 
-def _place(
-    types: Sequence[Any],
-    fleet: Mapping[str, Any],
-    base: Any,
-    above: Mapping[str, Any],
-    prefix: str,
-    result: ValidationInput,
-) -> dict[str, Any]:
-    """Return the fleet's values for the fields of *types* by input name, omitting those that *above* overrides.
-
-    *base* is the object that they modify: the local values by input name, or a default.
-    """
+def _place(level: _Level, result: ValidationInput) -> dict[str, Any]:
+    """Return the fleet's values for one object by input name. Keys that are omitted are recorded in *result*."""
     placed: dict[str, Any] = {}
-    base_values = base if isinstance(base, Mapping) else {}
-    fields = fields_of(types[0]) if len(types) == 1 else {}  # Fast path for a type that is not a union.
-    for name, value in fleet.items():
-        key = prefix + quote_name(name)
-        field_ = fields.get(name) or find_field(types, name)
+    is_base_input = isinstance(level.base, Mapping)
+    base_values = level.base if is_base_input else {}
+    fields = fields_of(level.types[0]) if len(level.types) == 1 else {}  # Fast path for a type that is not a union.
+    for name, value in level.fleet.items():
+        key = level.prefix + quote_name(name)
+        field_ = fields.get(name) or find_field(level.types, name)
         if field_ is None or not field_.inputs:
             result.unknown.append(key)
             continue
-        above_name = field_.input_in(above)
-        is_overridden, override = above_name in above, above.get(above_name, {})
         # Use the same alias as the local values. Otherwise pydantic would see two values and might pick either.
         input_name = field_.input_in(base_values)
         if isinstance(value, _Pinned):
-            placed[input_name] = value if isinstance(base, Mapping) else value.value
+            placed[input_name] = value if is_base_input else value.value
         elif field_.is_local and not _has_pins(value):
             result.hidden.append(key)
-        elif isinstance(value, dict) and isinstance(override, dict) and has_keys(types_in(field_.annotation)):
-            # Nested objects are deep-merged: a local `audio.gain` overrides only that field of a pushed `audio`.
-            inner_types = types_in(field_.annotation)
-            # Narrow a union to the members that define all of the pushed names.
-            inner_types = [type_ for type_ in inner_types if all(find_field([type_], n) for n in value)] or inner_types
-            is_whole = key in result.whole_keys
-            is_replaced = is_whole and not any(map(fields_of, inner_types))
-            inner_base = None if is_replaced else _base_value(field_, types[0], fleet, base, result)
-            inner = _place(inner_types, value, inner_base, override, f"{key}.", result)
-            if inner or not value or is_whole:
-                placed[input_name] = update_object(inner_base, inner)
-        elif is_overridden:
+        elif _is_deep_merged(level, field_, value):
+            updated = _place_object(level, field_, key, value, result)
+            if updated is not PydanticUndefined:
+                placed[input_name] = updated
+        elif field_.input_in(level.above) in level.above:
             result.hidden.append(key)
         else:
             placed[input_name] = to_field_input(result.model, field_, value)
     return placed
 
 
-def _base_value(field_: ModelField, owner: Any, fleet: Mapping[str, Any], base: Any, result: ValidationInput) -> Any:
-    """Return the value that a partial push modifies: the field's value in *base*, or else its default."""
+def _is_deep_merged(level: _Level, field_: ModelField, value: Any) -> bool:
+    """Return whether a value is merged key by key: a local `audio.gain` overrides only that part of `audio`."""
+    if not isinstance(value, dict):
+        return False
+    override = level.above.get(field_.input_in(level.above), {})
+    return isinstance(override, dict) and has_keys(types_in(field_.annotation))
+
+
+def _place_object(outer: _Level, field_: ModelField, key: str, value: dict[str, Any], result: ValidationInput) -> Any:
+    """Return the input for a nested object, or PydanticUndefined if only parts were pushed and all are omitted."""
+    members = types_in(field_.annotation)
+    # Narrow a union to the members that define all of the pushed names.
+    matching = []
+    for member in members:
+        if all(find_field([member], name) for name in value):
+            matching.append(member)
+    types = matching or members
+
+    is_whole = key in result.whole_keys
+    is_replaced = is_whole and not any(map(fields_of, types))
+    base = None if is_replaced else _base_value(outer, field_, result.model)
+    above = outer.above.get(field_.input_in(outer.above), {})
+    changes = _place(_Level(types=types, fleet=value, base=base, above=above, prefix=f"{key}."), result)
+    if value and not changes and not is_whole:
+        return PydanticUndefined
+    return update_object(base, changes)
+
+
+def _base_value(level: _Level, field_: ModelField, model: type[BaseSettings]) -> Any:
+    """Return the value that a partial push modifies: the field's value in the level's base, or else its default."""
+    base = level.base
     if isinstance(base, Mapping):
         value = base.get(field_.input_in(base), PydanticUndefined)
     else:
@@ -155,8 +182,9 @@ def _base_value(field_: ModelField, owner: Any, fleet: Mapping[str, Any], base: 
         value = field_.default
     if value is PydanticUndefined and field_.info and field_.info.default_factory_takes_validated_data:
         with suppress(Exception):  # Validators can raise anything.
-            others = {name: other for name, other in fleet.items() if not isinstance(other, dict)}
-            pushed = _place([owner], others, base, base, "", ValidationInput(result.model))
+            owner = level.types[0]
+            others = {name: other for name, other in level.fleet.items() if not isinstance(other, dict)}
+            pushed = _place(_Level(types=[owner], fleet=others, base=base, above=base), ValidationInput(model))
             settings = owner.__new__(owner)
             BaseModel.__init__(settings, **base, **pushed)
             value = field_.info.get_default(call_default_factory=True, validated_data=vars(settings))

@@ -6,7 +6,6 @@ sensitive as a value: a dict may map API keys to users, for example.
 
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import filterfalse
 from typing import Any, NamedTuple
 
 from pydantic import AliasChoices, AliasPath, BaseModel
@@ -31,29 +30,40 @@ class LocalKey(NamedTuple):
 
 def local_keys(model: type[BaseModel], local: LocalValues) -> list[LocalKey]:
     """Return the settings that the local sources set, each with its highest-precedence source."""
-    found: dict[str, LocalKey] = {}
-
-    def add(key: str, source: str, *, overridable: bool, indirect: bool = False) -> None:
-        if found.keys().isdisjoint(keys_above(key)):
-            overridable = overridable and not any(f.is_local for f in path_to(model, key))
-            found[key] = LocalKey(key, source, overridable, indirect)
-
     sources = list(local.by_source)
-    fleet = sources.index("FleetSettingsSource") if "FleetSettingsSource" in sources else len(sources)
-    names = {name: SOURCE_NAMES.get(name, name) for name in sources if name != "DefaultSettingsSource"}
-    for name in filter(names.__contains__, sources[:fleet]):
-        for key in _keys_in([model], local.by_source[name]):
-            add(key, names[name], overridable=False)
+    fleet_position = sources.index("FleetSettingsSource") if "FleetSettingsSource" in sources else len(sources)
+    found: dict[str, LocalKey] = {}
+    for source in sources[:fleet_position]:
+        for key in _keys_from(model, local, source):
+            _add(found, model, LocalKey(key, SOURCE_NAMES.get(source, source), overridable=False))
     # Nested `BaseSettings` classes read their own sources.
-    for key in filterfalse(found.__contains__, _keys_in([model], local.above or {})):
-        add(key, _nested_source(model, key), overridable=False)
-    for name in filter(names.__contains__, sources[fleet:]):
-        for key in _keys_in([model], local.by_source[name]):
-            add(key, names[name], overridable=True)
+    for key in _keys_in([model], local.above or {}):
+        if key not in found:
+            _add(found, model, LocalKey(key, _nested_source(model, key), overridable=False))
+    for source in sources[fleet_position:]:
+        for key in _keys_from(model, local, source):
+            _add(found, model, LocalKey(key, SOURCE_NAMES.get(source, source), overridable=True))
     for key, parent in _lost_defaults([model], local.values):
-        if cause := next((other for other in found.values() if parent in keys_above(other.key)), None):
-            add(key, cause.source, overridable=True, indirect=True)
+        cause = next((other for other in found.values() if parent in keys_above(other.key)), None)
+        if cause is not None:
+            _add(found, model, LocalKey(key, cause.source, overridable=True, indirect=True))
     return list(found.values())
+
+
+def _keys_from(model: type[BaseModel], local: LocalValues, source: str) -> Iterable[str]:
+    """Return the keys that one source sets. Defaults do not count as set."""
+    if source == "DefaultSettingsSource":
+        return ()
+    return _keys_in([model], local.by_source[source])
+
+
+def _add(found: dict[str, LocalKey], model: type[BaseModel], setting: LocalKey) -> None:
+    """Add a setting, unless it or an object around it is already *found*. No push can override a local field."""
+    if not found.keys().isdisjoint(keys_above(setting.key)):
+        return
+    if setting.overridable and any(field.is_local for field in path_to(model, setting.key)):
+        setting = setting._replace(overridable=False)
+    found[setting.key] = setting
 
 
 def assigned_keys(model: type[BaseModel], paths: Iterable[AttributePath]) -> Iterator[LocalKey]:
@@ -73,34 +83,51 @@ def assigned_keys(model: type[BaseModel], paths: Iterable[AttributePath]) -> Ite
 def group_by_source(keys: Iterable[LocalKey]) -> tuple[LocalKeys, ...] | None:
     """Return the keys in the form of `Status.local`, or None if they exceed its limits."""
     groups: dict[tuple[str, bool, bool], list[str]] = {}
+    lengths = []
     for key, source, overridable, indirect in dict.fromkeys(keys):
         groups.setdefault((source[:MAX_STATUS_TEXT_LENGTH], overridable, indirect), []).append(key)
-    lengths = [len(key) for group in groups.values() for key in group]
+        lengths.append(len(key))
     if len(groups) > MAX_STATUS_ITEMS or max(lengths, default=0) > MAX_STATUS_TEXT_LENGTH:
         return None
     if sum(lengths) + 3 * len(lengths) > MAX_LOCAL_LENGTH:
         return None
-    return tuple(LocalKeys(source, tuple(group), *flags) for (source, *flags), group in groups.items())
+    return tuple(
+        LocalKeys(source, tuple(group), overridable=overridable, indirect=indirect)
+        for (source, overridable, indirect), group in groups.items()
+    )
 
 
 def _declared(types: Sequence[Any]) -> dict[str, ModelField]:
-    return {name: field for type_ in reversed(types) for name, field in fields_of(type_).items()}
+    """Return the fields of all *types* by name. If several declare a name, the first type's field counts."""
+    declared: dict[str, ModelField] = {}
+    for type_ in reversed(types):
+        declared.update(fields_of(type_))
+    return declared
 
 
 def _input_of(field: ModelField, values: Mapping[str, Any]) -> Any:
     """Return the value that *values* holds for a field, or PydanticUndefined."""
-    if field.inputs and (name := field.input_in(values)) in values:
-        return values[name]
+    if field.inputs:
+        name = field.input_in(values)
+        if name in values:
+            return values[name]
     alias = field.info.validation_alias if field.info else None
     choices = alias.choices if isinstance(alias, AliasChoices) else [alias]
-    found = (choice.search_dict_for_path(dict(values)) for choice in choices if isinstance(choice, AliasPath))
-    return next((value for value in found if value is not PydanticUndefined), PydanticUndefined)
+    for choice in choices:
+        if isinstance(choice, AliasPath):
+            value = choice.search_dict_for_path(dict(values))
+            if value is not PydanticUndefined:
+                return value
+    return PydanticUndefined
 
 
 def _keys_in(types: Sequence[Any], values: Mapping[str, Any], path: AttributePath = ()) -> Iterator[str]:
     """Yield the keys of the declared fields that *values* sets."""
-    for name, field in _declared(types).items() if values else ():
-        if (value := _input_of(field, values)) is PydanticUndefined:
+    if not values:
+        return
+    for name, field in _declared(types).items():
+        value = _input_of(field, values)
+        if value is PydanticUndefined:
             continue
         inner = types_in(field.annotation)
         if isinstance(value, Mapping) and all(map(fields_of, inner)):
@@ -116,18 +143,29 @@ def _lost_defaults(
 
     With `audio: Audio = Audio(rate=8000)`, setting `audio.gain` makes pydantic take `rate` from the class `Audio`.
     """
-    for name, field in _declared(types).items() if values else ():
+    if not values:
+        return
+    for name, field in _declared(types).items():
+        value = _input_of(field, values)
+        if not isinstance(value, Mapping):
+            continue
         inner = types_in(field.annotation)
-        if isinstance(value := _input_of(field, values), Mapping) and (parts := _declared(inner)):
-            default = field.default
-            for part in parts.values():
-                shown = getattr(default, part.name, PydanticUndefined)
-                is_lost = shown is not PydanticUndefined and not are_equal(shown, part.default)
-                if is_lost and _input_of(part, value) is PydanticUndefined:
-                    yield join_names((*path, name, part.name)), join_names((*path, name))
-            yield from _lost_defaults(inner, value, (*path, name))
+        parts = _declared(inner)
+        if not parts:
+            continue
+        default = field.default
+        for part in parts.values():
+            shown = getattr(default, part.name, PydanticUndefined)
+            is_lost = shown is not PydanticUndefined and not are_equal(shown, part.default)
+            if is_lost and _input_of(part, value) is PydanticUndefined:
+                yield join_names((*path, name, part.name)), join_names((*path, name))
+        yield from _lost_defaults(inner, value, (*path, name))
 
 
 def _nested_source(model: type[BaseModel], key: str) -> str:
-    names = {name.upper() for upper_key in keys_above(key) for name in variables(model, upper_key)}
-    return DOTENV if names.isdisjoint(map(str.upper, tuple(os.environ))) else ENVIRONMENT
+    """Return where a nested settings class has read a key: the environment if it has a variable for it."""
+    names: set[str] = set()
+    for upper_key in keys_above(key):
+        names.update(name.upper() for name in variables(model, upper_key))
+    environment = {name.upper() for name in tuple(os.environ)}
+    return DOTENV if names.isdisjoint(environment) else ENVIRONMENT

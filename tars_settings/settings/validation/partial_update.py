@@ -1,7 +1,7 @@
 """Partial updates of a default: a push of `audio.gain` leaves the other fields of `audio` unchanged."""
 
 import dataclasses
-from collections.abc import Iterable, Mapping, Set
+from collections.abc import Iterable, Mapping, Sequence, Set
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any, Literal, get_origin
@@ -10,7 +10,7 @@ from pydantic import BaseModel
 from pydantic_core import SchemaValidator, core_schema
 from pydantic_settings import BaseSettings
 
-from tars_settings.settings.fields import fields_of
+from tars_settings.settings.fields import ModelField, fields_of
 from tars_settings.settings.state.construction import is_stored
 from tars_settings.settings.state.dependencies import find_dependencies, has_static_default
 from tars_settings.settings.state.object_tree import (
@@ -27,28 +27,28 @@ from tars_settings.settings.state.object_tree import (
 def update_object(base: Any, changes: dict[str, Any]) -> Any:
     """Return the input for a field after applying *changes*, keyed by input name, to its *base* value.
 
-    The result is an instance of the same class as *base*. Only the changes are validated, because validators might
-    convert the other values a second time. If the changes are invalid or belong to another member of a union, the
-    result is a dict, so that the main validation reports the error with its location.
+    If *base* is a model, the result is an instance of its class. Only the changes are validated, because validators
+    might convert the other values a second time. The result is a dict for any other *base*, and if the changes are
+    invalid or belong to another member of a union, so that the main validation reports the error with its location.
     """
     if isinstance(base, Mapping):
         return {**base, **changes}
-    fields = [field for field in fields_of(type(base)).values() if field.inputs and hasattr(base, field.name)]
-    if dataclasses.is_dataclass(base):
-        derived = {field.name for field in dataclasses.fields(base) if not field.init}
-        fields = [field for field in fields if field.name not in derived]
+    fields = _init_fields(base)
     if not fields:
         return changes
     values = {field.inputs[0]: getattr(base, field.name) for field in fields}
-    tags = [field.inputs[0] for field in fields if get_origin(field.annotation) is Literal]
-    has_extras = getattr(base, "model_extra", None) is not None
-    if any(changes.get(tag, values[tag]) != values[tag] for tag in tags) or not (
-        tags or has_extras or values.keys() >= changes.keys()
-    ):
+    if _is_for_another_member(base, fields, values, changes):
         return changes
+
     changed = {field.name for field in fields if field.inputs[0] in changes}
-    made = {field.name for field in fields if _is_made_from(base, field.name, changed, values)}
-    passed_in = {field.inputs[0]: values[field.inputs[0]] for field in fields if field.name not in made}
+    made = set()
+    passed_in = {}
+    for field in fields:
+        if _is_made_from(base, field.name, changed, values):
+            made.add(field.name)
+        else:
+            passed_in[field.inputs[0]] = values[field.inputs[0]]
+
     if not isinstance(base, BaseModel):
         return passed_in | changes
     try:
@@ -59,13 +59,39 @@ def update_object(base: Any, changes: dict[str, Any]) -> Any:
         return passed_in | changes
 
 
+def _init_fields(base: Any) -> list[ModelField]:
+    """Return the fields that an object has a value for and that its constructor accepts."""
+    derived = set()
+    if dataclasses.is_dataclass(base):
+        derived = {field.name for field in dataclasses.fields(base) if not field.init}
+    fields = []
+    for field in fields_of(type(base)).values():
+        if field.inputs and hasattr(base, field.name) and field.name not in derived:
+            fields.append(field)
+    return fields
+
+
+def _is_for_another_member(
+    base: Any, fields: Sequence[ModelField], values: Mapping[str, Any], changes: Mapping[str, Any]
+) -> bool:
+    """Return whether the changes describe another member of a union than *base*, whose *fields* have these *values*."""
+    tags = [field.inputs[0] for field in fields if get_origin(field.annotation) is Literal]
+    if tags:
+        return any(changes.get(tag, values[tag]) != values[tag] for tag in tags)
+    accepts_extras = getattr(base, "model_extra", None) is not None
+    if accepts_extras:
+        return False
+    return any(name not in values for name in changes)
+
+
 def _replace(default: BaseModel, values: dict[str, Any], changes: Mapping[str, Any], made: Set[str]) -> BaseModel:
     """Return a model as if the changes had been passed to the call that made *default*. The *made* fields were not."""
     fields = fields_of(type(default))
     given = _given_fields(default, values)
     changed = {name for name, field in fields.items() if changes.keys() & field.inputs[:1]}
     others = tuple(name for name in given if name not in changed and name not in made)
-    before, after = _build(default, given, values, {}), _build(default, others, values, changes)
+    before = _build(default, given, values, changes={})
+    after = _build(default, others, values, changes)
     for name in others:
         # A model validator may have converted this value a second time, independently of the changes.
         if are_equal(before.__dict__[name], after.__dict__[name]):
@@ -87,10 +113,12 @@ def _is_made_from(default: Any, name: str, changed: Set[str], values: Mapping[st
         return False
     tree = Tree({"nested": default})  # The `__init__` of a nested model gets the fields, unlike that of the root.
     sources = find_dependencies(tree, ("nested", name)).if_set
-    if not PathSet(("nested", other) for other in changed).overlaps(*sources):
+    changed_paths = PathSet(("nested", other) for other in changed)
+    if not changed_paths.overlaps(*sources):
         return False
     try:
-        first, second = _made_value(default, name, values), _made_value(default, name, values)
+        first = _made_value(default, name, values)
+        second = _made_value(default, name, values)
     except Exception:  # Validators can raise anything, for example because the old server is down.
         return is_stored(type(default), name)
     return are_equal(first, value) or not are_equal(first, second)
@@ -116,14 +144,17 @@ def _made_value(default: Any, name: str, values: Mapping[str, Any]) -> Any:
 def _given_fields(default: BaseModel, values: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the fields whose values the class would not produce by itself, from its defaults and validators."""
     fields = fields_of(type(default))
-    is_default = {name: are_equal(vars(default).get(name), field.default) for name, field in fields.items()}
-    given = tuple(name for name in fields if name in default.model_fields_set or not is_default[name])
-    for name in given:
-        if not is_default[name] and not fields[name].info.is_required():  # type: ignore[union-attr]
-            without = tuple(other for other in given if other != name)
-            with suppress(Exception):  # Validators can raise anything.
-                if are_equal(vars(_build(default, without, values, {}))[name], vars(default)[name]):
-                    given = without
+    not_default = [name for name, field in fields.items() if not are_equal(vars(default).get(name), field.default)]
+    given = tuple(name for name in fields if name in default.model_fields_set or name in not_default)
+    # A validator may have stored such a value: see whether the class arrives at it when it is left out.
+    for name in not_default:
+        if _is_required(default, name):
+            continue
+        without = tuple(other for other in given if other != name)
+        with suppress(Exception):  # Validators can raise anything.
+            rebuilt = _build(default, without, values, changes={})
+            if are_equal(vars(rebuilt)[name], vars(default)[name]):
+                given = without
     return given
 
 
@@ -132,8 +163,13 @@ def _build(
 ) -> BaseModel:
     """Return a new model from the *given* fields of *values*, which are not validated again, and from the changes."""
     model = type(default)
-    inputs = {name: detached(values[name]) for field in given for name in fields_of(model)[field].inputs[:1]}
-    inputs = {**(default.model_extra or {}), **inputs, **changes}
+    fields = fields_of(model)
+    inputs = dict(default.model_extra or {})
+    for name in given:
+        if fields[name].inputs:
+            input_name = fields[name].inputs[0]
+            inputs[input_name] = detached(values[input_name])
+    inputs.update(changes)
     if model.__pydantic_custom_init__ and not isinstance(default, BaseSettings):  # BaseSettings would read its sources.
         return model(**inputs)
     new = model.__new__(model)

@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from functools import lru_cache
 from types import GenericAlias
 from typing import Any, get_args, get_origin
@@ -59,17 +58,32 @@ def to_input(annotations: Iterable[Any], value: Any) -> Any:
     """Return a copy of a JSON value, with input names as keys and lists converted to the annotated collection type."""
     if not isinstance(value, list | dict):
         return value
-    types = [type_ for annotation in annotations for type_ in types_in(annotation)]
+    types: list[Any] = []
+    for annotation in annotations:
+        types += types_in(annotation)
     if isinstance(value, list):
-        inner_annotations = [argument for type_ in types for argument in get_args(type_)]
-        items = [to_input(inner_annotations, inner) for inner in value]
-        collection = get_origin(types[0]) if len(types) == 1 else None
-        with suppress(TypeError):  # Strict fields reject a list for a tuple or set, but items may be unhashable.
-            return collection(items) if collection in _COLLECTIONS else items
-        return items
+        return _to_collection(types, value)
     result = {}
     for name, inner in value.items():
         field = find_field(types, name)
-        input_name = field.input_in(value) if field and field.inputs else name
-        result[input_name] = to_input([field.annotation] if field else [], inner)
+        if field is None:
+            result[name] = to_input([], inner)
+        else:
+            input_name = field.input_in(value) if field.inputs else name
+            result[input_name] = to_input([field.annotation], inner)
     return result
+
+
+def _to_collection(types: Sequence[Any], value: list[Any]) -> Any:
+    """Return a copy of a JSON list, as a tuple or set if that is its only type: a strict field rejects a list."""
+    item_annotations: list[Any] = []
+    for type_ in types:
+        item_annotations += get_args(type_)
+    items = [to_input(item_annotations, item) for item in value]
+    collection = get_origin(types[0]) if len(types) == 1 else None
+    if collection not in _COLLECTIONS:
+        return items
+    try:
+        return collection(items)
+    except TypeError:  # The items are unhashable.
+        return items
