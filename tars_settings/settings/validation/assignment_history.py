@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Sequence
 from functools import cached_property
 from itertools import groupby
-from operator import attrgetter, itemgetter
+from operator import attrgetter
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -51,28 +51,43 @@ class AssignmentHistory:
         self._pushes = pushes
         self._running = {id_: tuple(map(_before_expiry, push)) for id_, push in pushes.items()}
         # Within a scope, epochs decide the order, whatever the writers' clocks said.
-        by_scope = [
-            [(order_of(id_.at, pushes[id_][0].order), Step(self._running[id_])) for id_ in ids]
-            for _, ids in groupby(pushes, attrgetter("scope"))
-        ]
-        events = [event for _, event in heapq.merge(*by_scope, key=itemgetter(0))]
-        self.events = list(_with_expiries(events, pushes))
-        self._pushed_at = {e.assignments[0].push: n for n, e in enumerate(self.events) if not e.is_expiry}
-        self._expired_at = {e.assignments[0].push: n for n, e in enumerate(self.events) if e.is_expiry}
+        by_scope = []
+        for _, ids in groupby(pushes, attrgetter("scope")):
+            by_scope.append(list(ids))
+        chronological = heapq.merge(*by_scope, key=lambda id_: order_of(id_.at, pushes[id_][0].order))
+        self.events = list(_with_expiries((Step(self._running[id_]) for id_ in chronological), pushes))
+        self._pushed_at: dict[PushId, int] = {}
+        self._expired_at: dict[PushId, int] = {}
+        for position, event in enumerate(self.events):
+            if event.is_expiry:
+                self._expired_at[event.assignments[0].push] = position
+            else:
+                self._pushed_at[event.assignments[0].push] = position
 
     def position(self, id_: AssignmentId) -> int:
         """Return the position of the push that made an assignment."""
-        return self._pushed_at[id_[1]]
+        _, push = id_
+        return self._pushed_at[push]
 
     def assignments(self, end: int, pinned: Container[AssignmentId] = ()) -> Iterator[Assignment]:
         """Yield the assignments as they were before position *end*, plus *pinned* later ones, in merge order."""
         for id_, push in self._pushes.items():
             if self._pushed_at[id_] < end:
-                yield from push if self._expired_at.get(id_, end) < end else self._running[id_]
+                has_expired = self._expired_at.get(id_, end) < end
+                yield from push if has_expired else self._running[id_]
             elif pinned:
                 for assignment in push:
                     if assignment_id(assignment) in pinned:
                         yield _before_expiry(assignment) if assignment.is_unset else assignment
+
+    def pushed_from(self, start: int, fields: Container[str]) -> Iterator[Assignment]:
+        """Yield what is pushed to some top-level fields from position *start* on."""
+        for event in self.events[start:]:
+            if event.is_expiry:
+                continue
+            for assignment in event.assignments:
+                if top_level_field(assignment.key) in fields:
+                    yield assignment
 
     def find_end_of(self, earlier: "AssignmentHistory") -> int | None:
         """Return the position of the first event that an *earlier* timeline lacks. Compaction makes no difference.
@@ -105,12 +120,10 @@ class AssignmentHistory:
 
     def rivals(self, id_: AssignmentId, key: str, end: int) -> Iterator[AssignmentId]:
         """Yield the assignments before *end* that may replace or override what an assignment has set at a key."""
-        own_scope = id_[1].scope
+        _, own_push = id_
+        own_scope = own_push.scope
         for scope in self._scopes[self._scopes.index(own_scope) :]:
-            overlapping = list(self._at_or_below[scope, key])
-            for upper in keys_above(key)[1:]:
-                overlapping += self._at[scope, upper]
-            for other in overlapping:
+            for other in self._overlapping(scope, key):
                 other_id = assignment_id(other)
                 if other_id == id_ or self.position(other_id) >= end or self.is_removed(other_id, end):
                     continue
@@ -128,26 +141,31 @@ class AssignmentHistory:
         event = self.events[position]
         if event.is_expiry:
             return list(map(assignment_id, event.assignments))
-        return [
-            assignment_id(earlier)
-            for assignment in event.assignments
-            if assignment_id(assignment) not in ignored and (since := _removes_since(assignment)) is not None
-            for earlier in self._at_or_below[assignment.scope, assignment.key]
-            if earlier.epoch >= since and self._pushed_at[earlier.push] < position
-            if earlier.for_s or not assignment.for_s
-        ]
+        removed = []
+        for assignment in event.assignments:
+            if assignment_id(assignment) in ignored:
+                continue
+            since = _removes_since(assignment)
+            if since is None:
+                continue
+            for earlier in self._at_or_below[assignment.scope, assignment.key]:
+                if assignment.for_s and not earlier.for_s:
+                    continue  # A temporary assignment never removes a permanent one.
+                if earlier.epoch >= since and self._pushed_at[earlier.push] < position:
+                    removed.append(assignment_id(earlier))
+        return removed
 
     def trimmed_by(self, position: int) -> list[AssignmentId]:
         """Return the earlier objects from which an event removes a part."""
-        event = self.events[position]
-        return [
-            assignment_id(earlier)
-            for assignment in event.assignments
-            if assignment.is_unset and not assignment.for_s
-            for key in keys_above(assignment.key)[1:]
-            for earlier in self._at_or_below[assignment.scope, key]
-            if earlier.key == key and isinstance(earlier.value, dict) and self._pushed_at[earlier.push] < position
-        ]
+        trimmed = []
+        for assignment in self.events[position].assignments:
+            if not assignment.is_unset or assignment.for_s:
+                continue
+            for upper in keys_above(assignment.key)[1:]:
+                for earlier in self._at[assignment.scope, upper]:
+                    if isinstance(earlier.value, dict) and self._pushed_at[earlier.push] < position:
+                        trimmed.append(assignment_id(earlier))
+        return trimmed
 
     def hidden_by(self, position: int) -> list[AssignmentId]:
         """Return the earlier assignments that an event's temporary unsets hide, in whole or in part."""
@@ -155,18 +173,28 @@ class AssignmentHistory:
         hidden = []
         for assignment in event.assignments:
             if assignment.is_unset and assignment.for_s > CANCEL_TTL_S and not event.is_expiry:
-                hidden += self._at_or_below[assignment.scope, assignment.key]
-                for upper in keys_above(assignment.key)[1:]:
-                    hidden += self._at[assignment.scope, upper]
+                hidden += self._overlapping(assignment.scope, assignment.key)
         return [assignment_id(earlier) for earlier in hidden if self._pushed_at[earlier.push] < position]
 
     def is_removed(self, id_: AssignmentId, end: int) -> bool:
         """Return whether an event before *end* removes an assignment."""
         return self._removed_at.get(id_, end) < end
 
+    def _overlapping(self, scope: str, key: str) -> list[Assignment]:
+        """Return a scope's assignments at, below and above a key."""
+        overlapping = list(self._at_or_below[scope, key])
+        for upper in keys_above(key)[1:]:
+            overlapping += self._at[scope, upper]
+        return overlapping
+
     @cached_property
     def _removed_at(self) -> dict[AssignmentId, int]:
-        return {id_: position for position in reversed(range(len(self.events))) for id_ in self.removed_by(position)}
+        """For each removed assignment, the position of the first event that removes it."""
+        removed_at: dict[AssignmentId, int] = {}
+        for position in range(len(self.events)):
+            for id_ in self.removed_by(position):
+                removed_at.setdefault(id_, position)
+        return removed_at
 
     @cached_property
     def _at_or_below(self) -> dict[tuple[str, str], list[Assignment]]:
@@ -205,27 +233,42 @@ class AssignmentHistory:
 
 def _removes_since(assignment: Assignment) -> int | None:
     """Return the lowest epoch of the values that an assignment removes at its key, or None if it removes nothing."""
-    if (since := rolled_back_since(assignment)) is not None:
+    since = rolled_back_since(assignment)
+    if since is not None:
         return since
-    # A temporary unset only hides a value for a while.
-    return 0 if assignment.for_s == CANCEL_TTL_S or (assignment.is_unset and not assignment.for_s) else None
+    if assignment.for_s == CANCEL_TTL_S:
+        return 0
+    if assignment.is_unset and not assignment.for_s:  # A temporary unset only hides a value for a while.
+        return 0
+    return None
 
 
 def _before_expiry(assignment: Assignment) -> Assignment:
     """Return an assignment as it was when it was pushed. One that cancels a temporary value never starts."""
-    return (
-        replace(assignment, is_ended=False) if assignment.is_ended and assignment.for_s > CANCEL_TTL_S else assignment
-    )
+    if assignment.is_ended and assignment.for_s > CANCEL_TTL_S:
+        return replace(assignment, is_ended=False)
+    return assignment
+
+
+class _PendingExpiry(NamedTuple):
+    """Sorts by time, and then in the order of the pushes."""
+
+    at: int
+    push_number: int
+    event: Step
 
 
 def _with_expiries(events: Iterable[Step], pushes: dict[PushId, list[Assignment]]) -> Iterator[Step]:
     """Yield the pushes, and each expiry before the first push that was made after it."""
-    pending: list[tuple[int, int, Step]] = []
+    pending: list[_PendingExpiry] = []
     for number, event in enumerate(events):
         first = event.assignments[0]
-        while pending and pending[0][0] <= first.at:
-            yield heapq.heappop(pending)[2]
+        while pending and pending[0].at <= first.at:
+            yield heapq.heappop(pending).event
         yield event
-        if pushes[first.push][0].is_ended and not first.is_ended:
-            heapq.heappush(pending, (ends_at(first), number, Step(event.assignments, is_expiry=True)))
-    yield from (event for _, _, event in sorted(pending))
+        has_expired = pushes[first.push][0].is_ended and not first.is_ended
+        if has_expired:
+            expiry = Step(event.assignments, is_expiry=True)
+            heapq.heappush(pending, _PendingExpiry(at=ends_at(first), push_number=number, event=expiry))
+    for remaining in sorted(pending):
+        yield remaining.event

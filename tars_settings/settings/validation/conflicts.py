@@ -21,7 +21,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from itertools import combinations, groupby, islice
 from operator import attrgetter
 from types import MappingProxyType
-from typing import Generic
+from typing import Generic, NamedTuple
 
 from tars_settings.protocol.last_write import LastWriteIndex
 from tars_settings.protocol.merge import Assignment, build_origins, effective, origins_at
@@ -45,6 +45,17 @@ MAX_COMBINATIONS = 16
 Excluded = Mapping[AssignmentId, Refusal | None]
 """The assignments that a worker does not use: rejected ones with the reason, and removed ones with None."""
 NOTHING: Excluded = MappingProxyType({})
+
+
+class _Removals(NamedTuple):
+    """What a replay through a removal leaves out."""
+
+    start: int
+    """The position of the oldest value that is removed, even in part or for a while. The replay starts there."""
+    removed: Mapping[AssignmentId, None]
+    """The values that are left out, in the form of `Excluded`."""
+    tombstones: set[AssignmentId]
+    """The unsets of the events that remove a value only in part, or only for a while."""
 
 
 class Selection(Generic[S]):
@@ -92,13 +103,17 @@ class Selection(Generic[S]):
 
     def rejections(self, excluded: Excluded) -> list[Refusal]:
         """Return the rejections to report, oldest first: those of values that no accepted push has replaced."""
-        current = _current(self._timeline.assignments(len(self._events)), excluded)
-        ids = {assignment_id(a) for a in current if a.for_s == CANCEL_TTL_S or not a.is_ended}
-        return [
-            refusal
-            for id_ in sorted(excluded, key=self._timeline.position)
-            if id_ in ids and (refusal := excluded[id_])
-        ]
+        reportable = set()
+        for assignment in _unreplaced(self._timeline.assignments(len(self._events)), excluded):
+            is_cancellation = assignment.for_s == CANCEL_TTL_S
+            if is_cancellation or not assignment.is_ended:
+                reportable.add(assignment_id(assignment))
+        refusals = []
+        for id_ in sorted(excluded, key=self._timeline.position):
+            refusal = excluded[id_]
+            if refusal is not None and id_ in reportable:
+                refusals.append(refusal)
+        return refusals
 
     def _attempt(self, excluded: Excluded, end: int) -> Attempt[S]:
         self._attempts_left -= 1
@@ -115,7 +130,10 @@ class Selection(Generic[S]):
         invalid = end + 1
         while invalid - valid > 1:
             middle = (valid + invalid) // 2
-            valid, invalid = (middle, invalid) if self._attempt(excluded, middle).is_valid_so_far else (valid, middle)
+            if self._attempt(excluded, middle).is_valid_so_far:
+                valid = middle
+            else:
+                invalid = middle
         return valid
 
     def _replay(self, excluded: Excluded, position: int, end: int) -> Excluded:
@@ -239,23 +257,32 @@ class Selection(Generic[S]):
         own &= retriable
         if not own:
             return excluded
-        replaced = {(key, push.scope) for key, push in own}
-        partners = defaultdict(set)
-        for key, push in retriable:
-            earlier = self._timeline.position((key, push))
-            if earlier < position and (key, push.scope) not in replaced:
-                partners[earlier].add((key, push))
-        newest_first = [partners[earlier] for earlier in sorted(partners, reverse=True)]
-        for pushes in islice(_combinations(newest_first), min(MAX_COMBINATIONS, self._attempts_left)):
+        partners = self._earlier_partners(own, retriable, position)
+        for pushes in islice(_combinations(partners), min(MAX_COMBINATIONS, self._attempts_left)):
             trial = _without(excluded, own.union(*pushes))
             if self._attempt(trial, end).is_valid_so_far:
                 return self._retry(trial, end)
         return excluded
 
+    def _earlier_partners(
+        self, own: set[AssignmentId], retriable: set[AssignmentId], position: int
+    ) -> list[set[AssignmentId]]:
+        """Return the *retriable* assignments before a position that *own* do not replace, by push, newest first."""
+        replaced = {(key, push.scope) for key, push in own}
+        by_position = defaultdict(set)
+        for key, push in retriable:
+            earlier = self._timeline.position((key, push))
+            if earlier < position and (key, push.scope) not in replaced:
+                by_position[earlier].add((key, push))
+        return [by_position[earlier] for earlier in sorted(by_position, reverse=True)]
+
     def _accept(self, excluded: Excluded, push: Sequence[Assignment], end: int) -> tuple[Excluded, bool]:
         """Reject the invalid part of a push before *end*. Also return whether any of the push is accepted."""
         new = [assignment for assignment in push if assignment_id(assignment) not in self._pinned]
-        while rest := [assignment for assignment in new if assignment_id(assignment) not in excluded]:
+        while True:
+            rest = [assignment for assignment in new if assignment_id(assignment) not in excluded]
+            if not rest:
+                return excluded, False
             current = self._attempt(excluded, end)
             if current.is_valid_so_far:
                 return excluded, True
@@ -263,11 +290,9 @@ class Selection(Generic[S]):
             excluded = {**excluded, **causes}
             if self._attempts_left <= 0:  # These fields accept nothing new, so that the others can still change.
                 closed = {top_level_field(key) for key, _ in causes}
-                later = (a for event in self._events[end:] if not event.is_expiry for a in event.assignments)
-                untried = self._first.reject_all(a for a in later if top_level_field(a.key) in closed)
+                untried = self._first.reject_all(self._timeline.pushed_from(end, closed))
                 self._untried.update(untried)
                 excluded |= untried
-        return excluded, False
 
     def _reject(self, attempt: Attempt[S], assignments: Sequence[Assignment]) -> dict[AssignmentId, Refusal]:
         """Return rejections for the causes of an error, and remember those that no other setting can make valid."""
@@ -331,24 +356,12 @@ class Selection(Generic[S]):
 
     def _replay_without_removed(self, excluded: Excluded, position: int) -> Excluded:
         """Replay the timeline through a removal, without the values that it and the removals since then remove."""
-        removed: dict[AssignmentId, None] = {}
-        gone = {id_ for id_, refusal in excluded.items() if refusal is None}
-        tombstones: set[AssignmentId] = set()
-        start, cursor = position, position + 1
-        while cursor > start:  # Newest first: a removal that was itself rolled back removes nothing.
-            cursor -= 1
-            ignored = {*excluded, *removed}
-            ids = self._timeline.removed_by(cursor, ignored)
-            # A rejected rollback has still removed a value if the worker fell back to the one before it.
-            ids += [id_ for id_ in self._timeline.removed_by(cursor, removed) if id_ in gone]
-            removed |= dict.fromkeys(ids)
-            if covered := self._covered_by(cursor):
-                tombstones |= {assignment_id(a) for a in self._events[cursor].assignments if a.is_unset} - ignored
-            start = min([start, *map(self._timeline.position, (*ids, *covered))])
-        result: Excluded = {**self._excluded_before(start), **removed}
+        removals = self._find_removals(excluded, position)
+        result: Excluded = {**self._excluded_before(removals.start), **removals.removed}
         # A part of an object cannot be left out, and a hidden value must return, so their tombstones apply throughout.
-        pinned, self._pinned = self._pinned, self._pinned | tombstones
-        cursor = start
+        pinned = self._pinned
+        self._pinned = pinned | removals.tombstones
+        cursor = removals.start
         while cursor <= position:
             result, cursor = self._save_work(result, cursor, position)
             if not self._events[cursor].is_expiry:
@@ -357,20 +370,48 @@ class Selection(Generic[S]):
         self._pinned = pinned
         return result
 
+    def _find_removals(self, excluded: Excluded, position: int) -> _Removals:
+        """Return what the event at a position removes, and what the events since the oldest such value remove."""
+        already_removed = {id_ for id_, refusal in excluded.items() if refusal is None}
+        removed: dict[AssignmentId, None] = {}
+        tombstones = set()
+        start = position
+        cursor = position
+        while cursor >= start:  # Newest first: a removal that was itself rolled back removes nothing.
+            ignored = {*excluded, *removed}
+            ids = self._timeline.removed_by(cursor, ignored)
+            # A rejected rollback has still removed a value if the worker fell back to the one before it.
+            ids += [id_ for id_ in self._timeline.removed_by(cursor, removed) if id_ in already_removed]
+            removed |= dict.fromkeys(ids)
+            covered = self._covered_by(cursor)
+            if covered:
+                for assignment in self._events[cursor].assignments:
+                    if assignment.is_unset and assignment_id(assignment) not in ignored:
+                        tombstones.add(assignment_id(assignment))
+            for id_ in (*ids, *covered):
+                start = min(start, self._timeline.position(id_))
+            cursor -= 1
+        return _Removals(start=start, removed=removed, tombstones=tombstones)
+
     def _is_harmless(self, before: Excluded, after: Excluded, position: int) -> bool:
         """Return whether a replay without the removed values keeps the other values that are in use.
 
         A rollback may cost a value that had been rejected until the rolled-back push made it valid, but not one
         that the replay had no validations left for.
         """
-        present, new = self._attempt(before, position), self._attempt(after, position + 1)
+        present = self._attempt(before, position)
+        new = self._attempt(after, position + 1)
         if not new.is_valid_so_far or not set(new.missing) <= set(present.missing):
             return False
         removed = self._timeline.removed_by(position)
         since = 0
         if self._events[position].is_rollback and self._attempts_left > 0:
             since = min(map(self._timeline.position, removed), default=0)
-        return not any(after.get(id_) and self._timeline.position(id_) >= since for id_ in present.in_use())
+        for id_ in present.in_use():
+            is_rejected = after.get(id_) is not None
+            if is_rejected and self._timeline.position(id_) >= since:
+                return False
+        return True
 
 
 def _without(excluded: Excluded, accepted: Container[AssignmentId]) -> Excluded:
@@ -389,8 +430,11 @@ def _combinations(pushes: Sequence[set[AssignmentId]]) -> Iterator[Sequence[set[
         yield from combinations(pushes, size)
 
 
-def _current(assignments: Iterable[Assignment], excluded: Excluded) -> Iterator[Assignment]:
-    """Yield the assignments that no later one of their scope replaces. Excluded assignments replace nothing."""
+def _unreplaced(assignments: Iterable[Assignment], excluded: Excluded) -> Iterator[Assignment]:
+    """Yield the assignments that no later one of their scope replaces.
+
+    Unlike in `effective`, excluded assignments replace nothing, and expired ones are included.
+    """
     for _, group in groupby(assignments, key=attrgetter("scope")):
         later = LastWriteIndex()
         for assignment in reversed(list(group)):

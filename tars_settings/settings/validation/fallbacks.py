@@ -25,15 +25,7 @@ def with_fallbacks(
     dropped = [assignment for assignment in in_use if assignment_id(assignment) not in present and not assignment.for_s]
     if not dropped:
         return assignments
-    last_seen: dict[tuple[str, str], int] = {}
-    for assignment in seen:
-        journal = assignment.scope, assignment.writer_id
-        last_seen[journal] = max(assignment.epoch, last_seen.get(journal, 0))
-    seen_epochs: dict[tuple[str, str, str], int] = {}
-    for assignment in assignments:
-        if assignment.epoch <= last_seen.get((assignment.scope, assignment.writer_id), 0) and not assignment.for_s:
-            seen_epochs[assignment.scope, assignment.writer_id, assignment.key] = assignment.epoch
-
+    seen_epochs = _seen_epochs(assignments, seen)
     fallbacks = []
     for old in dropped:
         outlasted = max(seen_epochs.get((old.scope, old.writer_id, key), 0) for key in keys_above(old.key))
@@ -43,3 +35,18 @@ def with_fallbacks(
         return assignments
     scopes = list(dict.fromkeys(assignment.scope for assignment in assignments))
     return sorted([*assignments, *fallbacks], key=lambda it: (scopes.index(it.scope), it.epoch, it.writer_id))
+
+
+def _seen_epochs(assignments: Sequence[Assignment], seen: Sequence[Assignment]) -> dict[tuple[str, str, str], int]:
+    """Return the epoch of the latest permanent assignment that the worker had seen, by scope, writer ID and key."""
+    seen_until: dict[tuple[str, str], int] = {}
+    for assignment in seen:
+        journal = assignment.scope, assignment.writer_id
+        seen_until[journal] = max(assignment.epoch, seen_until.get(journal, 0))
+    epochs = {}
+    for assignment in assignments:
+        journal = assignment.scope, assignment.writer_id
+        was_seen = assignment.epoch <= seen_until.get(journal, 0)
+        if was_seen and not assignment.for_s:
+            epochs[assignment.scope, assignment.writer_id, assignment.key] = assignment.epoch
+    return epochs
