@@ -5,8 +5,10 @@ from msgspec import Raw
 from msgspec.structs import replace
 
 from tars_settings import Assignment, Rollback, RolloutStep
+from tars_settings.fleet.display import format_reason
 from tars_settings.protocol import reasons
 from tars_settings.protocol.journal import Delta, encode_delta, parse_delta
+from tars_settings.protocol.legacy import markers
 from tars_settings.protocol.reasons import encode_field, parse_rollback, parse_rollout, rollback_of
 from tars_settings.protocol.writing.compaction import StoredDelta, compact
 from tars_settings.protocol.writing.journal_writer import sign_journal
@@ -78,14 +80,14 @@ def push_with(reason: str = "", scope: str = "app@canary", rollout: RolloutStep 
 
 
 def test_the_markers_are_those_that_older_versions_parse() -> None:
-    markers = reasons.undo_marker(5), reasons.restore_marker(5), reasons.canary_marker("app")
+    markers = markers.undo_marker(5), markers.restore_marker(5), markers.canary_marker("app")
     assert markers == ("take back push 5", "return to push 5", "first try for app")
-    assert reasons.promotion_note("app") == "pushed to app"
+    assert markers.promotion_note("app") == "pushed to app"
 
 
 def test_a_note_follows_its_marker_once_and_within_the_length_limit() -> None:
-    assert [reasons.with_note(*pair) for pair in (("m", ""), ("m", "x"), ("m: x", "x"))] == ["m", "m: x", "m: x"]
-    assert len(reasons.with_note("m", "x" * 1000)) == 1000
+    assert [markers.with_note(*pair) for pair in (("m", ""), ("m", "x"), ("m: x", "x"))] == ["m", "m: x", "m: x"]
+    assert len(markers.with_note("m", "x" * 1000)) == 1000
 
 
 @pytest.mark.parametrize(
@@ -100,12 +102,12 @@ def test_a_note_follows_its_marker_once_and_within_the_length_limit() -> None:
 def test_a_marker_is_the_whole_reason_or_precedes_a_colon(
     reason: str, shown: str, note: str, since: int | None
 ) -> None:
-    assert (reasons.format_reason(reason), reasons.without_marker(reason)) == (shown, note)
+    assert (format_reason(reason), markers.without_marker(reason)) == (shown, note)
     assert reasons.rolled_back_since(push_with(reason)) == since
 
 
 def test_only_free_text_that_reads_like_a_marker_gets_a_space() -> None:
-    assert list(map(reasons.as_free_text, ("return to push 3", "noise"))) == [" return to push 3", "noise"]
+    assert list(map(markers.as_free_text, ("return to push 3", "noise"))) == [" return to push 3", "noise"]
 
 
 @pytest.mark.parametrize(
