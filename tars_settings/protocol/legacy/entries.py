@@ -4,9 +4,10 @@ An entry is an ordinary key below its dict. Older versions see only its encoding
 `quotas` does not supersede. This module writes what makes them agree, and predicts where they still do not.
 """
 
+from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-from operator import itemgetter
-from typing import Any
+from operator import attrgetter
+from typing import Any, NamedTuple
 
 from msgspec import UNSET
 from msgspec.structs import replace
@@ -21,25 +22,63 @@ from tars_settings.protocol.trust import Writer
 from tars_settings.protocol.writing.compaction import StoredDelta
 
 
+class _PrefixedKey(NamedTuple):
+    """An entry or a marker as it is stored, and the delta that contains it."""
+
+    delta: Delta
+    key: str
+
+
+class _OldPush(NamedTuple):
+    """A delta with the keys that an older version reads in it."""
+
+    delta: Delta
+    writer_id: str
+
+
 def add_markers(kept: Sequence[StoredDelta], journals: Iterable[Journal]) -> list[StoredDelta]:
     """Return the deltas with a marker for each key that replaces older entries, or older markers, in *journals*."""
     first_epochs: dict[str, int] = {}
     for delta, key in _prefixed_keys(journals):
         for upper in keys_above(key):
             first_epochs[upper] = min(delta.epoch, first_epochs.get(upper, delta.epoch))
-    result = []
-    for text, parsed in kept:
-        if parsed and first_epochs:
-            plain = [key for key in parsed.keys if not is_entry(key)]
-            needed = {key for key in plain if first_epochs.get(to_marker(key), parsed.epoch + 1) <= parsed.epoch}
+    if not first_epochs:
+        return list(kept)
+    result: list[StoredDelta] = []
+    for entry in kept:
+        result += _with_markers(entry, first_epochs)
+    return result
+
+
+def _with_markers(entry: StoredDelta, first_epochs: Mapping[str, int]) -> list[StoredDelta]:
+    """Return a delta with the markers that it needs, preceded by a delta for those that must apply before it.
+
+    *first_epochs* holds the lowest epoch at which an entry or a marker was stored at or below each encoded key.
+    """
+    text, delta = entry
+    if delta is None:
+        return [entry]
+    needs_marker: set[str] = set()
+    above_early_entries: set[str] = set()
+    for key in delta.keys:
+        if not is_entry(key):
+            first_epoch = first_epochs.get(to_marker(key))
+            if first_epoch is not None and first_epoch <= delta.epoch:
+                needs_marker.add(key)
+        elif key < ENTRY:
             # 0.4.0 applies keys alphabetically, so a marker for `QUOTAS` would remove the entries of its own delta.
-            own = {upper for key in parsed.keys if key < ENTRY and is_entry(key) for upper in keys_above(key)}
-            if early := needed & own:
-                result.append(_tombstones_at(parsed, map(to_marker, early)))
-            stored = as_stored(text, parsed)
-            if missing := set(map(to_marker, needed - early)).difference(stored.keys):
-                text = encode_over(replace(stored, removed=(*stored.removed, *sorted(missing))), text)
-        result.append(StoredDelta(text, parsed))
+            above_early_entries.update(keys_above(key))
+
+    result = []
+    needs_early_marker = needs_marker & above_early_entries
+    if needs_early_marker:
+        result.append(_tombstones_at(delta, map(to_marker, needs_early_marker)))
+    stored = as_stored(text, delta)
+    markers = {to_marker(key) for key in needs_marker - needs_early_marker}
+    missing = sorted(markers.difference(stored.keys))
+    if missing:
+        text = encode_over(replace(stored, removed=(*stored.removed, *missing)), text)
+    result.append(StoredDelta(text, delta))
     return result
 
 
@@ -48,26 +87,39 @@ def keep_covering(kept: Sequence[StoredDelta], replaced: Iterable[Journal]) -> l
 
     This mainly concerns writers whose grants do not allow markers.
     """
-    prefixed = list(_prefixed_keys(replaced))
+    prefixed = sorted(_prefixed_keys(replaced), key=attrgetter("delta.epoch"), reverse=True)
+    if not prefixed:
+        return sorted(kept, key=attrgetter("epoch"))
     index = LastWriteIndex()
-    for text, parsed in kept if prefixed else ():
+    for text, parsed in kept:
         if parsed:
             for key in stored_keys(text, parsed):
                 index.add(key, parsed.epoch, parsed.for_s > 0)
-    missing: dict[int, tuple[Delta, list[str]]] = {}
-    for delta, key in sorted(prefixed, key=lambda item: -item[0].epoch):
+
+    uncovered: list[_PrefixedKey] = []
+    for delta, key in prefixed:
         if not index.is_replaced(key, delta.epoch, delta.for_s > 0):
             index.add(key, delta.epoch, delta.for_s > 0)
-            missing.setdefault(id(delta), (delta, []))[1].append(key)
-    added = [_tombstones_at(delta, keys) for delta, keys in missing.values()]
-    return sorted([*added, *kept], key=lambda entry: entry.epoch)
+            uncovered.append(_PrefixedKey(delta, key))
+    # A delta is not hashable, so its keys are grouped by its identity.
+    deltas = {id(delta): delta for delta, _ in uncovered}
+    keys_by_delta = defaultdict[int, list[str]](list)
+    for delta, key in uncovered:
+        keys_by_delta[id(delta)].append(key)
+    added = [_tombstones_at(deltas[identity], keys) for identity, keys in keys_by_delta.items()]
+    return sorted([*added, *kept], key=attrgetter("epoch"))
 
 
-def _prefixed_keys(journals: Iterable[Journal]) -> Iterator[tuple[Delta, str]]:
+def _prefixed_keys(journals: Iterable[Journal]) -> Iterator[_PrefixedKey]:
     for journal in journals:
-        for text, delta in journal.deltas_by_text.items() if journal.has_entries else ():
-            if delta and not journal.has_lone_surrogate_in(text):
-                yield from ((delta, key) for key in stored_keys(text, delta) if key.startswith(ENTRY))
+        if not journal.has_entries:
+            continue
+        for text, delta in journal.deltas_by_text.items():
+            if delta is None or journal.has_lone_surrogate_in(text):
+                continue
+            for key in stored_keys(text, delta):
+                if key.startswith(ENTRY):
+                    yield _PrefixedKey(delta, key)
 
 
 def _tombstones_at(delta: Delta, journal_keys: Iterable[str]) -> StoredDelta:
@@ -90,37 +142,68 @@ def values_of_old_worker(
     reads_entries: bool,
 ) -> dict[str, Any]:
     """Return the tree that an older version computes for one scope: 0.4.0 if it *reads_entries*, else any before it."""
-    pushes = [
-        (delta.epoch, journal.writer_id, _as_read(as_stored(text, delta)) if reads_entries else as_stored(text, delta))
-        for journal in sorted(journals, key=lambda journal: journal.id)
-        for text, delta in journal.deltas_by_text.items()
-        if delta and journal.is_used and not journal.has_lone_surrogate_in(text)
-    ]
-    pushes = [push for push in pushes if writers[push[1]].may_set(scope, *push[2].keys)]
-    pushes.sort(key=itemgetter(0, 1))
-    later, plain, entries = LastWriteIndex(), list[tuple[str, Any]](), list[tuple[str, Any]]()
-    newer: dict[str, Any] = {}
-    for _, _, delta in reversed(pushes):
+    pushes = _read_as_old_worker(scope, journals, writers, reads_entries=reads_entries)
+    later = LastWriteIndex()
+    # Both hold the assignments in effect, newest first. A key can be in effect twice: temporary, and permanent.
+    plain: list[tuple[str, Any]] = []
+    entries: list[tuple[str, Any]] = []
+    newer_plain_values: dict[str, Any] = {}
+    for delta, _ in reversed(pushes):
         is_temporary = delta.for_s > 0
         is_ended = is_temporary and Period(scope, delta.at, delta.for_s) in ended
         for key in reversed(delta.keys):
+            journal_key = to_journal_key(key)
+            is_replaced = later.is_replaced(journal_key, 0, is_temporary)
+            later.add(journal_key, 0, is_temporary)
+            if is_ended or is_replaced or key.startswith(ENTRY):  # A key that is still encoded names no setting.
+                continue
             value = delta.values.get(key, UNSET)
-            if not (is_ended or key.startswith(ENTRY) or later.is_replaced(to_journal_key(key), 0, is_temporary)):
-                if not is_entry(key):
-                    plain.append((key, value))
-                    newer[key] = value
-                elif all(look_up(newer.get(upper), key[len(upper) + 1 :]) is UNSET for upper in keys_above(key)[1:]):
-                    entries.append((key, value))
-            later.add(to_journal_key(key), 0, is_temporary)
+            if not is_entry(key):
+                plain.append((key, value))
+                newer_plain_values[key] = value
+            elif not _is_in_a_dict(key, newer_plain_values):
+                entries.append((key, value))
+
     tree: dict[str, Any] = {}
     for key, value in (*reversed(plain), *reversed(entries)):
         put(tree, key, value)
     return tree
 
 
+def _read_as_old_worker(
+    scope: str, journals: Iterable[Journal], writers: Mapping[str, Writer], *, reads_entries: bool
+) -> list[_OldPush]:
+    """Return the authorized pushes as an older version reads them, oldest first."""
+    pushes = []
+    for journal in sorted(journals, key=attrgetter("id")):
+        if not journal.is_used:
+            continue
+        for text, parsed in journal.deltas_by_text.items():
+            if parsed is None or journal.has_lone_surrogate_in(text):
+                continue
+            stored = as_stored(text, parsed)
+            delta = _as_read(stored) if reads_entries else stored
+            if writers[journal.writer_id].may_set(scope, *delta.keys):
+                pushes.append(_OldPush(delta, journal.writer_id))
+    return sorted(pushes, key=attrgetter("delta.epoch", "writer_id"))
+
+
+def _is_in_a_dict(entry: str, values: Mapping[str, Any]) -> bool:
+    """Return whether the value of a key above an entry contains that entry."""
+    for upper in keys_above(entry)[1:]:
+        key_below = entry[len(upper) + 1 :]
+        if look_up(values.get(upper), key_below) is not UNSET:
+            return True
+    return False
+
+
 def _as_read(stored: Delta) -> Delta:
     """Decode keys as 0.4.0 does, which accepts only the encoding that it would write."""
-    keys = {key: decoded for key in stored.keys if to_journal_key(decoded := from_journal_key(key)) == key}
+    keys = {}
+    for key in stored.keys:
+        decoded = from_journal_key(key)
+        if to_journal_key(decoded) == key:
+            keys[key] = decoded
     values = {keys.get(key, key): value for key, value in stored.values.items()}
     return replace(stored, values=values, removed=tuple(keys.get(key, key) for key in stored.removed))
 
@@ -132,10 +215,11 @@ def may_predate_entries(journal: Journal) -> bool:
 
 def has_pushed_entries_as_dict(journal: Journal, key: str) -> bool:
     """Return whether a journal sets the dict at *key* as a whole, with names that would be entries."""
-    return any(
-        isinstance(inner, dict) and any(is_entry(f"{key}.{name}") for name in inner)
-        for delta in journal.deltas
-        for upper, value in delta.values.items()
-        if is_at_or_above(upper, key)
-        for inner in [value if upper == key else look_up(value, key[len(upper) + 1 :])]
-    )
+    for delta in journal.deltas:
+        for upper, value in delta.values.items():
+            if not is_at_or_above(upper, key):
+                continue
+            inner = value if upper == key else look_up(value, key[len(upper) + 1 :])
+            if isinstance(inner, dict) and any(is_entry(f"{key}.{name}") for name in inner):
+                return True
+    return False

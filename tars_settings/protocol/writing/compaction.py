@@ -58,33 +58,51 @@ def prune(
     workers still use.
     """
     number_old = max(0, len(entries) - number_complete)
-    everything, accepted = LastWriteIndex(), LastWriteIndex()
-    for position, (_, delta) in enumerate(entries[:number_old]):
+    old_entries = entries[:number_old]
+    superseded_keys = _find_superseded_keys(old_entries, rejected)
+
+    kept: list[StoredDelta] = []
+    last_old_epoch = 0
+    for entry, superseded in zip(old_entries, superseded_keys, strict=True):
+        delta = entry.delta
+        if delta is None:
+            kept.append(entry)
+            continue
+        last_old_epoch = delta.epoch
+        dropped = set(superseded)
+        if not delta.for_s:  # Version 0.4.0 needs the tombstones that accompany a temporary dict (K2).
+            dropped.update(set(delta.keys).difference(delta.essential_keys))
+        if dropped.issuperset(delta.keys):
+            continue
+        kept.append(without_keys(entry, dropped) if dropped else entry)
+
+    if any(superseded_keys):  # Dropping a redundant tombstone loses no history.
+        complete_since = max(complete_since, last_old_epoch)
+    return [*kept, *entries[number_old:]], complete_since
+
+
+def _find_superseded_keys(entries: Sequence[StoredDelta], rejected: Collection[EpochAndKey]) -> list[set[str]]:
+    """Return, for each entry, the keys that a later one supersedes. See `prune` for *rejected*."""
+    everything = LastWriteIndex()
+    accepted = LastWriteIndex()
+    for position, (_, delta) in enumerate(entries):
         if delta is None:
             continue
         for key in delta.keys:
-            everything.add(key, position, delta.for_s > 0)
+            everything.add(key, position, is_temporary=delta.for_s > 0)
             if (delta.epoch, key) not in rejected:
-                accepted.add(key, position, delta.for_s > 0)
+                accepted.add(key, position, is_temporary=delta.for_s > 0)
 
-    def is_replaced(delta: Delta, key: str, position: int) -> bool:
-        later = everything if (delta.epoch, key) in rejected else accepted
-        return later.is_replaced(key, position + 1, delta.for_s > 0)
-
-    kept: list[StoredDelta] = []
-    last_epoch = 0
-    is_complete = True
-    for position, entry in enumerate(entries[:number_old]):
-        if entry.delta:
-            superseded = {key for key in entry.delta.keys if is_replaced(entry.delta, key, position)}
-            is_complete = is_complete and not superseded
-            last_epoch = entry.delta.epoch
-            if not entry.delta.for_s:  # Version 0.4.0 needs the tombstones that accompany a temporary dict (K2).
-                superseded.update(set(entry.delta.keys).difference(entry.delta.essential_keys))
-            entry = without_keys(entry, superseded) if superseded else entry
-        if entry.delta is None or entry.delta.keys:
-            kept.append(entry)
-    return [*kept, *entries[number_old:]], complete_since if is_complete else max(complete_since, last_epoch)
+    result: list[set[str]] = []
+    for position, (_, delta) in enumerate(entries):
+        superseded = set()
+        if delta is not None:
+            for key in delta.keys:
+                writes = everything if (delta.epoch, key) in rejected else accepted
+                if writes.is_replaced(key, since=position + 1, is_temporary=delta.for_s > 0):
+                    superseded.add(key)
+        result.append(superseded)
+    return result
 
 
 def rejected_assignments(deltas: Iterable[Delta], refusals: Collection[EpochAndKey]) -> set[EpochAndKey]:
@@ -93,13 +111,16 @@ def rejected_assignments(deltas: Iterable[Delta], refusals: Collection[EpochAndK
     for epoch, key in refusals:
         keys_by_epoch.setdefault(epoch, set()).add(key)
     refused = {epoch: KeySet(keys) for epoch, keys in keys_by_epoch.items()}
-    return {
-        (delta.epoch, key)
-        for delta in deltas
-        if delta.epoch in refused
-        for key in delta.keys
-        if refused[delta.epoch].overlaps(key) or "" in keys_by_epoch[delta.epoch]
-    }
+
+    rejected: set[EpochAndKey] = set()
+    for delta in deltas:
+        if delta.epoch not in refused:
+            continue
+        is_whole_push = "" in keys_by_epoch[delta.epoch]
+        for key in delta.keys:
+            if is_whole_push or refused[delta.epoch].overlaps(key):
+                rejected.add((delta.epoch, key))
+    return rejected
 
 
 def _without_reason(entry: StoredDelta) -> StoredDelta:

@@ -41,8 +41,10 @@ def last_epoch(journals: Collection[Journal]) -> int:
 
     Above 2^52, an epoch far beyond all lower ones is ignored, so that a malicious writer cannot exhaust the range.
     """
-    epochs = {delta.epoch for journal in journals for delta in journal.deltas}
-    epochs.update(epoch for journal in journals for epoch in journal.skipped_epochs)
+    epochs: set[int] = set()
+    for journal in journals:
+        epochs.update(map(attrgetter("epoch"), journal.deltas))
+        epochs.update(journal.skipped_epochs)
     highest = 0
     for epoch in sorted(epochs):
         if epoch - max(highest, FREE_EPOCHS) > MAX_EPOCH_GAP:
@@ -64,13 +66,19 @@ def next_epoch(
     order within the journal breaks the tie.
     """
     highest = last_epoch(journals)
-    deltas = [delta for journal in journals for delta in journal.deltas if delta.epoch <= highest]
-    own = [delta for journal in journals if journal.writer_id == writer_id for delta in journal.deltas]
     pushed = KeySet(keys)
-    reused = [delta.epoch for delta in own if delta.epoch > highest and any(map(pushed.overlaps, delta.keys))]
-    epoch = max(highest + 1, _count_time(deltas, highest, now_unix_s, trust))
+    counted: list[Delta] = []
+    reused_epochs: list[int] = []
+    for journal in journals:
+        for delta in journal.deltas:
+            if delta.epoch <= highest:
+                counted.append(delta)
+            elif journal.writer_id == writer_id and any(map(pushed.overlaps, delta.keys)):
+                reused_epochs.append(delta.epoch)
+    epoch = max(highest + 1, _count_time(counted, highest, now_unix_s, trust))
     # Cap the epoch, or `last_epoch` would ignore the new push too.
-    return max([min(epoch, max(highest, FREE_EPOCHS) + MAX_EPOCH_GAP // 2), *reused])
+    epoch = min(epoch, max(highest, FREE_EPOCHS) + MAX_EPOCH_GAP // 2)
+    return max([epoch, *reused_epochs])
 
 
 def _count_time(deltas: Iterable[Delta], highest: int, now_unix_s: int, trust: TrustDocument | None) -> int:
@@ -79,22 +87,32 @@ def _count_time(deltas: Iterable[Delta], highest: int, now_unix_s: int, trust: T
     The latest push alone is not enough: an earlier version or a slow clock may have given it too low an epoch.
     """
     limit = max(LONG_STEP_EPOCHS, highest + SHORT_STEP_S) if highest <= FIRST_RELEASE_EPOCHS else MAX_INTEGER
-    # If the fleet seems to be from the future, either this clock or its creator's is wrong.
-    began_at = trust.began_at if trust and trust.began_at <= now_unix_s + WRONG_CLOCK_S else None
-    start_unix_s = now_unix_s if began_at is None else began_at + NEW_FLEET_S
-    earliest_unix_s = 0 if began_at is None else began_at - WRONG_CLOCK_S
-    count = now_unix_s - start_unix_s if now_unix_s - start_unix_s <= limit else 0
+    latest_unix_s = now_unix_s + WRONG_CLOCK_S
+    if trust and trust.began_at <= latest_unix_s:
+        is_age_known = True
+        start_unix_s = trust.began_at + NEW_FLEET_S
+        earliest_unix_s = trust.began_at - WRONG_CLOCK_S
+    else:  # If the fleet seems to be from the future, either this clock or its creator's is wrong.
+        is_age_known = False
+        start_unix_s = now_unix_s
+        earliest_unix_s = 0
+
+    age_s = now_unix_s - start_unix_s
+    count = age_s if age_s <= limit else 0
     for delta in sorted(deltas, key=attrgetter("epoch", "pushed_at")):
-        elapsed_s = now_unix_s - delta.pushed_at
         # A takeover can give a push a new epoch, but keeps its timestamp (X1).
-        if delta.signers or not earliest_unix_s <= delta.pushed_at <= now_unix_s + WRONG_CLOCK_S:
-            if began_at is None or delta.epoch <= count + WRONG_CLOCK_S:
-                continue
+        is_timestamp_reliable = not delta.signers and earliest_unix_s <= delta.pushed_at <= latest_unix_s
+        if is_timestamp_reliable:
+            elapsed_s = now_unix_s - delta.pushed_at
+        elif is_age_known and delta.epoch > count + WRONG_CLOCK_S:
             # The real time of this push is unknown. The remainder advances with time, and all writers agree on it.
-            elapsed_s %= SHORT_STEP_S
+            elapsed_s = (now_unix_s - delta.pushed_at) % SHORT_STEP_S
+        else:
+            continue
+        count_from_push = delta.epoch + elapsed_s
         jitter_s = JITTER_S if delta.pushed_at > start_unix_s else 0
-        if count + jitter_s < delta.epoch + elapsed_s <= limit:
-            count = delta.epoch + elapsed_s
+        if count + jitter_s < count_from_push <= limit:
+            count = count_from_push
     return count
 
 
@@ -105,7 +123,12 @@ def order_of(unix_s: int, order: int) -> int:
 
 def next_order(store: JournalStore, scope: str, unix_s: int) -> int:
     """Return the `order` that sorts a new push after all known pushes that can reach the same workers (W8)."""
-    related = (o for o in store.scopes if o != scope and (ALL in (o, scope) or service_of(o) == service_of(scope)))
-    deltas = (delta for other in related for journal in store.journals(other) for delta in journal.deltas)
-    latest = max((order_of(delta.pushed_at, delta.order) for delta in deltas), default=-1)
-    return min(latest + 1, MAX_INTEGER) if latest >= order_of(unix_s, 0) else 0
+    latest = -1
+    for other in store.scopes - {scope}:
+        if ALL in (other, scope) or service_of(other) == service_of(scope):
+            for journal in store.journals(other):
+                for delta in journal.deltas:
+                    latest = max(latest, order_of(delta.pushed_at, delta.order))
+    if latest < order_of(unix_s, 0):
+        return 0  # The timestamp already gives the right order.
+    return min(latest + 1, MAX_INTEGER)

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Collection, Iterable
+from itertools import chain
 from operator import attrgetter
 
 import msgspec
@@ -56,20 +57,13 @@ def sign_journal(
     Raises PushError if the writer lacks permission for a key, if workers could not parse a delta, or if the journal
     exceeds *max_bytes*, the size that brokers retain (W4).
     """
-    signed = [*new_deltas, *filter(None, takeover.deltas.values())]
-    writer = check_grants(store, scope, signer, (key for delta in signed for key in delta.keys))
-    for new_delta in new_deltas:
-        _check_readable(new_delta)
-    if any(delta.epoch > MAX_INTEGER for delta in signed):
-        raise PushError(f"the revisions of {scope} are exhausted. Remove the operator that used them up.")
-    own_journals = [journal for journal in store.journals(scope) if journal.writer_id == writer.id and journal.is_used]
-    new = {encode_delta(delta): delta for delta in new_deltas}
-    deltas = collect_deltas(own_journals, takeover.deltas, new)
-    changed = Journal(SignedLine("", b"", {}), writer.id, deltas_by_text=deltas)
-    if (new_deltas or takeover.deltas) and any(journal.covers(changed) for journal in own_journals):
+    writer = _check_deltas(store, scope, signer, new_deltas, takeover)
+    journals = store.journals(scope)
+    own_journals = [journal for journal in journals if journal.writer_id == writer.id and journal.is_used]
+    deltas = collect_deltas(own_journals, takeover.deltas, {encode_delta(delta): delta for delta in new_deltas})
+    if (new_deltas or takeover.deltas) and _is_covered(deltas, writer, own_journals):
         # The old journal has the same epochs, so peers might prefer it. A write to the dummy key prevents that.
-        revisions = [delta.epoch for delta in deltas.values() if delta and REVISION_KEY in delta.keys]
-        revision = Delta(1 + max(revisions, default=0), 0, removed=(REVISION_KEY,), for_s=1)
+        revision = _next_dummy_write(deltas)
         deltas[encode_delta(revision)] = revision
     entries = sorted((StoredDelta(text, delta) for text, delta in deltas.items()), key=attrgetter("epoch"))
     complete_since = max([takeover.complete_since, *(journal.complete_since for journal in own_journals)])
@@ -77,7 +71,7 @@ def sign_journal(
     ungranted = _ungranted_assignments(writer, scope, deltas)
     for kept, since in compact(entries, COMPLETE_DELTAS, complete_since, ungranted, refusals):
         # Older versions ignore a whole delta if its writer may not set a marker.
-        marked = add_markers(kept, store.journals(scope)) if writer.may_set(scope, ENTRY) else kept
+        marked = add_markers(kept, journals) if writer.may_set(scope, ENTRY) else kept
         line = _sign(store, scope, signer, keep_covering(marked, own_journals), since)
         if sealed_size(line.text) <= max_bytes and len(line.text) <= MAX_CONTENT_BYTES:
             return line
@@ -85,6 +79,32 @@ def sign_journal(
         f"the values that you set in {scope} are too large for one MQTT message of {max_bytes} bytes; "
         f"{_describe_largest(kept)}"
     )
+
+
+def _check_deltas(
+    store: JournalStore, scope: str, signer: Signer, new_deltas: Collection[Delta], takeover: Takeover
+) -> Writer:
+    """Return the signer's writer. Raises PushError if workers would ignore a new or adopted delta."""
+    adopted = [delta for delta in takeover.deltas.values() if delta]
+    added = [*new_deltas, *adopted]
+    writer = check_grants(store, scope, signer, chain.from_iterable(delta.keys for delta in added))
+    for delta in new_deltas:
+        _check_readable(delta)
+    if any(delta.epoch > MAX_INTEGER for delta in added):
+        raise PushError(f"the revisions of {scope} are exhausted. Remove the operator that used them up.")
+    return writer
+
+
+def _is_covered(deltas: Deltas, writer: Writer, own_journals: Iterable[Journal]) -> bool:
+    """Return whether one of the writer's journals would cover a new journal with these deltas (J4)."""
+    unsigned = Journal(line=SignedLine("", b"", {}), writer_id=writer.id, deltas_by_text=deltas)
+    return any(journal.covers(unsigned) for journal in own_journals)
+
+
+def _next_dummy_write(deltas: Deltas) -> Delta:
+    """Return a write to `REVISION_KEY` that is later than all those in *deltas*."""
+    epochs = [delta.epoch for delta in deltas.values() if delta and REVISION_KEY in delta.keys]
+    return Delta(epoch=1 + max(epochs, default=0), at=0, removed=(REVISION_KEY,), for_s=1)
 
 
 def check_grants(store: JournalStore, scope: str, signer: Signer, keys: Iterable[str]) -> Writer:
@@ -107,23 +127,37 @@ def check_grants(store: JournalStore, scope: str, signer: Signer, keys: Iterable
 
 def _ungranted_assignments(writer: Writer, scope: str, deltas: Deltas) -> set[EpochAndKey]:
     """Return the assignments that are ignored because the grants do not cover every key of their push (J2)."""
-    without_effect = [delta for delta in deltas.values() if delta and not writer.may_set(scope, *delta.keys)]
-    return {(delta.epoch, key) for delta in without_effect for key in delta.keys}
+    ungranted: set[EpochAndKey] = set()
+    for delta in deltas.values():
+        if delta and not writer.may_set(scope, *delta.keys):
+            ungranted.update((delta.epoch, key) for key in delta.keys)
+    return ungranted
 
 
 def _sign(
     store: JournalStore, scope: str, signer: Signer, entries: Collection[StoredDelta], complete_since: int
 ) -> SignedLine:
-    deltas = tuple(Raw(entry.text) for entry in entries)
-    has_dict = any(isinstance(value, dict) for _, delta in entries if delta for value in delta.values.values())
-    flag = KNOWS_ENTRIES if has_dict else ABSENT
-    body = msgspec.json.encode(JournalBody(scope, store.trust.version, complete_since, deltas, entries=flag))
-    return sign_line("journal", store.trust.fleet_id, body, [signer])
+    has_dict = any(_sets_dict(entry.delta) for entry in entries if entry.delta)
+    body = JournalBody(
+        scope=scope,
+        trust=store.trust.version,
+        complete_since=complete_since,
+        deltas=tuple(Raw(entry.text) for entry in entries),
+        entries=KNOWS_ENTRIES if has_dict else ABSENT,
+    )
+    return sign_line("journal", store.trust.fleet_id, msgspec.json.encode(body), [signer])
+
+
+def _sets_dict(delta: Delta) -> bool:
+    return any(isinstance(value, dict) for value in delta.values.values())
 
 
 def _check_readable(delta: Delta) -> None:
     for key in filter(is_entry, delta.keys):
-        if "%" in key and (decoded := join_names(names_in(key))) != key:
+        if "%" not in key:
+            continue
+        decoded = join_names(names_in(key))
+        if decoded != key:
             literal = join_names(key.split("."))
             raise PushError(f"invalid escape in {key!r}", f"use {decoded!r}, or {literal!r} for a literal percent sign")
     try:
@@ -140,11 +174,16 @@ def _check_readable(delta: Delta) -> None:
 
 def _describe_largest(entries: Iterable[StoredDelta]) -> str:
     """Return what takes the most space in a journal, and how to free it."""
-    deltas = [entry.delta for entry in entries if entry.delta]
-    sizes = {key: len(msgspec.json.encode(value)) for delta in deltas for key, value in delta.values.items()}
+    sizes: dict[str, int] = {}
     removed = Counter[str]()
-    for key in (key for delta in deltas for key in delta.removed if "." in key):
-        removed[top_level_field(key)] += len(key)
+    for entry in entries:
+        if entry.delta is None:
+            continue
+        for key, value in entry.delta.values.items():
+            sizes[key] = len(msgspec.json.encode(value))
+        for key in entry.delta.removed:
+            if "." in key:
+                removed[top_level_field(key)] += len(key)
     if removed.total() > sum(sizes.values()):
         field = max(removed, key=removed.__getitem__)
         return f"removed entries of {field} take the most space. To free it, push or unset {field} as a whole."

@@ -29,7 +29,11 @@ def current_revision(journals: Collection[Journal]) -> int:
 def epoch_of(journals: Collection[Journal], revision: int) -> int:
     """Return the highest epoch at the time of a revision. Any number that was no revision is returned unchanged."""
     pushes = _list_pushes(journals, revision)
-    return pushes[0].epoch if pushes and revision - pushes[0].epoch <= len(_late_epochs(pushes)) else revision
+    if not pushes:
+        return revision
+    highest = pushes[0].epoch
+    was_revision = revision <= highest + len(_late_epochs(pushes))
+    return highest if was_revision else revision
 
 
 def unseen_epochs(journals: Collection[Journal], revision: int) -> set[int]:
@@ -60,12 +64,11 @@ def parent_epoch(delta: Delta) -> int:
 def _list_pushes(journals: Collection[Journal], until: int) -> list[Delta]:
     """Return one delta for each push up to an epoch, newest first."""
     twins = Twins(journals)
-    pushes = {
-        (delta.epoch, journal.writer_id, twins.number(journal.writer_id, delta)): delta
-        for journal in journals
-        for delta in journal.deltas
-        if delta.epoch <= until and REVISION_KEY not in delta.keys
-    }
+    pushes: dict[tuple[int, str, int], Delta] = {}
+    for journal in journals:
+        for delta in journal.deltas:
+            if delta.epoch <= until and REVISION_KEY not in delta.keys:
+                pushes[delta.epoch, journal.writer_id, twins.number(journal.writer_id, delta)] = delta
     return [pushes[place] for place in sorted(pushes, reverse=True)]
 
 

@@ -1,13 +1,13 @@
 """Takeover: re-signing a writer's values, so that removing the writer changes no setting (PROTOCOL rule X1)."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from tars_settings.protocol.journal import Delta, Deltas, collect_deltas, encode_delta, is_future_delta
+from tars_settings.protocol.journal import Delta, Deltas, Journal, collect_deltas, encode_delta, is_future_delta
 from tars_settings.protocol.merge import Assignment, effective, split_assignments
 from tars_settings.protocol.names import KeySet, keys_above, service_of
 from tars_settings.protocol.reasons import encode_field
@@ -25,7 +25,18 @@ class Takeover(NamedTuple):
     """The epoch up to which the history is incomplete (W3)."""
 
 
-NO_TAKEOVER = Takeover({}, 0)
+NO_TAKEOVER = Takeover(deltas={}, complete_since=0)
+
+
+class _SplitDeltas(NamedTuple):
+    """The deltas of a writer who loses grants."""
+
+    lost: dict[bytes, Delta]
+    """The deltas that would lose their effect, by their JSON."""
+    retained: list[Delta]
+    """The deltas that the remaining grants still authorize."""
+    future: list[bytes]
+    """The JSON of the deltas that only newer versions can read, if the writer has no grant left in the scope."""
 
 
 def take_over(
@@ -39,30 +50,65 @@ def take_over(
     """
     journals = [journal for journal in store.journals(scope) if journal.writer_id == writer.id]
     others = [journal for journal in store.journals(scope) if journal.writer_id != writer.id]
-    all_texts = collect_deltas(journals)
-    own = {text: delta for text, delta in all_texts.items() if delta and writer.may_set(scope, *delta.keys)}
-    lost = {text: delta for text, delta in own.items() if not remaining.may_set(scope, *delta.keys)}
-    unknown: Deltas = {}
-    if not remaining.may_write_to(scope):
-        unknown = {text: None for text, delta in all_texts.items() if delta is None and is_future_delta(text)}
-    if not (lost or unknown):
+    deltas = _split_by_grants(collect_deltas(journals), scope, writer, remaining)
+    if not deltas.lost and not deltas.future:
         return NO_TAKEOVER
+
     assignments = store.assignments([scope], ended=())
-    other_epochs = {assignment.epoch for assignment in assignments if assignment.writer_id != writer.id}
-    other_epochs.update(delta.epoch for text, delta in own.items() if text not in lost)
+    occupied_epochs = {assignment.epoch for assignment in assignments if assignment.writer_id != writer.id}
+    occupied_epochs.update(delta.epoch for delta in deltas.retained)
     first_epoch = next_epoch(others, now_unix_s=now_unix_s, trust=store.trust.document)
-    if all(delta.epoch not in other_epochs and delta.epoch < first_epoch + MAX_EPOCH_GAP for delta in lost.values()):
-        lost, since = _without_dead_tombstones(lost, assignments)
-        taken = [(text, replace(delta, signers=(*delta.signers, writer.name))) for text, delta in lost.items()]
-        by_text = {encode_delta(delta, text): delta for text, delta in taken}
-        return Takeover({**by_text, **unknown}, max(since, *(journal.complete_since for journal in journals)))
-    pushes = _repush(assignments, writer.id, taker_id, store.secret_keys(service_of(scope)))
-    again = [
-        replace(delta, epoch=max(epoch, next_epoch(others, taker_id, delta.keys)))
-        for epoch, delta in enumerate(pushes, first_epoch)
-    ]
-    by_text = {encode_delta(delta): delta for delta in again}
-    return Takeover({**by_text, **unknown}, first_epoch + len(again) - 1)
+    shares_epoch = any(delta.epoch in occupied_epochs for delta in deltas.lost.values())
+    is_far_ahead = any(delta.epoch >= first_epoch + MAX_EPOCH_GAP for delta in deltas.lost.values())
+
+    if shares_epoch or is_far_ahead:
+        pushes = _repush(assignments, writer.id, taker_id, store.secret_keys(service_of(scope)))
+        takeover = _renumber(pushes, first_epoch, others, taker_id)
+    else:
+        complete_since = max(journal.complete_since for journal in journals)
+        takeover = _keep_epochs(deltas.lost, writer, assignments, complete_since)
+    unreadable: Deltas = dict.fromkeys(deltas.future, None)
+    return Takeover(deltas={**takeover.deltas, **unreadable}, complete_since=takeover.complete_since)
+
+
+def _keep_epochs(
+    lost: Mapping[bytes, Delta], writer: Writer, assignments: Iterable[Assignment], complete_since: int
+) -> Takeover:
+    """Take deltas over in their place in the history, with *writer* added to their signers."""
+    alive, dropped_until = _without_dead_tombstones(lost, assignments)
+    deltas = {}
+    for text, delta in alive.items():
+        taken = replace(delta, signers=(*delta.signers, writer.name))
+        deltas[encode_delta(taken, text)] = taken
+    return Takeover(deltas=deltas, complete_since=max(complete_since, dropped_until))
+
+
+def _renumber(pushes: Iterable[Delta], first_epoch: int, others: Collection[Journal], taker_id: str) -> Takeover:
+    """Take pushes over with new epochs, counting from *first_epoch*. The history before them becomes incomplete."""
+    deltas = {}
+    epoch = first_epoch
+    for push in pushes:
+        taken = replace(push, epoch=max(epoch, next_epoch(others, taker_id, push.keys)))
+        deltas[encode_delta(taken)] = taken
+        epoch += 1
+    return Takeover(deltas=deltas, complete_since=epoch - 1)
+
+
+def _split_by_grants(deltas: Deltas, scope: str, writer: Writer, remaining: Writer) -> _SplitDeltas:
+    """Sort a writer's deltas by what its *remaining* grants mean for them. Those without an effect are left out."""
+    result = _SplitDeltas(lost={}, retained=[], future=[])
+    loses_whole_scope = not remaining.may_write_to(scope)
+    for text, delta in deltas.items():
+        if delta is None:
+            if loses_whole_scope and is_future_delta(text):
+                result.future.append(text)
+        elif not writer.may_set(scope, *delta.keys):
+            continue
+        elif remaining.may_set(scope, *delta.keys):
+            result.retained.append(delta)
+        else:
+            result.lost[text] = delta
+    return result
 
 
 def _without_dead_tombstones(
@@ -73,20 +119,30 @@ def _without_dead_tombstones(
     Also returns the epoch up to which this leaves the history incomplete (W3).
     """
     replaced_at = {assignment.key: assignment.epoch for assignment in assignments if not assignment.for_s}
-    removed_at: dict[str, int] = {}
-    since = 0
+    dead_tombstone_epochs: dict[str, int] = {}
+    complete_since = 0
     for delta in deltas.values():
         for key in delta.removed:
-            epoch = max((replaced_at.get(upper, 0) for upper in keys_above(key)[1:]), default=0)
-            if epoch > delta.epoch:
-                removed_at[key], since = max(delta.epoch, removed_at.get(key, 0)), max(since, epoch)
+            dict_replaced_at = _latest_epoch(replaced_at, keys_above(key)[1:])
+            if dict_replaced_at > delta.epoch:
+                dead_tombstone_epochs[key] = max(delta.epoch, dead_tombstone_epochs.get(key, 0))
+                complete_since = max(complete_since, dict_replaced_at)
+
     result = {}
     for text, delta in deltas.items():
-        dead = {key for key in delta.keys if any(removed_at.get(upper, 0) >= delta.epoch for upper in keys_above(key))}
-        kept = without_keys(StoredDelta(text, delta), dead) if dead else StoredDelta(text, delta)
-        if kept.delta and (kept.delta.keys or not dead):
-            result[kept.text] = kept.delta
-    return result, since
+        dead_keys = {key for key in delta.keys if _latest_epoch(dead_tombstone_epochs, keys_above(key)) >= delta.epoch}
+        if not dead_keys:
+            result[text] = delta
+            continue
+        rest = without_keys(StoredDelta(text, delta), dead_keys)
+        if rest.delta and rest.delta.keys:
+            result[rest.text] = rest.delta
+    return result, complete_since
+
+
+def _latest_epoch(epochs: Mapping[str, int], keys: Iterable[str]) -> int:
+    """Return the highest epoch of these keys, or 0 if none of them has one."""
+    return max((epochs.get(key, 0) for key in keys), default=0)
 
 
 def _repush(
@@ -107,6 +163,17 @@ def _repush(
         signers = first.writer, *first.signers
         if first.writer_id == taker_id:  # The taker is re-signing its own push.
             signers = signers[:-1]
-        about = push.epoch, push.at, first.by, first.reason, values, removed, push.for_s
-        rollback, rollout = encode_field(first.rollback), encode_field(first.rollout)
-        yield Delta(*about, secret=secret, signers=signers, order=first.order, rollback=rollback, rollout=rollout)
+        yield Delta(
+            epoch=push.epoch,
+            at=push.at,
+            by=first.by,
+            reason=first.reason,
+            values=values,
+            removed=removed,
+            for_s=push.for_s,
+            secret=secret,
+            signers=signers,
+            order=first.order,
+            rollback=encode_field(first.rollback),
+            rollout=encode_field(first.rollout),
+        )
