@@ -230,8 +230,9 @@ class Journal(Struct, frozen=True, dict=True):
     def _last_writes(self) -> LastWriteIndex:
         """The highest epoch of each key."""
         index = LastWriteIndex()
-        parsed = ((text, delta) for text, delta in self.deltas_by_text.items() if delta)
-        for text, delta in sorted(parsed, key=lambda item: item[1].epoch):
+        parsed = {text: delta for text, delta in self.deltas_by_text.items() if delta}
+        for text in sorted(parsed, key=lambda text: parsed[text].epoch):
+            delta = parsed[text]
             for key in stored_keys(text, delta):
                 index.add(key, delta.epoch, delta.for_s > 0)
         return index
@@ -252,17 +253,33 @@ def parse_journal(
     signed = line.signed_by([writer.key], "journal", fleet_id, (other.key for other in others))
     if signed is None:
         return None
-    body, has_lone_surrogate = parse_json(signed.body, JournalBody), False
-    if body is None:
-        body, has_lone_surrogate = parse_json(mark_lone_surrogates(signed.body), JournalBody), True
+    body = parse_json(signed.body, JournalBody)
+    has_lone_surrogate = body is None  # The only defect that marking can mend.
+    if has_lone_surrogate:
+        body = parse_json(mark_lone_surrogates(signed.body), JournalBody)
     if body is None or body.scope != scope:
         return None
-    known = {text: delta for journal in older for text, delta in journal.deltas_by_text.items()}
+    return Journal(
+        line=signed,
+        writer_id=writer.id,
+        trust_version=body.trust,
+        complete_since=body.complete_since,
+        deltas_by_text=_parse_deltas(body, older),
+        has_lone_surrogate=has_lone_surrogate,
+        knows_entries=body.entries == KNOWS_ENTRIES,
+    )
+
+
+def _parse_deltas(body: JournalBody, older: Iterable[Journal]) -> Deltas:
+    """Return a journal's deltas in order. Only those that the *older* journals lack are parsed."""
+    known: dict[bytes, Delta | None] = {}
+    for journal in older:
+        known.update(journal.deltas_by_text)
     deltas: dict[bytes, Delta | None] = {}
-    for text in map(bytes, body.deltas):  # The last of several identical deltas counts (J3).
-        deltas[text] = deltas.pop(text, None) or known.get(text) or parse_delta(text)
-    knows_entries = body.entries == KNOWS_ENTRIES
-    return Journal(signed, writer.id, body.trust, body.complete_since, deltas, has_lone_surrogate, knows_entries)
+    for text in map(bytes, body.deltas):
+        earlier_copy = deltas.pop(text, None)  # The last of several identical deltas counts (J3).
+        deltas[text] = earlier_copy or known.get(text) or parse_delta(text)
+    return deltas
 
 
 def parse_epoch(text: bytes) -> int:
@@ -278,19 +295,29 @@ def is_future_delta(text: bytes) -> bool:
 
 def parse_delta(data: bytes | Raw) -> Delta | None:
     """Parse a delta. Return None if this version cannot interpret it (J2)."""
+    text = bytes(data)
     delta = parse_json(data, Delta)
-    if delta is None and MARK in (text := bytes(data)):  # It has no effect, but a later push can supersede it.
+    if delta is None and MARK in text:  # It has no effect, but a later push can supersede it.
         delta = parse_json(replace_marks(text), Delta)
-    keys = delta.keys if delta else ()
-    if delta is None or len(set(keys)) != len(keys) or not all(map(is_key, keys)):
+    if delta is None or _repeats_a_key(delta) or not all(map(is_key, delta.keys)):
         return None
-    if _PREFIX not in bytes(data):
+    if _PREFIX not in text:
         return delta
-    markers = set(_markers_in(delta))
-    values = {key: value for key, value in delta.values.items() if key not in markers}
-    removed = tuple(key for key in delta.removed if key not in markers)
-    decoded = _with_keys(replace(delta, values=values, removed=removed), from_journal_key)
-    return decoded if len(set(decoded.keys)) == len(keys) - len(markers) else None
+    return _decode_entries(delta)
+
+
+def _repeats_a_key(delta: Delta) -> bool:
+    return len(set(delta.keys)) != len(delta.keys)
+
+
+def _decode_entries(stored: Delta) -> Delta | None:
+    """Return a delta with decoded keys and without its markers, or None if two of its keys decode to the same one."""
+    markers = set(_markers_in(stored))
+    values = {key: value for key, value in stored.values.items() if key not in markers}
+    removed = tuple(key for key in stored.removed if key not in markers)
+    decoded = _with_keys(replace(stored, values=values, removed=removed), from_journal_key)
+    are_keys_distinct = len(set(decoded.keys)) == len(stored.keys) - len(markers)
+    return decoded if are_keys_distinct else None
 
 
 def encode_delta(delta: Delta, previous: bytes = b"{}") -> bytes:
@@ -362,7 +389,10 @@ def drop_covered(journals: Iterable[Journal]) -> tuple[Journal, ...]:
     # Among duplicates, keep the best-signed line. The format version is unsigned, so any member can alter it.
     by_signatures = sorted(journals, key=lambda journal: sorted(journal.line.signatures))
     candidates = {(journal.line.version, journal.id): journal for journal in by_signatures}.values()
-    kept = [a for a in candidates if not any(_is_dropped_for(a, b) for b in candidates if b is not a)]
+    kept = []
+    for journal in candidates:
+        if not any(_is_dropped_for(journal, other) for other in candidates if other is not journal):
+            kept.append(journal)
     kept.sort(key=lambda journal: (journal.last_epoch, journal.id))
     kept = kept[-MAX_JOURNALS:]
     while len(kept) > 1 and not _fit_on_topic(kept):

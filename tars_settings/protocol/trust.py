@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable
 from functools import cached_property
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 import msgspec
 from msgspec import Meta, Raw, Struct
@@ -105,7 +105,11 @@ def encode_document(document: TrustDocument, previous: bytes) -> bytes:
     return encode_over(_RawDocument(writers), encode_over(document, previous))
 
 
-Signed = tuple[TrustDocument, SignedLine]
+class Signed(NamedTuple):
+    """A verified document and its line."""
+
+    document: TrustDocument
+    line: SignedLine
 
 
 class Trust(Struct, frozen=True, dict=True):
@@ -150,7 +154,7 @@ class Trust(Struct, frozen=True, dict=True):
     @property
     def old_read_keys(self) -> tuple[str, ...]:
         """The ids of all replaced read keys (T8)."""
-        return self.newest_with_old_keys[0].old_read_keys if self.newest_with_old_keys else ()
+        return self.newest_with_old_keys.document.old_read_keys if self.newest_with_old_keys else ()
 
     @property
     def root_ids(self) -> tuple[str, ...]:
@@ -162,9 +166,10 @@ class Trust(Struct, frozen=True, dict=True):
     def lines(self) -> tuple[SignedLine, ...]:
         """The lines to retain on the trust topic: every root rotation, and the latest document (T3, T8)."""
         lines = list(self.root_changes)
-        for line in (self.newest_with_old_keys and self.newest_with_old_keys[1], self.newest_line):
-            if line and line not in lines:
-                lines.append(line)
+        if self.newest_with_old_keys and self.newest_with_old_keys.line not in lines:
+            lines.append(self.newest_with_old_keys.line)
+        if self.newest_line and self.newest_line not in lines:
+            lines.append(self.newest_line)
         return (*lines, *self.later_lines)
 
     def with_lines(self, lines: Collection[SignedLine]) -> "Trust":
@@ -177,33 +182,66 @@ class Trust(Struct, frozen=True, dict=True):
         return trust if len(trust.root_changes) >= len(self.later_roots) else self
 
     def _walk_chain(self, lines: Collection[SignedLine]) -> "Trust":
-        documents = [pair for line in lines if line.version == VERSION and (pair := self._verify(line))]
-        if (step := len(self.root_changes)) < len(self.later_roots):
-            documents = [pair for pair in documents if key_id(pair[0].root) == self.later_roots[step]]
-        new_roots = [pair for pair in documents if pair[0].root != self.root]
-        if new_roots:
-            document, line = min(new_roots, key=_sort_key)
-            changes = (*self.root_changes, line)
-            trust = Trust(self.first_root, document, line, changes, document.version, later_roots=self.later_roots)
-            return trust._walk_chain(lines)
+        """Follow each root rotation in *lines*, then adopt the newest document of the last root."""
+        candidates = self._find_successors(lines)
+        rotations = [signed for signed in candidates if signed.document.root != self.root]
+        if rotations:
+            rotation = min(rotations, key=_sort_key)
+            rotated = Trust(
+                first_root=self.first_root,
+                document=rotation.document,
+                newest_line=rotation.line,
+                root_changes=(*self.root_changes, rotation.line),
+                root_since=rotation.document.version,
+                later_roots=self.later_roots,
+            )
+            return rotated._walk_chain(lines)
+
         if self.document and self.newest_line:
-            documents.append((self.document, self.newest_line))
-        if not documents:
+            candidates.append(Signed(self.document, self.newest_line))
+        if not candidates:
             return self
-        document, line = max(documents, key=_sort_key)
-        with_old_keys = [pair for pair in (*documents, self.newest_with_old_keys) if pair and pair[0].old_read_keys]
-        newest_with_old_keys = max(with_old_keys, key=_sort_key, default=None)
-        trust = replace(self, document=document, newest_line=line, newest_with_old_keys=newest_with_old_keys)
+        newest = max(candidates, key=_sort_key)
+        with_old_keys = [signed for signed in candidates if signed.document.old_read_keys]
+        if self.newest_with_old_keys:
+            with_old_keys.append(self.newest_with_old_keys)
+        trust = replace(
+            self,
+            document=newest.document,
+            newest_line=newest.line,
+            newest_with_old_keys=max(with_old_keys, key=_sort_key, default=None),
+        )
         return trust._with_later_lines(lines)
+
+    def _find_successors(self, lines: Iterable[SignedLine]) -> list[Signed]:
+        """Return the valid documents of the current root. If the next root is pinned, only rotations to it (T7)."""
+        rotations = len(self.root_changes)
+        pinned_root_id = self.later_roots[rotations] if rotations < len(self.later_roots) else None
+        successors = []
+        for line in lines:
+            signed = self._verify(line) if line.version == VERSION else None
+            if signed is None:
+                continue
+            if pinned_root_id is None or key_id(signed.document.root) == pinned_root_id:
+                successors.append(signed)
+        return successors
 
     def _with_later_lines(self, lines: Iterable[SignedLine]) -> "Trust":
         """Keep newer documents in a format that this version cannot read, in order to relay them (M5)."""
         others = [writer.key for writer in self.document.writers] if self.document else []
-        later = (line for line in lines if line.version > VERSION)
-        signed = filter(None, (line.signed_by([self.root], "trust", self.fleet_id, others) for line in later))
-        known = {(_document_version(line), line.id): line for line in (*self.later_lines, *signed)}
-        newest = sorted(key for key in known if key[0] > self.version)[-MAX_LATER_LINES:]
-        return replace(self, later_lines=tuple(known[key] for key in newest))
+        later_lines = list(self.later_lines)
+        for line in lines:
+            if line.version > VERSION:
+                signed = line.signed_by([self.root], "trust", self.fleet_id, others)
+                if signed:
+                    later_lines.append(signed)
+        newer: dict[tuple[int, str], SignedLine] = {}
+        for line in later_lines:
+            version = _document_version(line)
+            if version > self.version:
+                newer[version, line.id] = line
+        newest = sorted(newer)[-MAX_LATER_LINES:]
+        return replace(self, later_lines=tuple(newer[key] for key in newest))
 
     def _verify(self, line: SignedLine) -> Signed | None:
         """Return a line's document if both the current root and the root that it declares have signed it."""
@@ -215,12 +253,11 @@ class Trust(Struct, frozen=True, dict=True):
             signed = line.signed_by([self.root], "trust", self.fleet_id, (writer.key for writer in document.writers))
         else:
             signed = line.signed_by([self.root, document.root], "trust", self.fleet_id)
-        return (document, signed) if signed else None
+        return Signed(document, signed) if signed else None
 
 
-def _sort_key(pair: Signed) -> tuple[int, str, list[str]]:
-    document, line = pair
-    return document.version, line.id, sorted(line.signatures)
+def _sort_key(signed: Signed) -> tuple[int, str, list[str]]:
+    return signed.document.version, signed.line.id, sorted(signed.line.signatures)
 
 
 def _document_version(line: SignedLine) -> int:
