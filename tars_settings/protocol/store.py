@@ -7,6 +7,7 @@ from operator import ne
 from msgspec.structs import replace
 
 from tars_settings.limits import MAX_STATUS_ITEMS
+from tars_settings.protocol import problems
 from tars_settings.protocol.crypto import Cipher, FleetKey
 from tars_settings.protocol.journal import Journal, drop_covered, parse_journal
 from tars_settings.protocol.lines import SignedLine, join_lines, parse_lines
@@ -154,13 +155,16 @@ class JournalStore:
         before the new `complete_since`, because nothing shows whether it is whole.
         """
         for topic in self.changes_since(older):
-            newer = self._journals.get(topic, ())
-            present = {text for journal in newer for text in journal.deltas_by_text}
-            complete_since = max((journal.complete_since for journal in newer), default=0)
+            present: set[bytes] = set()
+            complete_since = 0
+            for journal in self._journals.get(topic, ()):
+                present.update(journal.deltas_by_text)
+                complete_since = max(complete_since, journal.complete_since)
             for journal in older._journals.get(topic, ()):
-                deltas = [delta for text, delta in journal.deltas_by_text.items() if delta and text not in present]
-                if deltas:
-                    yield topic, journal, max(complete_since, *(delta.epoch for delta in deltas))
+                deltas = journal.deltas_by_text
+                missing_epochs = [delta.epoch for text, delta in deltas.items() if delta and text not in present]
+                if missing_epochs:
+                    yield topic, journal, max(complete_since, *missing_epochs)
 
     def parse_journals(self, topic: str, content: bytes, similar: Iterable[Journal] = ()) -> list[Journal]:
         """Return the valid journals in a decrypted message, without adding them to the store.
@@ -193,25 +197,24 @@ class JournalStore:
 
     def skipped_pushes(self) -> list[str]:
         """Return a message for each push that this version cannot interpret (J2), latest first."""
-        pushes = {
-            (epoch, scope, self.trust.writers[journal.writer_id].name)
-            for scope in self.scopes
-            for journal in self.journals(scope)
-            for epoch in journal.skipped_epochs[-MAX_STATUS_ITEMS:]
-        }
-        return [
-            f"skips revision {epoch} of {scope} by {name}: it is invalid, or needs a newer version of tars-settings. "
-            f"Upgrade the worker. If that does not help, replace {name}'s writer key"
-            for epoch, scope, name in sorted(pushes, reverse=True)
-        ]
+        pushes: set[tuple[int, str, str]] = set()
+        for scope in self.scopes:
+            for journal in self.journals(scope):
+                for epoch in journal.skipped_epochs[-MAX_STATUS_ITEMS:]:
+                    pushes.add((epoch, scope, self.trust.writers[journal.writer_id].name))
+        return [problems.skipped_push(epoch, scope, name) for epoch, scope, name in sorted(pushes, reverse=True)]
 
     def secret_keys(self, service: str) -> set[str]:
         """Return the keys whose current value a push marks as secret, for one service or for `_all`."""
+        scopes = self.scopes if service == ALL else (*self.scopes_of(ALL), *self.scopes_of(service))
         keys = set[str]()
-        for scope in self.scopes if service == ALL else (*self.scopes_of(ALL), *self.scopes_of(service)):
-            signed = SignedSecrets(scope, self.journals(scope), self.trust.writers)
-            in_effect = effective(self.assignments([scope], ended=())) if signed.keys else ()
-            keys.update(KeySet(a.key for a in in_effect if a.is_secret and not a.is_unset).overlapping(signed.keys))
+        for scope in scopes:
+            ever_marked = SignedSecrets(scope, self.journals(scope), self.trust.writers).keys
+            if not ever_marked:
+                continue
+            in_effect = effective(self.assignments([scope], ended=()))
+            with_secret_value = KeySet(a.key for a in in_effect if a.is_secret and not a.is_unset)
+            keys.update(with_secret_value.overlapping(ever_marked))
         return keys
 
     def assignments(self, scopes: Iterable[str], ended: Collection[Period] | None = None) -> list[Assignment]:
@@ -255,13 +258,26 @@ class JournalStore:
     def _parse_journals(
         self, topic: str, lines: Collection[SignedLine], similar: Iterable[Journal] = ()
     ) -> list[Journal]:
+        """Return the valid journals among *lines*: first those that the store has, which are not verified again."""
         parsed_topic = self.topics.parse_journal(topic)
         if parsed_topic is None or topic not in self._journals:
             return []
-        writers, older = self.trust.writers, self._journals[topic]
-        writer, others = writers[parsed_topic.writer_id], writers.values()
-        known = [journal for journal in older if journal.line in lines]
-        new = [line for line in lines if all(line != journal.line for journal in known)]
-        reused = (*older, *similar)
-        parsed = (parse_journal(line, parsed_topic.scope, writer, self.trust.fleet_id, reused, others) for line in new)
-        return [*known, *(journal for journal in parsed if journal)]
+        writers = self.trust.writers
+        stored = self._journals[topic]
+        reusable = (*stored, *similar)
+        journals = [journal for journal in stored if journal.line in lines]
+        known_lines = [journal.line for journal in journals]
+        for line in lines:
+            if line in known_lines:
+                continue
+            journal = parse_journal(
+                line,
+                scope=parsed_topic.scope,
+                writer=writers[parsed_topic.writer_id],
+                fleet_id=self.trust.fleet_id,
+                older=reusable,
+                others=writers.values(),
+            )
+            if journal:
+                journals.append(journal)
+        return journals

@@ -184,15 +184,16 @@ class CatchUp:
 
         After an incomplete pass, a silent topic does not count: its message may be in flight, and newer than ours.
         """
-        return [
-            topic
-            for topic in (self.store.topics.trust, *self.store.journal_topics())
-            if topic not in self.known
-            if topic in self.retained_ids
-            or (self.has_read_everything and topic not in self.denied)
-            or (self.has_foreign_trust and topic == self.store.topics.trust)
-            if lacks_lines(self.store, topic, self.retained_ids)
-        ]
+        trust = self.store.topics.trust
+        lost = []
+        for topic in (trust, *self.store.journal_topics()):
+            if topic in self.known:
+                continue
+            has_arrived = topic in self.retained_ids or (topic == trust and self.has_foreign_trust)
+            is_absent = self.has_read_everything and topic not in self.denied
+            if (has_arrived or is_absent) and lacks_lines(self.store, topic, self.retained_ids):
+                lost.append(topic)
+        return lost
 
 
 def record_retained(retained_ids: dict[str, frozenset[str]], topic: str, ids: frozenset[str]) -> None:

@@ -21,6 +21,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from random import Random
 
+from tars_settings.protocol import problems
 from tars_settings.protocol.crypto import FleetKey
 from tars_settings.protocol.events import (
     CatchUpRequested,
@@ -60,9 +61,6 @@ After a failure, a broker cluster may serve stale data for a while.
 """
 FIRST_RETRY_S = 5.0
 """The delay before retrying a truncated catch-up, unless the previous one was truncated too."""
-TRUNCATED = (
-    "reading from the broker timed out, so settings or workers may be missing: check the network and the broker's load"
-)
 ARRIVAL_TIMES_SUFFIX = "/times"
 """The suffix of the replica key that stores when a journal's temporary values arrived.
 
@@ -201,53 +199,41 @@ class Peer:
 
     def denials(self, scope: str = "") -> list[str]:
         """Return messages that describe the denied subscriptions, optionally only those of one scope."""
+        if self._session is None:
+            return []
         start = f"{self.store.topics.prefix}/{scope}/" if scope else ""
-        topics: defaultdict[str, list[str]] = defaultdict(list)
-        for topic, advice in sorted(self._session.denied.items()) if self._session else ():
+        topics_by_advice: defaultdict[str, list[str]] = defaultdict(list)
+        for topic, advice in sorted(self._session.denied.items()):
             if topic.startswith(start):
-                topics[advice].append(topic)
-        return [
-            f"the broker denies {denied[0]}{f' and {len(denied) - 1} more' if denied[1:] else ''}: {advice}"
-            for advice, denied in topics.items()
-        ]
+                topics_by_advice[advice].append(topic)
+        return [problems.denied_topics(topics, advice) for advice, topics in topics_by_advice.items()]
 
     @property
     def key_problem(self) -> str:
         """Why this peer must not write with its fleet key, or an empty string if it may."""
-        session, trust = self._session, self.store.topics.trust
         if self.store.is_key_rotated:
-            return "your fleet key was rotated: set TARS_SETTINGS_FLEET_KEY to the new one"
-        if session and session.had_foreign_trust and not self.is_stored(trust):
-            return (
-                f"{trust} is encrypted with another fleet key. If yours was rotated, set TARS_SETTINGS_FLEET_KEY "
-                "to the new one. If another fleet uses this broker, set TARS_SETTINGS_PREFIX to other topics. "
-                "If the message is corrupt, start a worker to republish it"
-            )
+            return problems.KEY_ROTATED
+        trust_topic = self.store.topics.trust
+        if self._session and self._session.had_foreign_trust and not self.is_stored(trust_topic):
+            return problems.foreign_trust(trust_topic)
         return ""
 
     def problems(self, now: Now) -> list[str]:
         """Return one message for each replication problem that an operator should know about."""
-        session, trust = self._session, self.store.topics.trust
-        if session is None:
+        if self._session is None:
             return []
         result = self.denials()
         if self.is_truncated:
-            result.append(TRUNCATED)
+            result.append(problems.TRUNCATED)
         if key_problem := self.key_problem:
             return [*result, key_problem]  # Without the right key, every message looks corrupt.
-        if self.store.trust.document is None and session.catch_up is None:
-            result.append(
-                f"the broker has no valid trust document on {trust}: check the broker URL and the fleet key. If "
-                "the broker lost its data, a previously connected worker or operator restores it. "
-                "A bridge must keep retained messages"
-            )
+        if self.store.trust.document is None and not self.is_catching_up:
+            result.append(problems.no_trust(self.store.topics.trust))
         if missing := self.store.missing_trust():
-            result.append(
-                f"version {missing[0]} of the trust document is missing, which {missing[1]} has used: "
-                "start a worker or an operator's command that has it"
-            )
+            version, writer_name = missing
+            result.append(problems.missing_trust(version, writer_name))
         for topic in self._repairs.frequent(now.s):
-            result.append(f"{topic} is repeatedly corrupted: find out who writes to it, stop them and wait 10 minutes")
+            result.append(problems.repeatedly_corrupted(topic))
         return result
 
     def handle(self, event: Event, now: Now) -> list[Effect]:
@@ -313,22 +299,35 @@ class Peer:
         topics: Collection[str] = (),
     ) -> None:
         """Start a pass over *topics*, or over all topics. It keeps whatever an unfinished pass has read."""
-        known: dict[str, frozenset[str]] = {}
-        if topics and self._session and not (self._session.catch_up or self._session.denied or self.is_truncated):
-            known = dict.fromkeys(self.store.journal_topics(), frozenset()) | self._session.retained_ids
-            lost = (*self._repairs.topics, *self._session.unacked_repairs)
-            for topic in (self.store.topics.trust, *topics, *lost):
-                known.pop(topic, None)
-        if self._session:
-            unfinished = self._session.catch_up
-            store = (unfinished.store if unfinished else self.store).copy(scopes)
-            store.load(messages or {})
-            is_first = unfinished is not None and unfinished.kind is Pass.FIRST
-            kind = Pass.FIRST if is_first else Pass.SOME if known else Pass.ALL
-            self._session.catch_up = CatchUp(kind, store, now.s, known)
-            if unfinished:  # Restarts must not extend the limit on the total duration.
-                self._session.catch_up.started_s = unfinished.started_s
-            self._repairs.cancel_all()
+        session = self._session
+        if session is None:
+            return
+        unfinished = session.catch_up
+        known = self._topics_to_skip(topics, session)
+        if unfinished and unfinished.kind is Pass.FIRST:
+            kind = Pass.FIRST
+        elif known:
+            kind = Pass.SOME
+        else:
+            kind = Pass.ALL
+        store = (unfinished.store if unfinished else self.store).copy(scopes)
+        store.load(messages or {})
+        session.catch_up = CatchUp(kind, store, now.s, known)
+        if unfinished:  # Restarts must not extend the limit on the total duration.
+            session.catch_up.started_s = unfinished.started_s
+        self._repairs.cancel_all()
+
+    def _topics_to_skip(self, requested: Collection[str], session: ConnectionState) -> dict[str, frozenset[str]]:
+        """Return the topics that a pass over *requested* need not read, each with the ids of its retained lines."""
+        has_read_everything = not (session.catch_up or session.denied or self.is_truncated)
+        if not requested or not has_read_everything:
+            return {}
+        known: dict[str, frozenset[str]] = dict.fromkeys(self.store.journal_topics(), frozenset())
+        known.update(session.retained_ids)
+        lost = (*self._repairs.topics, *session.unacked_repairs)
+        for topic in (self.store.topics.trust, *requested, *lost):
+            known.pop(topic, None)
+        return known
 
     def _receive(self, event: Received | OtherReceived, session: ConnectionState, now: Now) -> Iterator[Effect]:
         if isinstance(event, OtherReceived):
@@ -343,11 +342,16 @@ class Peer:
                 self._start_catch_up(now)  # R5: reread the journals before the document takes effect.
         if session.catch_up:
             session.catch_up.on_received(event, now.s)
-            return
+        else:
+            yield from self._apply_message(event, session, now)
+
+    def _apply_message(self, event: Received, session: ConnectionState, now: Now) -> Iterator[Effect]:
+        """Commit a message that arrives between catch-ups, and schedule a repair if it lacks lines."""
         store = self.store.copy()
         ids = store.add(event.topic, event.payload)
         record_retained(session.retained_ids, event.topic, ids)
-        self.forged_messages += bool(event.payload and not ids and not self.key_problem)
+        if event.payload and not ids and not self.key_problem:
+            self.forged_messages += 1
         if changed := self._commit(store, now):
             self._rebroadcasts.on_changed(event.topic, now.s)
             yield SettingsChanged()
@@ -409,56 +413,69 @@ class Peer:
     def _finish_catch_up(self, catch_up: CatchUp, session: ConnectionState, now: Now) -> Iterator[Effect]:
         """Commit what the catch-up read, and schedule repairs for what the broker has lost."""
         session.catch_up = None
-        is_first = catch_up.kind is Pass.FIRST
-        is_settled = catch_up.has_read_everything and not catch_up.denied and not is_first
-        interval_s = catch_up_interval_s(self._keepalive_s) if is_settled else RETRY_INTERVAL_S
-        if catch_up.is_truncated and not self.is_truncated:
-            interval_s = FIRST_RETRY_S
+        self._schedule_catch_up(catch_up, session, now)
         self.is_truncated = catch_up.is_truncated
-        if catch_up.kind is not Pass.SOME or self.is_truncated:
-            session.next_catch_up_s = now.s + interval_s * (0.9 + 0.2 * self._random.random())
-        session.retained_ids, session.denied = catch_up.retained_ids, catch_up.denied
+        session.retained_ids = catch_up.retained_ids
+        session.denied = catch_up.denied
         session.had_foreign_trust = catch_up.has_foreign_trust
         self.completed_catch_ups += 1
-        if changed := self._commit(catch_up.store, now):
-            for topic in () if is_first else changed:
+
+        changed = self._commit(catch_up.store, now)
+        if catch_up.kind is not Pass.FIRST:
+            for topic in changed:
                 self._rebroadcasts.on_changed(topic, now.s)
+        if changed:
             yield SettingsChanged()
         if not session.has_caught_up:
             session.has_caught_up = not self.is_truncated
             self._rebroadcasts.on_connected(self.store, now.s)
+
         self._unconfirmed = {topic: old for topic, old in self._unconfirmed.items() if not self.is_stored(topic)}
         # Save every topic, in case the replica has lost data. The replica skips unchanged messages.
         topics = [topic for topic in self.store.journal_topics() if topic not in catch_up.known]
-        yield Save((self.store.topics.trust, *topics), bool(changed) and self._temporary.has_new)
+        is_urgent = bool(changed) and self._temporary.has_new
+        yield Save((self.store.topics.trust, *topics), is_urgent)
+
         self._repairs.cancel_all()
         for topic in catch_up.lost_topics():
             self._repairs.plan(topic, now.s)
 
+    def _schedule_catch_up(self, finished: CatchUp, session: ConnectionState, now: Now) -> None:
+        """Schedule the next full pass. Call this while `is_truncated` still describes the pass before *finished*."""
+        if finished.is_truncated:
+            interval_s = RETRY_INTERVAL_S if self.is_truncated else FIRST_RETRY_S
+        elif finished.kind is Pass.SOME:
+            return
+        elif finished.kind is Pass.FIRST or finished.denied or not finished.has_read_everything:
+            interval_s = RETRY_INTERVAL_S
+        else:
+            interval_s = catch_up_interval_s(self._keepalive_s)
+        session.next_catch_up_s = now.s + interval_s * (0.9 + 0.2 * self._random.random())
+
     def _repair(self, now: Now) -> Iterator[Effect]:
         """Run the repairs and rebroadcasts that are due."""
-        session, trust = self._session, self.store.topics.trust
+        session = self._session
         if session is None:
             return
-        store = self.store
         if session.catch_up:
-            # Peers cannot finish catching up without the trust document, so its repair must not wait (P2).
-            store = session.catch_up.store
-            if session.catch_up.lacks_trust:
-                self._repairs.plan(trust, now.s)
-            else:
-                self._repairs.cancel(trust)
+            yield from self._repair_during(session.catch_up, now)
+            return
         for topic in self._repairs.take_due(now.s):
-            if session.catch_up:
-                yield from self._republish(topic, store)
-            else:
-                session.unacked_repairs.add(topic)
-                yield Subscribe((topic,))
-        if not session.catch_up:
-            for topic in self._rebroadcasts.take_due(now):
-                # A topic that the broker lacks is left to the repair, which first checks for a newer message.
-                if store.lines(topic) and self.is_stored(topic) and not self.key_problem:
-                    yield Publish(topic, self._rebroadcasts.create_payload(topic, store, now))
+            session.unacked_repairs.add(topic)
+            yield Subscribe((topic,))
+        for topic in self._rebroadcasts.take_due(now):
+            # A topic that the broker lacks is left to the repair, which first checks for a newer message.
+            if self.store.lines(topic) and self.is_stored(topic) and not self.key_problem:
+                yield Publish(topic, self._rebroadcasts.create_payload(topic, self.store, now))
+
+    def _repair_during(self, catch_up: CatchUp, now: Now) -> Iterator[Effect]:
+        """Peers cannot finish catching up without the trust document, so its repair must not wait (P2)."""
+        if catch_up.lacks_trust:
+            self._repairs.plan(self.store.topics.trust, now.s)
+        else:
+            self._repairs.cancel(self.store.topics.trust)
+        for topic in self._repairs.take_due(now.s):
+            yield from self._republish(topic, catch_up.store)
 
     def _republish(self, topic: str, store: JournalStore) -> Iterator[Effect]:
         if not store.is_key_rotated:  # After a rotation, only an attacker with the old key could read the message.

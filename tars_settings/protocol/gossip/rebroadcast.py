@@ -133,7 +133,10 @@ class Rebroadcasts:
     def on_received(self, message: Received, store: JournalStore, now_s: float) -> None:
         """Read a message's stamp. Another peer's rebroadcast cancels ours, and a replay schedules one (P7)."""
         topic = message.topic
-        if not (store.replicates(topic) and (content := store.cipher.decrypt(topic, message.payload))):
+        if not store.replicates(topic):
+            return
+        content = store.cipher.decrypt(topic, message.payload)
+        if not content:
             return
         state = self._topics[topic]
         last_line = content[-MAX_STAMP_BYTES:].rpartition(b"\n")[2]
@@ -142,16 +145,25 @@ class Rebroadcasts:
         state.record(stamp, now_s)
         if message.retained:
             return
-        self.replays += topic == store.topics.trust and (first_seen_s is not None or not stamp)
+        has_new_stamp = stamp is not None and first_seen_s is None
+        if topic == store.topics.trust and not has_new_stamp:
+            self.replays += 1
         if len(message.payload) == state.sent_bytes:
             state.sent_bytes = math.inf
+        self._reschedule(topic, stamp, first_seen_s, now_s)
+
+    def _reschedule(self, topic: str, stamp: Stamp | None, first_seen_s: float | None, now_s: float) -> None:
+        """React to a live message. *first_seen_s* is when its stamp arrived before, if it did."""
+        state = self._topics[topic]
         if first_seen_s is not None:
-            if now_s > first_seen_s + ECHO_S:
+            is_replay = now_s > first_seen_s + ECHO_S
+            if is_replay:
                 self._schedule.plan(topic, now_s, PRECAUTION_DELAY_S)
         elif topic in self._schedule.topics:
             self._schedule.cancel(topic, now_s)
-            state.has_changed &= topic in self._schedule.topics
-        elif not (stamp or state.has_answered_unstamped or state.lacks_room):
+            if topic not in self._schedule.topics:  # A message that arrives too early does not cancel it.
+                state.has_changed = False
+        elif stamp is None and not state.has_answered_unstamped and not state.lacks_room:
             # This may be a replay or a rebroadcast. Answering only once keeps peers from answering each other forever.
             state.has_answered_unstamped = True
             self._schedule.plan(topic, now_s, PRECAUTION_DELAY_S)
@@ -173,7 +185,8 @@ class Rebroadcasts:
         due = []
         for topic in self._schedule.take_due(now.s):
             state = self._topics[topic]
-            if not state.has_changed and (wait_s := state.stamp.wait_s(now.unix_s)):
+            wait_s = 0.0 if state.has_changed else state.stamp.wait_s(now.unix_s)
+            if wait_s:
                 # From the moment that the limit allows a rebroadcast, another peer's cancels this one.
                 self._schedule.plan(topic, now.s + wait_s - PRECAUTION_DELAY_S / 2, PRECAUTION_DELAY_S)
             else:

@@ -37,6 +37,7 @@ KINDS_OF_OLD_RELEASES = ("old version",)
 TEXTS_WITHOUT_ROW = {
     "the broker denies": "mosquitto's ACL file never denies a subscription",
     "the broker has no valid trust document": "a worker in this state publishes no status, and `status` fails earlier",
+    "reading from the broker timed out": "needs a stalled read, which tests/protocol/gossip/test_peer.py simulates",
     "keeps its old settings: please report": "only logged",
 }
 

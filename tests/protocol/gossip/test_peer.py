@@ -23,12 +23,13 @@ from tars_settings.protocol.events import (
     TimerElapsed,
     Written,
 )
-from tars_settings.protocol.gossip.peer import TRUNCATED, Peer, catch_up_interval_s
+from tars_settings.protocol.gossip.peer import Peer, catch_up_interval_s
 from tars_settings.protocol.gossip.rebroadcast import CHANGE_DELAY_S
 from tars_settings.protocol.gossip.repair import Schedule
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import merge
 from tars_settings.protocol.names import scopes_above
+from tars_settings.protocol.problems import TRUNCATED
 from tests.simulator.fleet import FLEET_KEY, OPS, sign_deltas
 from tests.simulator.world import SERVICE, START_UNIX_S, TOPICS
 from tests.support.journals import TRUST, message

@@ -1,0 +1,53 @@
+"""The wording of replication problems. Workers publish these sentences in their statuses."""
+
+from collections.abc import Sequence
+
+TRUNCATED = (
+    "reading from the broker timed out, so settings or workers may be missing: check the network and the broker's load"
+)
+KEY_ROTATED = "your fleet key was rotated: set TARS_SETTINGS_FLEET_KEY to the new one"
+
+
+def denied_topics(topics: Sequence[str], advice: str) -> str:
+    """Describe denied subscriptions that have the same remedy."""
+    more = f" and {len(topics) - 1} more" if len(topics) > 1 else ""
+    return f"the broker denies {topics[0]}{more}: {advice}"
+
+
+def foreign_trust(topic: str) -> str:
+    """Describe a trust document that the fleet key cannot decrypt (P5)."""
+    return (
+        f"{topic} is encrypted with another fleet key. If yours was rotated, set TARS_SETTINGS_FLEET_KEY "
+        "to the new one. If another fleet uses this broker, set TARS_SETTINGS_PREFIX to other topics. "
+        "If the message is corrupt, start a worker to republish it"
+    )
+
+
+def no_trust(topic: str) -> str:
+    """Describe a catch-up that found no trust document."""
+    return (
+        f"the broker has no valid trust document on {topic}: check the broker URL and the fleet key. If "
+        "the broker lost its data, a previously connected worker or operator restores it. "
+        "A bridge must keep retained messages"
+    )
+
+
+def missing_trust(version: int, writer_name: str) -> str:
+    """Describe a journal that refers to a newer trust document than the peer has (R4)."""
+    return (
+        f"version {version} of the trust document is missing, which {writer_name} has used: "
+        "start a worker or an operator's command that has it"
+    )
+
+
+def repeatedly_corrupted(topic: str) -> str:
+    """Describe a topic that needs one repair after another."""
+    return f"{topic} is repeatedly corrupted: find out who writes to it, stop them and wait 10 minutes"
+
+
+def skipped_push(epoch: int, scope: str, writer_name: str) -> str:
+    """Describe a push that this version cannot interpret (J2)."""
+    return (
+        f"skips revision {epoch} of {scope} by {writer_name}: it is invalid, or needs a newer version of "
+        f"tars-settings. Upgrade the worker. If that does not help, replace {writer_name}'s writer key"
+    )
