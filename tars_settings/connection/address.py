@@ -4,9 +4,10 @@ import os
 import re
 import socket
 import ssl
+from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 from typing import Any, Self
-from urllib.parse import parse_qsl, quote, unquote, urlsplit
+from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlsplit
 
 from tars_settings.errors import BrokerError, ConfigurationError
 
@@ -75,20 +76,13 @@ class BrokerAddress:
         if re.search(r",\s*(mqtts?|wss?|mqtt\+unix)://", url, re.IGNORECASE):  # Other clients accept a list of URLs.
             raise _invalid("write the scheme and credentials once, and commas between the hosts: mqtt://one,two")
         try:
-            # `urlsplit` accepts only one host, so it gets the first.
-            first, rest = url.strip(), ""
-            if match := re.fullmatch(r"([^/?#]*//(?:[^/?#]*@)?+[^/?#,]*)(,[^/?#]*)(.*)", first):
-                first, rest = match[1].rstrip() + match[3], match[2]
-            parts = urlsplit(first)
-            (host, port), *others = dict.fromkeys(
-                # RFC 6874 encodes the zone of a link-local address as [fe80::1%25eth0].
-                ((it.hostname or "").replace("%25", "%"), it.port or DEFAULT_PORTS.get(parts.scheme, 0))
-                for it in (parts, *(urlsplit(f"//{text.strip()}") for text in rest.split(",")[1:]))
-            )
+            parts, further_hosts = _split_url(url)
+            servers = [_host_and_port(server, parts.scheme) for server in (parts, *further_hosts)]
         except ValueError:
             raise _invalid(
                 "cannot parse the host or port. Encode / @ # ? [ % in a password as %2F %40 %23 %3F %5B %25"
             ) from None
+        (host, port), *others = dict.fromkeys(servers)  # A server that is listed twice counts once.
         options = dict(parse_qsl(parts.query.replace("+", "%2B"), keep_blank_values=True))
         is_unix = parts.scheme == "mqtt+unix"
         address = cls(
@@ -104,25 +98,13 @@ class BrokerAddress:
             keepalive_s=_parse_keepalive(options.pop("keepalive", None)),
             others=tuple(others),
         )
-        files = [file for file in (address.ca, address.cert, address.key) if file is not None]
-        problems = {
-            f"it must start with one of {', '.join(DEFAULT_PORTS)} and ://": (
-                parts.scheme not in DEFAULT_PORTS and parts.scheme not in extra_schemes
-            ),
-            "use three slashes before a socket path": is_unix and (parts.hostname or rest or len(address.host) < 2),
-            "Python has no Unix sockets on this system. Use mqtt://": is_unix and not hasattr(socket, "AF_UNIX"),
-            "the host is missing": not all(it.host for it in address.hosts),
-            "only WebSocket URLs can have a path": address.path not in ("", "/") and not address.is_websocket,
-            "write # as %23": parts.fragment,
-            "only ca=FILE, cert=FILE, key=FILE and keepalive=SECONDS can follow the question mark": options
-            or "" in files,
-            "certificates need mqtts:// or wss://": files and not address.is_encrypted,
-            "key= needs cert=": address.key and not address.cert,
-        }
-        for problem, applies in problems.items():
-            if applies:
-                raise _invalid(problem)
-        return replace(address, path=(address.path or "/mqtt") if address.is_websocket else "")
+        _check_location(address, names_host=bool(parts.hostname or further_hosts))
+        if parts.fragment:
+            raise _invalid("write # as %23")
+        _check_options(address, unknown_options=options)
+        if not address.is_websocket:
+            return replace(address, path="")
+        return replace(address, path=address.path or "/mqtt")
 
     def __str__(self) -> str:
         if self.scheme == "mqtt+unix":
@@ -148,6 +130,48 @@ def with_absolute_paths(url: str) -> str:
 def format_host(host: str, port: int) -> str:
     """Return `host:port`, with an IPv6 address in brackets."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def _split_url(url: str) -> tuple[SplitResult, list[SplitResult]]:
+    """Split a URL, and apart from it each host after the first, which `urlsplit` rejects. Raises ValueError."""
+    match = re.fullmatch(r"(?P<start>[^/?#]*//(?:[^/?#]*@)?+[^/?#,]*),(?P<hosts>[^/?#]*)(?P<end>.*)", url.strip())
+    if match is None:
+        return urlsplit(url.strip()), []
+    further_hosts = [urlsplit(f"//{host.strip()}") for host in match["hosts"].split(",")]
+    return urlsplit(match["start"].rstrip() + match["end"]), further_hosts
+
+
+def _host_and_port(parts: SplitResult, scheme: str) -> tuple[str, int]:
+    """Return a server's host, and its port or that of the scheme. Raises ValueError if the port is invalid."""
+    # RFC 6874 encodes the zone of a link-local address as [fe80::1%25eth0].
+    host = (parts.hostname or "").replace("%25", "%")
+    return host, parts.port or DEFAULT_PORTS.get(scheme, 0)
+
+
+def _check_location(address: BrokerAddress, *, names_host: bool) -> None:
+    """Raise ConfigurationError unless the scheme, the hosts and the path fit together."""
+    if address.scheme not in DEFAULT_PORTS and address.scheme not in extra_schemes:
+        raise _invalid(f"it must start with one of {', '.join(DEFAULT_PORTS)} and ://")
+    if address.scheme == "mqtt+unix":
+        if names_host or len(address.host) < 2:
+            raise _invalid("use three slashes before a socket path")
+        if not hasattr(socket, "AF_UNIX"):
+            raise _invalid("Python has no Unix sockets on this system. Use mqtt://")
+    if not all(server.host for server in address.hosts):
+        raise _invalid("the host is missing")
+    if address.path not in ("", "/") and not address.is_websocket:
+        raise _invalid("only WebSocket URLs can have a path")
+
+
+def _check_options(address: BrokerAddress, unknown_options: Collection[str]) -> None:
+    """Raise ConfigurationError unless the URL's query is valid for its scheme."""
+    files = [file for file in (address.ca, address.cert, address.key) if file is not None]
+    if unknown_options or "" in files:
+        raise _invalid("only ca=FILE, cert=FILE, key=FILE and keepalive=SECONDS can follow the question mark")
+    if files and not address.is_encrypted:
+        raise _invalid("certificates need mqtts:// or wss://")
+    if address.key and not address.cert:
+        raise _invalid("key= needs cert=")
 
 
 def _parse_keepalive(text: str | None) -> int | None:

@@ -5,7 +5,7 @@ import math
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from random import SystemRandom
 
 from tars_settings.connection.address import BrokerAddress
@@ -362,20 +362,18 @@ class Client:
 
     def _report(self) -> None:
         """Update `state` and `problems`, log new problems, and publish the handler's pending messages."""
-        session, peer_problems = self._session, self.peer.problems(self.runtime.now())
+        session = self._session
+        peer_problems = self.peer.problems(self.runtime.now())
         state = self._compute_state(bool(peer_problems))
         if state in ("ready", "degraded"):
             self.connect_problem = ""
-        fork_problem = self._handler.continues_after_fork and diagnose_fork()
-        own_problems = (self._saver.problem, self.connect_problem, fork_problem)
-        problems = [problem for problem in (*peer_problems, *own_problems) if problem]
-        problems += session.problems() if session else ()
-        for problem in (it for it in problems if it not in self._logged_problems):
-            _log.warning("%s", problem)
-        # A flapping problem is logged again only after all problems have cleared.
-        self._logged_problems = self._logged_problems.union(problems) if problems else frozenset()
+        problems = [*peer_problems, *self._own_problems()]
+        if session:
+            problems += session.problems()
+        self._log_new_problems(problems)
         with self.signal.lock:
-            self.problems, self.state = tuple(problems), state
+            self.problems = tuple(problems)
+            self.state = state
         self.signal.notify()
         if session:
             with self.signal.lock:
@@ -383,6 +381,17 @@ class Client:
             session.subscribe(self._handler, self._may_subscribe)
             session.publish(messages)  # First, because somebody is waiting for them and a status takes time to build.
             session.publish(tuple(self._handler.pending_messages()))
+
+    def _own_problems(self) -> list[str]:
+        fork_problem = diagnose_fork() if self._handler.continues_after_fork else ""
+        return [problem for problem in (self._saver.problem, self.connect_problem, fork_problem) if problem]
+
+    def _log_new_problems(self, problems: Sequence[str]) -> None:
+        """Log each problem once. A flapping problem is logged again only after all problems have cleared."""
+        for problem in problems:
+            if problem not in self._logged_problems:
+                _log.warning("%s", problem)
+        self._logged_problems = self._logged_problems.union(problems) if problems else frozenset()
 
     def _compute_state(self, has_peer_problems: bool) -> State:
         if not self.peer.is_connected:

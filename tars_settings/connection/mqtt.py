@@ -232,22 +232,22 @@ class Connection:
         _mqtt_3_brokers.add(server)
 
     def _connect(self, version: int, timeout_s: float, *, is_first_round: bool) -> None:
-        self._events, self._answer = [], None
+        """Open a session with one MQTT version. In the first round, a slow server soon raises SlowServerError."""
+        self._events = []
+        self._answer = None
         self._version = version
         steps = 1 + self.server.is_encrypted + self.server.is_websocket  # paho applies the timeout per step.
-        if error := self._start_session(
-            min(FIRST_TIMEOUT_S * steps if is_first_round else timeout_s, timeout_s / steps)
-        ):
+        step_timeout_s = timeout_s / steps
+        if is_first_round:
+            step_timeout_s = min(step_timeout_s, FIRST_TIMEOUT_S * steps)
+        error = self._start_session(step_timeout_s)
+        if error:
             if is_first_round and _is_timeout(error):
                 raise SlowServerError(str(not_reached(self.server, error)))
             raise not_reached(self.server, error)
-        # MQTT 5 brokers respond quickly, while older ones may never respond to an MQTT 5 CONNECT.
-        wait_s = timeout_s / 2 if version == MQTTv5 else timeout_s
-        wait_s = min(wait_s, 0.9 * self._keepalive_s)  # paho would give up first, as if the server had hung up.
+
         is_hurried = is_first_round and self.server.is_one_of_several
-        end_s = time.monotonic() + (min(wait_s, FIRST_ANSWER_S) if is_hurried else wait_s)
-        while self._is_open and self._answer is None and (left_s := end_s - time.monotonic()) > 0:
-            self._process(left_s)
+        self._wait_for_connack(timeout_s, is_hurried=is_hurried)
         try:
             if is_hurried and self._is_open and self._answer is None:
                 raise SlowServerError(f"cannot connect to {self.server}: the server is not responding")
@@ -256,6 +256,20 @@ class Connection:
             self._run(self._client.disconnect)  # Otherwise a paused server publishes the will when it resumes.
             self._end("")
             raise
+
+    def _wait_for_connack(self, timeout_s: float, *, is_hurried: bool) -> None:
+        """Block until the server answers the CONNECT or closes the connection, or until it is no longer worth it."""
+        # MQTT 5 brokers respond quickly, while older ones may never respond to an MQTT 5 CONNECT.
+        wait_s = timeout_s / 2 if self._version == MQTTv5 else timeout_s
+        wait_s = min(wait_s, 0.9 * self._keepalive_s)  # paho would give up first, as if the server had hung up.
+        if is_hurried:
+            wait_s = min(wait_s, FIRST_ANSWER_S)
+        end_s = time.monotonic() + wait_s
+        while self._is_open and self._answer is None:
+            left_s = end_s - time.monotonic()
+            if left_s <= 0:
+                return
+            self._process(left_s)
 
     def _start_session(self, step_timeout_s: float) -> Exception | None:
         """Connect to the server and send the CONNECT. Return the error on failure."""
