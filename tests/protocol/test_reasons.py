@@ -80,8 +80,8 @@ def push_with(reason: str = "", scope: str = "app@canary", rollout: RolloutStep 
 
 
 def test_the_markers_are_those_that_older_versions_parse() -> None:
-    markers = markers.undo_marker(5), markers.restore_marker(5), markers.canary_marker("app")
-    assert markers == ("take back push 5", "return to push 5", "first try for app")
+    written = markers.undo_marker(5), markers.restore_marker(5), markers.canary_marker("app")
+    assert written == ("take back push 5", "return to push 5", "first try for app")
     assert markers.promotion_note("app") == "pushed to app"
 
 
