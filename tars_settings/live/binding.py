@@ -6,12 +6,10 @@ import threading
 import traceback
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from pydantic import ValidationError
-
 from tars_settings.config import FleetConfig
+from tars_settings.connection.client import Client
 from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.live.in_place import update_instance, with_assigned
 from tars_settings.live.local_values import config_at_join, read_at_join, read_at_reload
@@ -31,7 +29,7 @@ from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.redact import Redactor, iter_field_secrets, iter_source_secrets
 from tars_settings.settings.schema_builder import encode_schema
 from tars_settings.settings.state.object_tree import are_equal
-from tars_settings.settings.stored_values import encode_assignments, load_assignments, load_last_known_good
+from tars_settings.settings.stored_values import encode_assignments, fill_gaps, load_assignments, load_last_known_good
 from tars_settings.settings.validation.resolver import Purpose
 from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot, reject_changes
 
@@ -39,8 +37,6 @@ if TYPE_CHECKING:
     from tars_settings.storage.last_known_good import LastKnownGood
 
 S = TypeVar("S", bound=Settings)
-Source = Callable[[Sequence[Assignment]], Sequence[Assignment]]
-"""See `Binding.get_assignments`."""
 
 MAX_PREVIOUS_SECRETS = 100
 SEE_LOG = "see the worker's log, fix the cause and restart the worker"
@@ -79,7 +75,7 @@ class Binding(Generic[S]):
         """The health problems to report for this class, by subject."""
         self.environ = dict(os.environ)
         """The environment at startup, which a new release of the application would also get."""
-        self._model = model
+        self.model = model
         self._local = read_at_join(model, instance)
         if problem := skipped_init(model, self._local):
             _log.warning("%s", problem)
@@ -87,8 +83,9 @@ class Binding(Generic[S]):
         self.config = config or config_at_join(model, self._local, instance)
         self.runtime = resolve_runtime(self.config.broker)
         self._on_update = on_update
-        self._lock = threading.Lock()
-        self._source: Source = lambda _: load_assignments(self.config, self.service)
+        self.lock = threading.Lock()
+        """Hold it from `read_assignments` until `update` or `reload` returns. Several threads update a class, and this
+        way the last one applies the latest values. A forked child gets a new lock."""
         self._thread_starters: list[Callable[[], object]] = []
         self._schema = b""
         self._described_fields = frozenset[str]()
@@ -108,74 +105,50 @@ class Binding(Generic[S]):
         """The values of the class's own sources."""
         return self._local
 
-    def set_source(self, source: Source) -> None:
-        """Read the fleet's values from *source* instead of the local cache."""
-        self._source = source
-
-    def get_assignments(self, current: Sequence[Assignment]) -> Sequence[Assignment]:
-        """Return the latest assignments of the fleet. Those in *current* stand in for missing journals."""
-        return self._source(current)
-
     def disambiguate(self, other: "Binding[Any]") -> None:
         """Let operators address a field per class if two classes define it with different environment variables."""
-        names = fields_of(self._model).keys() & fields_of(other._model).keys()
-        both = {name: [variables(binding._model, name)[:1] for binding in (self, other)] for name in names}
+        names = fields_of(self.model).keys() & fields_of(other.model).keys()
+        both = {name: [variables(binding.model, name)[:1] for binding in (self, other)] for name in names}
         common = {name for name, (own, others) in both.items() if own and others and own != others}
         for binding in (self, other) if common else ():
             binding.shared_fields |= common
 
-    def update(self, *, is_first: bool = False) -> None:
-        """Rebuild the settings from the fleet's latest values.
+    def update(self, assignments: Sequence[Assignment]) -> None:
+        """Rebuild the settings from the fleet's values. The caller must hold `lock`.
 
         The first update raises ValidationError if the local values are invalid or incomplete.
         """
-        with self._lock:
-            if self.is_closed or not (is_first or self.snapshot):  # The first update is still to come.
-                return
-            assignments = self._latest_assignments()
-            try:
-                self._build(self._local, assignments)
-            except Exception as error:
-                if self.snapshot:  # The application still has these settings, so the push must not count as applied.
-                    message = f"unexpected {type(error).__name__} while applying the values: see the worker's log"
-                    self.snapshot = reject_changes(self.snapshot, assignments, message)
-                raise
+        try:
+            self._replace_settings(self._local, assignments)
+        except Exception as error:
+            if self.snapshot:  # The application still has these settings, so the push must not count as applied.
+                message = f"unexpected {type(error).__name__} while applying the values: see the worker's log"
+                self.snapshot = reject_changes(self.snapshot, assignments, message)
+            raise
 
-    def reload(self) -> None:
-        """Re-read the class's environment variables and files. If they are invalid, keep the previous values."""
-        problem = None
-        with self._lock:
-            if self.is_closed or not self.snapshot:
-                return
-            try:
-                local = read_at_reload(self._model, self.instance, self._local)
-                self._build(local, self._latest_assignments())
-            except Exception as error:  # Validators can raise anything.
-                lines = error.errors(include_url=False) if isinstance(error, ValidationError) else []
-                reasons = [": ".join(map(str, (*line["loc"], line["msg"]))) for line in lines]
-                reason = "; ".join(reasons or str(error).splitlines())
-                problem = f"keeping the previous values, because the new ones are invalid: {reason}"
-                problem += ". Correct them, and reload or restart the worker"
-                _log.warning("local settings of %s: %s", self._model.__name__, problem)
-        self.set_problem("local settings", problem)
+    def reload(self, assignments: Sequence[Assignment]) -> None:
+        """Re-read the class's environment variables and files, and rebuild the settings. The caller must hold `lock`.
 
-    def _latest_assignments(self) -> Sequence[Assignment]:
-        """Return the fleet's values. The caller must hold the lock, so that the last update sees the latest values."""
-        return self.get_assignments(self.snapshot.assignments if self.snapshot else ())
+        If the new values are invalid, this raises and changes nothing.
+        """
+        local = read_at_reload(self.model, self.instance, self._local)
+        self._replace_settings(local, assignments)
 
-    def _build(self, local: LocalValues, assignments: Sequence[Assignment]) -> None:
+    def _replace_settings(self, local: LocalValues, assignments: Sequence[Assignment]) -> None:
         """Replace the settings, or raise and change nothing. Raises if new local values are invalid."""
-        last_known_good = partial(load_last_known_good, self.config, self.service)
-        build = partial(build_snapshot, self._model, assignments=assignments, last_known_good=last_known_good)
         if self.instance is None:
-            snapshot = build(local, previous=self.snapshot)
+            snapshot = build_snapshot(
+                self.model, local, assignments, previous=self.snapshot, last_known_good=self._load_last_known_good
+            )
         else:
-            snapshot, local, problem = update_instance(self.instance, local, self.snapshot, build)
+            snapshot, local, problem = update_instance(
+                self.instance, local, assignments, previous=self.snapshot, last_known_good=self._load_last_known_good
+            )
             self._set_problem("assigned values", problem)
         if self.snapshot:
             self._remember_secrets(self.snapshot.settings, snapshot.settings)
         if local.by_source is not self._local.by_source:
-            replaced = set(iter_source_secrets(self._model, self._local)) - set(iter_source_secrets(self._model, local))
+            replaced = set(iter_source_secrets(self.model, self._local)) - set(iter_source_secrets(self.model, local))
             self._previous_secrets.extend(replaced)
         if self._in_use is None:
             self._in_use = snapshot.settings if self.instance is None else self.instance.__provenance__.before_join
@@ -183,8 +156,11 @@ class Binding(Generic[S]):
         self.snapshot, self._local = snapshot, local  # Last: the worker acknowledges whatever the snapshot contains.
         log_rejections(snapshot.refused)
 
+    def _load_last_known_good(self) -> Sequence[Assignment]:
+        return load_last_known_good(self.config, self.service)
+
     def _remember_secrets(self, before: S, after: S) -> None:
-        fields, new = fields_of(self._model), vars(after)
+        fields, new = fields_of(self.model), vars(after)
         for name, old in vars(before).items():
             if old is not new.get(name) and name in fields and not are_equal(old, new.get(name)):
                 self._previous_secrets.extend(iter_field_secrets(fields[name], old, name))
@@ -194,7 +170,7 @@ class Binding(Generic[S]):
         local = self._local
         if self.instance is not None:
             local, _ = with_assigned(local, current, self.instance, is_startup=False)
-        return build_snapshot(self._model, local, assignments, current, purpose=Purpose.DRY_RUN)
+        return build_snapshot(self.model, local, assignments, current, purpose=Purpose.DRY_RUN)
 
     def close(self) -> None:
         """Stop updating the settings."""
@@ -205,9 +181,9 @@ class Binding(Generic[S]):
         shared_fields = self.shared_fields
         if not self._schema or shared_fields != self._described_fields:
             try:
-                self._schema = encode_schema(self._model, shared_fields)
+                self._schema = encode_schema(self.model, shared_fields)
             except Exception as error:
-                log_error(f"operators cannot see the types and descriptions of {self._model.__name__}", [self])
+                log_error(f"operators cannot see the types and descriptions of {self.model.__name__}", [self])
                 self.set_problem("schema", f"{type(error).__name__}, so operators cannot see the settings: {SEE_LOG}")
                 self._schema = b"{}"
             self.schema_hash, self._described_fields = hash_schema(self._schema), shared_fields
@@ -223,7 +199,7 @@ class Binding(Generic[S]):
 
     def restart_keys(self) -> list[str]:
         """Return the keys whose new value takes effect only after a restart."""
-        snapshot, old, is_default = self.snapshot, self._in_use, needs_restart(self._model)
+        snapshot, old, is_default = self.snapshot, self._in_use, needs_restart(self.model)
         schema = self.load_schema() if is_default else self._schema  # Without it, live keys would be listed too.
         if snapshot is None or old is None or not (is_default or b'"restart"' in schema):
             return []
@@ -235,7 +211,7 @@ class Binding(Generic[S]):
 
     def set_problem(self, subject: str, text: str | None) -> None:
         """Set the problem for a subject, with secrets masked, or clear it if *text* is empty or None."""
-        with self._lock:
+        with self.lock:
             self._set_problem(subject, text)
 
     def _set_problem(self, subject: str, text: str | None) -> None:
@@ -264,10 +240,32 @@ class Binding(Generic[S]):
 
     def restart_after_fork(self) -> None:
         """Reset the lock and the problems in a forked child, and restart the threads, which it does not inherit."""
-        self._lock = threading.Lock()
+        self.lock = threading.Lock()
         self.problems = {subject: text for subject, text in self.problems.items() if subject == _INIT_SUBJECT}
         for start in self._thread_starters:
             start()
+
+
+def read_assignments(
+    binding: Binding[Any], client: Client | None, previous: Snapshot[Any] | None
+) -> Sequence[Assignment]:
+    """Return the fleet's latest values for a class: from its worker's *client*, or without one from the local cache.
+
+    The values of a missing journal are taken from the *previous* snapshot, or else from the last-known-good values.
+    A journal is missing if both the disk and the broker have lost it, until another worker republishes it.
+    """
+    if client is None:
+        return load_assignments(binding.config, binding.service)
+    scopes = binding.config.scopes_of(binding.service)
+    with client.signal.lock:
+        store = client.peer.store
+        received = client.peer.assignments(scopes)
+    known = previous.assignments if previous else ()
+    if store.has_gaps and not known:
+        known = load_last_known_good(binding.config, binding.service)
+    if not store.trust.document:
+        return known
+    return fill_gaps(received, store, scopes, known)
 
 
 def log_error(text: str, bindings: Iterable[Binding[Any]]) -> None:

@@ -4,14 +4,14 @@ Only what a push changes is assigned, so references to nested models stay valid 
 as it is. The object's fields share no model, dict, list or set with `live.current`.
 """
 
-from collections.abc import Callable, Mapping, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import partial
 from typing import Any, TypeVar
 
 from pydantic import BaseModel
 
+from tars_settings.protocol.merge import Assignment
 from tars_settings.settings.model import Settings
 from tars_settings.settings.provenance import LocalValues, Provenance
 from tars_settings.settings.state.assigned import record_assigned
@@ -54,27 +54,44 @@ def require_mutable_settings(settings: object) -> None:
 
 
 def update_instance(
-    instance: S, local: LocalValues, previous: Snapshot[S] | None, build: Callable[..., Snapshot[S]]
+    instance: S,
+    local: LocalValues,
+    assignments: Sequence[Assignment],
+    *,
+    previous: Snapshot[S] | None,
+    last_known_good: Callable[[], Sequence[Assignment]],
 ) -> tuple[Snapshot[S], LocalValues, str | None]:
     """Build the next snapshot and apply it to the application's instance. If this raises, nothing has changed.
 
     Args:
         instance: The object that was passed to `join`.
         local: The local values, including the application's assignments that are already recorded.
+        assignments: The fleet's values.
         previous: The snapshot to replace. None at startup.
-        build: `build_snapshot`, with the class and the fleet's values already bound.
+        last_known_good: Returns the assignments that were saved on this host. Called only if they are needed.
 
     Returns:
         The snapshot, the local values that it was built from, and the problem to report if values that the application
         assigned had to be ignored.
     """
-    seen, before = detached(instance), previous or _rebuild(instance, local)
+    model = type(instance)
+    seen = detached(instance)
+    before = previous or _rebuild(instance, local)
     local, problem = with_assigned(local, before, seen, is_startup=previous is None)
-    build = partial(build, previous=previous, carry_over_from=before.settings)
-    if not (snapshot := _build_with_assigned(build, local, before)):
-        problem = _CONFLICT if local.assigned else problem
+
+    snapshot = None
+    if local.assigned:
+        with suppress(Exception):  # Validators can raise anything.
+            snapshot = build_snapshot(
+                model, local, assignments, previous, last_known_good, carry_over_from=before.settings
+            )
+    if snapshot is None or snapshot.settings is before.settings:
+        # The application has assigned nothing, or no new settings can be built with what it has assigned.
+        if local.assigned:
+            problem = _CONFLICT
         local = replace(local, assigned={})
-        snapshot = build(local)
+        snapshot = build_snapshot(model, local, assignments, previous, last_known_good, carry_over_from=before.settings)
+
     replaced = local.assigned.keys() - snapshot.settings.__provenance__.pinned
     _apply_changes(instance, seen, before.settings, snapshot.settings, replaced)
     return snapshot, local, problem
@@ -99,16 +116,6 @@ def with_assigned(
     if run_attempt(model, None, local, built.assignments, {}).error is not None:
         return local, None  # The assigned values are not the cause.
     return local, f"pushes are validated without them, because they are invalid: {attempt.message}. {_ADVICE}"
-
-
-def _build_with_assigned(
-    build: Callable[[LocalValues], Snapshot[S]], local: LocalValues, before: Snapshot[S]
-) -> Snapshot[S] | None:
-    """Return a new snapshot that includes the application's assigned values. None if there are none, or it fails."""
-    with suppress(Exception):  # Validators can raise anything.
-        if local.assigned and (snapshot := build(local)).settings is not before.settings:
-            return snapshot
-    return None
 
 
 def _rebuild(settings: S, local: LocalValues) -> Snapshot[S]:

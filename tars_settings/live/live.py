@@ -11,21 +11,31 @@ from collections.abc import Callable
 from types import FrameType
 from typing import Any, Generic, Self, TypeVar, cast
 
+from pydantic import ValidationError
+
 from tars_settings.config import FleetConfig
+from tars_settings.connection.client import Client
 from tars_settings.connection.fork import recover_from_fork
 from tars_settings.connection.notifier import Notifier
 from tars_settings.errors import NotReady
-from tars_settings.live.binding import Binding
+from tars_settings.live.binding import Binding, read_assignments
 from tars_settings.live.callback import Callback
 from tars_settings.live.in_place import require_mutable_settings
 from tars_settings.live.required import load_first_settings
 from tars_settings.live.startup import set_stale_start, warned_objects
 from tars_settings.live.watch import Change, Watch
-from tars_settings.live.worker import FrozenWorker, LocalWorker, join_worker, leave_worker, log_no_live_updates
+from tars_settings.live.worker import (
+    FrozenWorker,
+    LocalWorker,
+    join_worker,
+    leave_worker,
+    log_no_live_updates,
+    update_binding,
+)
 from tars_settings.protocol.status import Status
 from tars_settings.settings.fields import require_field
 from tars_settings.settings.model import Settings
-from tars_settings.settings.testing_state import bindings, lives
+from tars_settings.settings.testing_state import lives
 
 S = TypeVar("S", bound=Settings)
 
@@ -95,12 +105,11 @@ class Live(Generic[S]):
                 frozen.client.start(frozen)
         self._binding = binding
         try:
-            load_first_settings(binding, self._worker, end_s)
+            load_first_settings(binding, self._client, end_s)
         except BaseException:
             self.close()
             raise
         lives.add(self)
-        bindings.add(binding)
         if self._worker:
             set_stale_start(binding.config, binding.service, is_stale=False)
             self._worker.client.wake()  # The status must include this class's rejections.
@@ -164,9 +173,14 @@ class Live(Generic[S]):
 
     def _reload(self) -> None:
         if self._binding:
-            self._binding.reload()
+            _reload_binding(self._binding, self._client)
         if self._worker:
             self._worker.client.wake()  # The reload may have set or cleared a problem.
+
+    def _update(self) -> None:
+        """Rebuild the settings in this thread. `testing.override` calls this when its overrides change."""
+        if self._binding:
+            update_binding(self._binding, self._client)
 
     def watch(self, *keys: str) -> Watch[S]:
         """Return an iterator over future changes, for `for` or `async for`. Pass *keys* to watch only those settings.
@@ -250,12 +264,44 @@ class Live(Generic[S]):
         recover_from_fork()
         return self._binding
 
+    @property
+    def _client(self) -> Client | None:
+        """The client that receives this class's pushes. None without live updates."""
+        return self._worker.client if self._worker else None
+
     def _is_ready(self) -> bool:
         return self._worker is None or self._worker.client.state == "ready"
 
     def _replace_current(self, settings: S) -> None:
         self.current = settings
         self._notifier.notify()
+
+
+def _reload_binding(binding: Binding[Any], client: Client | None) -> None:
+    """Re-read a running class's local values. If they are invalid, keep the previous ones and report a problem."""
+    problem = None
+    with binding.lock:
+        if binding.is_closed or binding.snapshot is None:
+            return
+        try:
+            assignments = read_assignments(binding, client, binding.snapshot)
+            binding.reload(assignments)
+        except Exception as error:  # Validators can raise anything.
+            problem = (
+                f"keeping the previous values, because the new ones are invalid: {_format_on_one_line(error)}. "
+                "Correct them, and reload or restart the worker"
+            )
+            _log.warning("local settings of %s: %s", binding.model.__name__, problem)
+    binding.set_problem("local settings", problem)
+
+
+def _format_on_one_line(error: Exception) -> str:
+    reasons = []
+    if isinstance(error, ValidationError):
+        for entry in error.errors(include_url=False):
+            location = [str(name) for name in entry["loc"]]
+            reasons.append(": ".join([*location, entry["msg"]]))
+    return "; ".join(reasons or str(error).splitlines())
 
 
 def _warn_never_started(class_name: str, filename: str, line: int, module: str) -> None:

@@ -16,7 +16,7 @@ from pydantic_core.core_schema import ErrorType
 from tars_settings.connection.client import Client
 from tars_settings.connection.problems import INCOMPLETE_READ
 from tars_settings.live.binding import Binding
-from tars_settings.live.worker import LocalWorker
+from tars_settings.live.worker import update_binding
 from tars_settings.settings.provenance import LocalValues
 
 FROZEN = "TARS_SETTINGS_FOLLOW has turned off live updates. Remove that variable, or set the value locally"
@@ -26,27 +26,25 @@ _SINGLE_VALUE_ERRORS = frozenset(get_args(ErrorType)) - {"value_error", "asserti
 """The errors of pydantic's own checks. The others come from the application's code, which can read other settings."""
 
 
-def load_first_settings(binding: Binding[Any], worker: LocalWorker | None, end_s: float) -> None:
+def load_first_settings(binding: Binding[Any], client: Client | None, end_s: float) -> None:
     """Build the first settings of a joined class, or raise the validation error.
 
     Blocks until the monotonic time *end_s* at most, and only if the settings may need a value from the broker.
     """
-    if worker and not _has_caught_up(worker.client):
+    if client and not _has_caught_up(client):
         try:
-            binding.update(is_first=True)
+            update_binding(binding, client, is_first=True)
             return
         except Exception as error:  # Validators can raise anything.
             if not may_need_pushed_value(error, binding.local):
                 raise
-            worker.client.hurry_until(end_s)
-            worker.client.signal.wait(
-                lambda: binding.is_closed or _has_caught_up(worker.client), end_s - time.monotonic()
-            )
+            client.hurry_until(end_s)
+            client.signal.wait(lambda: binding.is_closed or _has_caught_up(client), end_s - time.monotonic())
             if binding.is_closed:
                 raise
-    obstacle = _find_obstacle(binding, worker)
+    obstacle = _find_obstacle(binding, client)
     try:
-        binding.update(is_first=True)
+        update_binding(binding, client, is_first=True)
     except Exception as error:
         if obstacle and may_need_pushed_value(error, binding.local):
             note_unasked_broker(error, obstacle)
@@ -58,15 +56,15 @@ def _has_caught_up(client: Client) -> bool:
     return client.state in ("ready", "degraded")
 
 
-def _find_obstacle(binding: Binding[Any], worker: LocalWorker | None) -> str | None:
+def _find_obstacle(binding: Binding[Any], client: Client | None) -> str | None:
     """Return what keeps the fleet's latest values from a joined class. None if nothing does, or there is no fleet."""
     if not binding.config.has_fleet:
         return None
-    if worker is None:
+    if client is None:
         return FROZEN
-    if worker.client.state == "ready":
+    if client.state == "ready":
         return None
-    return explain_unread(worker.client)
+    return explain_unread(client)
 
 
 def may_need_pushed_value(error: Exception, local: LocalValues) -> bool:

@@ -3,13 +3,13 @@
 import json
 import threading
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from tars_settings.config import FleetConfig
 from tars_settings.connection.client import Client
 from tars_settings.limits import MAX_STATUS_ITEMS
-from tars_settings.live.binding import Binding, log_error
+from tars_settings.live.binding import Binding, log_error, read_assignments
 from tars_settings.live.local_inputs import list_local_inputs
 from tars_settings.protocol.events import Received
 from tars_settings.protocol.merge import Assignment
@@ -23,7 +23,6 @@ from tars_settings.settings.explain import Origin, build_explanation, format_ori
 from tars_settings.settings.model import Settings
 from tars_settings.settings.redact import Redactor, to_json_data
 from tars_settings.settings.validation.aliases import field_key
-from tars_settings.settings.validation.snapshot import Snapshot
 
 MAX_ANSWERED = 10_000
 """How many query IDs a process remembers, so that it responds to each query only once."""
@@ -54,7 +53,8 @@ class Responder:
             self._is_busy = False
             client.wake()  # More queries may have arrived.
 
-        self.thread, self._is_busy = threading.Thread(target=answer_all, name="tars-settings-answer", daemon=True), True
+        self.thread = threading.Thread(target=answer_all, name="tars-settings-answer", daemon=True)
+        self._is_busy = True
         try:
             self.thread.start()
         except RuntimeError:  # No thread could be started. Operators can retry.
@@ -70,63 +70,102 @@ class Responder:
     ) -> None:
         """Respond to one query. A query that an attacker replays is ignored."""
         store = client.peer.store
-        found = parse_query(store.cipher.decrypt(message.topic, message.payload) or b"", store.trust)
-        if not found or found[0].to != worker or found[0].id in self._answered:
+        signed = parse_query(store.cipher.decrypt(message.topic, message.payload) or b"", store.trust)
+        if not signed:
             return
-        query, writer = found
+        query, writer = signed
+        if query.to != worker or query.id in self._answered:
+            return
         self._answered.append(query.id)
         service = store.topics.service(message.topic)
-        if answer := _build_answer(query, writer, bindings, config.scopes_of(service)):
+        if answer := _build_answer(query, writer, client, bindings, config.scopes_of(service)):
             topic = store.topics.answer(service, query.address)
             client.publish(topic, store.cipher.encrypt(topic, seal_answer(answer, query.address)), retain=False)
 
 
 def _build_answer(
-    query: Query, writer: Writer, bindings: Iterable[Binding[Any]], scopes: Sequence[str]
+    query: Query, writer: Writer, client: Client, bindings: Iterable[Binding[Any]], scopes: Sequence[str]
 ) -> Answer | None:
-    """Return the effective values, or the outcome of validating the push in the query. Has no side effects.
+    """Return the outcome of validating the push in a query, or else the local or effective values. Changes nothing.
 
     The response covers only settings that the operator may change for this worker. Returns None if the operator is not
     permitted to make the push.
     """
-    changes = (*query.values, *query.removed)
-    if query.variables is not None and not changes:
-        local = list_local_inputs(bindings, query.variables, lambda key: any(writer.may_set(s, key) for s in scopes))
-        return Answer(query.id, local=local)
-    if changes and not (query.scope in scopes and writer.may_set(query.scope, *changes)):
-        return None
-    settings: list[InUse] = []
+
+    def may_read(key: str) -> bool:
+        return any(writer.may_set(scope, key) for scope in scopes)
+
+    changed_keys = (*query.values, *query.removed)
+    if changed_keys:
+        if query.scope not in scopes or not writer.may_set(query.scope, *changed_keys):
+            return None
+        return _validate_push(query, writer, client, bindings, scopes)
+    if query.variables is not None:
+        return Answer(query.id, local=list_local_inputs(bindings, query.variables, may_read))
+    return Answer(query.id, settings=_list_effective_values(bindings, query.keys, may_read))
+
+
+def _validate_push(
+    query: Query, writer: Writer, client: Client, bindings: Iterable[Binding[Any]], scopes: Sequence[str]
+) -> Answer:
+    """Return which parts of the push in a query the classes would reject, and which their local values override."""
+    changed_keys = (*query.values, *query.removed)
     refused: list[Refusal] = []
     hidden: list[str] = []
     for binding in bindings:
-        if not (current := binding.snapshot):
+        current = binding.snapshot
+        if current is None:
             continue
-        if changes:
-            snapshot, epoch = _dry_run(binding, current, query, writer, scopes)
-            refused += [it for it in snapshot.refused if (it.scope, it.epoch) == (query.scope, epoch)]
-            hidden += [key for key in snapshot.hidden if any(overlap(key, change) for change in changes)]
-        else:
-            keys = query.keys or [info.key for info in describe(parse_schema(binding.load_schema()))]
-            allowed = [key for key in keys if any(writer.may_set(scope, key) for scope in scopes)]
-            settings += _explain_all(binding.instance or current.settings, allowed, with_hidden=bool(query.keys))
-    return Answer(query.id, tuple(settings), tuple(refused[:MAX_STATUS_ITEMS]), tuple(hidden))
+        existing = read_assignments(binding, client, current)
+        epoch = 1 + max((other.epoch for other in existing if other.scope == query.scope), default=0)
+        pushed = _simulate_push(query, writer, existing, epoch=epoch, now=int(binding.runtime.clock.time()))
+        assignments = sorted([*existing, *pushed], key=lambda assignment: scopes.index(assignment.scope))
+        snapshot = binding.dry_run(assignments, current)
+        for refusal in snapshot.refused:
+            if refusal.scope == query.scope and refusal.epoch == epoch:
+                refused.append(refusal)
+        for key in snapshot.hidden:
+            if any(overlap(key, changed_key) for changed_key in changed_keys):
+                hidden.append(key)
+    return Answer(query.id, refused=tuple(refused[:MAX_STATUS_ITEMS]), hidden=tuple(hidden))
 
 
-def _dry_run(
-    binding: Binding[Any], current: Snapshot[Any], query: Query, writer: Writer, scopes: Sequence[str]
-) -> tuple[Snapshot[Any], int]:
-    """Return the snapshot that the push in a query would produce, and the epoch assumed for that push."""
-    assignments = list(binding.get_assignments(current.assignments))
-    epoch = 1 + max((other.epoch for other in assignments if other.scope == query.scope), default=0)
-    # Order the simulated push last, whatever the timestamps of the other pushes are.
-    now = int(binding.runtime.clock.time())
-    at, values = max([now, *(order_of(a.at, a.order) // 1000 + 1 for a in assignments)]), query.values
-    pushed = [
-        Assignment(query.scope, key, values.get(key), epoch, writer.id, writer.name, at, is_unset=key not in values)
-        for key in sorted((*values, *query.removed))
+def _simulate_push(
+    query: Query, writer: Writer, existing: Iterable[Assignment], *, epoch: int, now: int
+) -> list[Assignment]:
+    """Return the assignments of the push in a query, ordered last whatever the timestamps of the *existing* ones."""
+    at = now
+    for other in existing:
+        next_second = order_of(other.at, other.order) // 1000 + 1
+        at = max(at, next_second)
+    return [
+        Assignment(
+            scope=query.scope,
+            key=key,
+            value=query.values.get(key),
+            epoch=epoch,
+            writer_id=writer.id,
+            writer=writer.name,
+            at=at,
+            is_unset=key not in query.values,
+        )
+        for key in sorted((*query.values, *query.removed))
     ]
-    assignments = sorted([*assignments, *pushed], key=lambda assignment: scopes.index(assignment.scope))
-    return binding.dry_run(assignments, current), epoch
+
+
+def _list_effective_values(
+    bindings: Iterable[Binding[Any]], asked_keys: Sequence[str], may_read: Callable[[str], bool]
+) -> tuple[InUse, ...]:
+    """Return the values of *asked_keys* with the values that they override. Without keys, return all settings."""
+    values: list[InUse] = []
+    for binding in bindings:
+        current = binding.snapshot
+        if current is None:
+            continue
+        keys = asked_keys or [info.key for info in describe(parse_schema(binding.load_schema()))]
+        readable_keys = [key for key in keys if may_read(key)]
+        values += _explain_all(binding.instance or current.settings, readable_keys, with_hidden=bool(asked_keys))
+    return tuple(values)
 
 
 def _explain_all(settings: Settings, keys: Iterable[str], *, with_hidden: bool) -> Iterable[InUse]:
@@ -137,10 +176,12 @@ def _explain_all(settings: Settings, keys: Iterable[str], *, with_hidden: bool) 
             explanation = build_explanation(settings, own_key, redactor)
         except KeyError:  # The key belongs to another class.
             continue
-        in_use, *hidden = map(to_json_data, (explanation.value, *(origin.value for origin in explanation.hidden)))
-        source, *others = [_encode_origin(origin) for origin in explanation.origins] or ["unknown"]
-        hides = tuple(f"{json.dumps(value)} from {other}" for value, other in zip(hidden, others, strict=True))
-        yield InUse(key, in_use, source, hides if with_hidden else ())
+        in_use = to_json_data(explanation.value)
+        source = _encode_origin(explanation.winner) if explanation.winner else "unknown"
+        hides = []
+        for origin in explanation.hidden:
+            hides.append(f"{json.dumps(to_json_data(origin.value))} from {_encode_origin(origin)}")
+        yield InUse(key=key, value=in_use, source=source, hides=tuple(hides) if with_hidden else ())
 
 
 def _encode_origin(origin: Origin) -> str:

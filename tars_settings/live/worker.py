@@ -2,7 +2,7 @@
 
 import logging
 import math
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace as replace_fields
 from itertools import chain, groupby, zip_longest
 from operator import attrgetter
@@ -19,13 +19,12 @@ from tars_settings.connection.fork import process_lock
 from tars_settings.connection.handler import ClientHandler
 from tars_settings.connection.runtime import Runtime
 from tars_settings.limits import MAX_SHADOWS, MAX_STATUS_ITEMS, MAX_STATUS_KEYS
-from tars_settings.live.binding import SEE_LOG, Binding, log_error
+from tars_settings.live.binding import SEE_LOG, Binding, log_error, read_assignments
 from tars_settings.live.exits import find_crash_type, find_uncaught_exception, is_cancellation
 from tars_settings.live.readback import Found, ReadBack
 from tars_settings.live.responder import Responder
 from tars_settings.live.startup import unsaved_messages
 from tars_settings.protocol.events import Connected, Disconnected, Event, Now, Publish, Received
-from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import FROZEN_MESSAGE, Status, encode_status, parse_status, truncate_strings
 from tars_settings.settings.fields import variables
@@ -33,8 +32,6 @@ from tars_settings.settings.model import Settings
 from tars_settings.settings.state.assigned import OwnValues, find_own_values
 from tars_settings.settings.stored_values import (
     apply_kill_switch,
-    fill_gaps,
-    load_last_known_good,
     open_last_known_good,
     open_replica,
 )
@@ -88,18 +85,6 @@ class LocalWorker(ClientHandler):
         self.must_catch_up_first = self.process.record_start() and has_values
         """Whether the previous process appears to have crashed. A pushed value may be the cause and the broker may hold
         the fix, so this process catches up before it uses the cached values."""
-
-    def assignments(self, current: Sequence[Assignment]) -> Sequence[Assignment]:
-        """Return this worker's assignments, taking those of missing journals from *current*.
-
-        A journal is missing if both the disk and the broker have lost it, until another worker republishes it.
-        """
-        scopes = self.config.scopes_of(self.service)
-        with self.client.signal.lock:
-            store, assignments = self.client.peer.store, self.client.peer.assignments(scopes)
-        if store.has_gaps and not current:
-            current = load_last_known_good(self.config, self.service)
-        return fill_gaps(assignments, store, scopes, current) if store.trust.document else current
 
     def status(self) -> Status:
         """Return the status that this worker reports to operators, without a timestamp."""
@@ -246,7 +231,7 @@ class LocalWorker(ClientHandler):
         for binding in self._updated:
             try:
                 before = binding.snapshot
-                binding.update()
+                update_binding(binding, self.client)
                 if binding.is_closed and binding.snapshot is before:
                     self._outdated.add(binding)
             except Exception as error:  # The other bindings must still be updated.
@@ -376,6 +361,20 @@ class FrozenWorker(LocalWorker):
         return [self._offline_message(at=int(self.client.runtime.clock.time()), problems=(FROZEN_MESSAGE,))]
 
 
+def update_binding(binding: Binding[Any], client: Client | None, *, is_first: bool = False) -> None:
+    """Give a class the fleet's latest values. Thread-safe. Raises what `Binding.update` raises.
+
+    Does nothing if the class is closed, or if its first update is still to come. *client* is None without a worker.
+    """
+    with binding.lock:
+        if binding.is_closed:
+            return
+        if binding.snapshot is None and not is_first:
+            return
+        assignments = read_assignments(binding, client, binding.snapshot)
+        binding.update(assignments)
+
+
 def _local_keys(binding: Binding[Any], own: OwnValues) -> Iterator[LocalKey]:
     instance, snapshot = binding.instance, binding.snapshot
     assigned = () if instance is None else assigned_keys(type(instance), sorted(own.paths))
@@ -423,7 +422,6 @@ def join_worker(binding: Binding[Any]) -> LocalWorker:
     key = replace_fields(binding.config, writer_key=None), binding.service
     with process_lock:
         worker = _workers.get(key) or LocalWorker(*key, binding.runtime)
-        binding.set_source(worker.assignments)
         for other in worker.bindings:
             binding.disambiguate(other)
         worker.bindings = (*worker.bindings, binding)

@@ -15,6 +15,3 @@ objects: WeakValueDictionary[int, Any] = WeakValueDictionary()
 
 lives: WeakSet[Any] = WeakSet()
 """All `Live` handles that have been started, including closed ones."""
-
-bindings: WeakSet[Any] = WeakSet()
-"""The `Binding` of each handle in `lives`."""

@@ -12,7 +12,7 @@ from tars_settings.settings.model import Settings
 from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.redact import Redactor, error_id
 from tars_settings.settings.state.object_tree import are_equal
-from tars_settings.settings.testing_state import bindings, objects, overrides
+from tars_settings.settings.testing_state import lives, objects, overrides
 from tars_settings.settings.validation.inputs import build_input
 from tars_settings.settings.validation.snapshot import build_snapshot
 
@@ -52,10 +52,11 @@ def override(model: type[Settings], values: Mapping[str, Any] | None = None, /, 
         _validate_overrides(model)
         for settings, before in existing:
             _apply_difference(settings, before)
-        for binding in _open_bindings():
-            if isinstance(binding.snapshot.settings, model):
-                _rebuild(binding.snapshot.settings)  # Raises the error that `update` would only report to the fleet.
-            binding.update()
+        for live in _open_lives():
+            running = live._binding.snapshot.settings
+            if isinstance(running, model):
+                _rebuild(running)  # Raises the error that an update would only report to the fleet.
+            live._update()
         yield
     finally:
         current = _rebuild_all(model)  # Instances created inside the block lose the overrides too.
@@ -65,8 +66,8 @@ def override(model: type[Settings], values: Mapping[str, Any] | None = None, /, 
                 _apply_difference(settings, before)
         for settings, state in states:
             settings.__setstate__(state)
-        for binding in _open_bindings():
-            binding.update()
+        for live in _open_lives():
+            live._update()
 
 
 def _validate_overrides(model: type[Settings]) -> None:
@@ -94,9 +95,9 @@ def _rebuild(settings: S) -> S:
     ).settings
 
 
-def _open_bindings() -> list[Any]:
-    """Return the bindings of all classes that are currently joined."""
-    return [binding for binding in list(bindings) if not binding.is_closed]
+def _open_lives() -> list[Any]:
+    """Return the `Live` handles of all classes that are currently joined."""
+    return [live for live in list(lives) if not live._binding.is_closed]
 
 
 def _rebuild_all(model: type[S]) -> list[tuple[S, S]]:
@@ -105,7 +106,7 @@ def _rebuild_all(model: type[S]) -> list[tuple[S, S]]:
     Joined instances are omitted, because they are updated together with `live.current`.
     """
     result = []
-    joined_ids = {id(binding.instance) for binding in _open_bindings()}
+    joined_ids = {id(live._binding.instance) for live in _open_lives()}
     for settings in list(objects.values()):
         if isinstance(settings, model) and id(settings) not in joined_ids:
             with suppress(Exception):  # For example, a setting refers to a file that no longer exists.

@@ -1,7 +1,6 @@
 """The work of applying a push to a joined object is linear in the size of its class."""
 
 from collections.abc import Callable, Mapping
-from functools import partial
 from typing import Any
 from uuid import uuid4
 
@@ -11,7 +10,6 @@ from tars_settings import Settings
 from tars_settings.live.in_place import update_instance
 from tars_settings.protocol.merge import Assignment
 from tars_settings.settings.model import read_local_values
-from tars_settings.settings.validation.snapshot import build_snapshot
 from tests.growth.lines import assert_linear
 
 
@@ -42,12 +40,12 @@ def prepare_push(base: type[Base], fields: Mapping[str, Any], pushed: Mapping[st
     model = create_model("App", __base__=base, **fields)
     settings, local = model(), read_local_values(model)
     earlier = [Assignment("app", key, value, 1, "id", "ops", 1) for key, value in pushed.items()]
-    previous, _, _ = update_instance(settings, local, None, partial(build_snapshot, model, assignments=earlier))
+    previous, _, _ = update_instance(settings, local, earlier, previous=None, last_known_good=tuple)
     expected = settings.model_dump() | {"rate": 7}
     assignments = [*earlier, Assignment("app", "rate", 7, 2, "id", "ops", 2)]
 
     def push() -> None:
-        update_instance(settings, local, previous, partial(build_snapshot, model, assignments=assignments))
+        update_instance(settings, local, assignments, previous=previous, last_known_good=tuple)
         assert settings.model_dump() == expected
 
     return push

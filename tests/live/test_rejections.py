@@ -309,7 +309,8 @@ def test_an_error_in_the_apps_own_configuration_is_raised_without_a_search_in_th
 
 def test_values_that_are_in_use_already_are_not_saved_again(operator: Fleet) -> None:
     joined, last_known_good = Binding(RouterSettings, lambda _: None), Mock()
-    joined.update(is_first=True)
+    with joined.lock:
+        joined.update(())
     for _ in range(2):
         joined.save(last_known_good)
     assert last_known_good.save.call_count == 1
