@@ -1,16 +1,33 @@
 """Finding the restart-only settings whose values have changed since the application read them."""
 
-import dataclasses
 from collections.abc import Iterator, Mapping, Sequence, Set
-from typing import Any
+from typing import Any, NamedTuple
 
-from pydantic import BaseModel, RootModel
+from pydantic import RootModel
 
+from tars_settings.live.watch import field_values
 from tars_settings.protocol.names import join_names
 from tars_settings.schema.model import Schema
 from tars_settings.settings.fields import needs_restart
 from tars_settings.settings.model import Settings
 from tars_settings.settings.state.object_tree import MISSING, AttributePath, are_equal
+
+
+class _Declaration(NamedTuple):
+    """What the schema says about one value."""
+
+    schemas: Sequence[Schema]
+    """Several if the parent is a union, and none if the schema does not describe the value."""
+    is_restart_only: bool
+    is_field: bool
+    """False for a dict's entry or an extra field."""
+
+    def options(self) -> list[Schema]:
+        """Return the types that the value can have."""
+        options: list[Schema] = []
+        for schema in self.schemas:
+            options += schema.options
+        return options
 
 
 def pending_restart(schema: Schema, old: Settings, new: Settings) -> list[str]:
@@ -19,43 +36,64 @@ def pending_restart(schema: Schema, old: Settings, new: Settings) -> list[str]:
     A value that the schema does not describe, such as a dict entry or an extra field, has the flag of its parent.
     Values that the application has assigned are omitted, because a restart would not change them.
     """
-    is_restart = bool(needs_restart(type(new)))
+    root = _Declaration(schemas=[schema], is_restart_only=bool(needs_restart(type(new))), is_field=True)
     keys = []
-    for path in _changes([schema], old, new, (), new.__provenance__.pinned, is_restart=is_restart):
-        aliases = [name for name, part in schema.properties.items() if part.common == path[0]]
-        keys += [join_names((name, *path[1:])) for name in aliases or path[:1]]
+    for path in _iter_changed_paths(root, old, new, path=(), assigned=new.__provenance__.pinned):
+        field_name, *rest = path
+        # Operators may know a field by other names, such as its environment variable.
+        aliases = [name for name, part in schema.properties.items() if part.common == field_name]
+        for name in aliases or [field_name]:
+            keys.append(join_names((name, *rest)))
     return list(dict.fromkeys(keys))
 
 
-def _changes(
-    parts: Sequence[Schema], old: Any, new: Any, path: AttributePath, pinned: Set[AttributePath], *, is_restart: bool
+def _iter_changed_paths(
+    declared: _Declaration, old: Any, new: Any, *, path: AttributePath, assigned: Set[AttributePath]
 ) -> Iterator[AttributePath]:
-    if path in pinned or old is new:
+    """Yield the paths, at or below *path*, of the restart-only values that differ. A path can come more than once."""
+    if path in assigned or old is new:
         return
-    before, after = _children(old), _children(new)
-    is_leaf = before is None or after is None or (path and type(old) is not type(new))
-    if is_leaf and is_restart:
+    old_children = _find_children(old)
+    new_children = _find_children(new)
+    has_other_type = bool(path) and type(old) is not type(new)
+    is_leaf = old_children is None or new_children is None or has_other_type
+    if is_leaf and declared.is_restart_only:
         if not are_equal(old, new):
             yield path
         return
-    before, after = before or {}, after or {}
-    options = [option for part in parts for option in part.options]
-    for name in {**before, **after}:
-        fields = [option.properties[name] for option in options if name in option.properties]
-        below = fields or [part for option in options if isinstance(part := option.additional_properties, Schema)]
-        flag = any(part.restart for part in below) or (is_restart and not fields)
-        values = before.get(name, MISSING), after.get(name, MISSING)
-        for changed in _changes(below, *values, (*path, name), pinned, is_restart=flag):
-            # Validation can rename a dict's entries, so their names may not be the pushed ones.
-            yield changed if fields else path or (name,)
+
+    # A live value can contain restart-only ones, also if it was None before or is None now.
+    old_children = old_children or {}
+    new_children = new_children or {}
+    options = declared.options()
+    for name in {**old_children, **new_children}:
+        child = _declaration_of(name, options, is_parent_restart_only=declared.is_restart_only)
+        old_child = old_children.get(name, MISSING)
+        new_child = new_children.get(name, MISSING)
+        for changed_path in _iter_changed_paths(child, old_child, new_child, path=(*path, name), assigned=assigned):
+            if child.is_field:
+                yield changed_path
+            elif path:
+                yield path  # Validation can rename a dict's entries, so their names may not be the pushed ones.
+            else:
+                yield (name,)  # An extra field of the settings class has no parent to report.
 
 
-def _children(value: Any) -> Mapping[Any, Any] | None:
-    """Return the fields or entries of a value, without private or cached attributes. None if it can have neither."""
+def _declaration_of(name: str, options: Sequence[Schema], *, is_parent_restart_only: bool) -> _Declaration:
+    """Return what the schema says about a child, given the types that its parent can have."""
+    fields = [option.properties[name] for option in options if name in option.properties]
+    if fields:
+        return _Declaration(schemas=fields, is_restart_only=any(field.restart for field in fields), is_field=True)
+    entries = [option.additional_properties for option in options if isinstance(option.additional_properties, Schema)]
+    is_restart_only = is_parent_restart_only or any(entry.restart for entry in entries)
+    return _Declaration(schemas=entries, is_restart_only=is_restart_only, is_field=False)
+
+
+def _find_children(value: Any) -> Mapping[Any, Any] | None:
+    """Return the fields or entries of a value. None if it can have neither."""
     if isinstance(value, RootModel):
-        return _children(value.root)
-    if isinstance(value, BaseModel):
-        return {name: vars(value).get(name) for name in type(value).model_fields} | (value.model_extra or {})
-    if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return {field.name: getattr(value, field.name, None) for field in dataclasses.fields(value)}
-    return value if isinstance(value, Mapping) else None
+        return _find_children(value.root)
+    fields = field_values(value)
+    if fields is None and isinstance(value, Mapping):
+        return value
+    return fields
