@@ -78,32 +78,40 @@ def _vanished_values(
     object has been changed.
     """
     delimiter = str(model.model_config.get("env_nested_delimiter") or "").upper()
-    parts = set()
-    for variable in removed if delimiter else ():
-        parts.update(variable.split(delimiter)[1:])
+    removed_parts = set()
+    if delimiter:
+        for variable in removed:
+            removed_parts.update(variable.split(delimiter)[1:])
     vanished = {}
     for name, value in _missing(model, earlier, present).items():
-        if name not in present or not removed.isdisjoint(map(str.upper, variables(model, quote_name(name)))):
+        if name not in present or any(variable.upper() in removed for variable in variables(model, quote_name(name))):
             vanished[name] = value
-        elif own := {part: inner for part, inner in value.items() if part.upper() in parts}:
-            vanished[name] = own
+        else:
+            lost_parts = {part: inner for part, inner in value.items() if part.upper() in removed_parts}
+            if lost_parts:
+                vanished[name] = lost_parts
     return vanished
 
 
 def _restore(model: type[BaseModel], local: LocalValues, earlier: Mapping[str, Mapping[str, Any]]) -> LocalValues:
     """Return *local* plus the *earlier* values, given by source, that their sources no longer have."""
-    values, above = dict(local.values), dict(local.above or {})
-    by_source, vanished = dict(local.by_source), {}
+    values = dict(local.values)
+    above = dict(local.above or {})
+    by_source = dict(local.by_source)
+    vanished = {}
     stronger: dict[str, Any] = {}
     is_above_fleet = True
-    for source, present in local.by_source.items():
-        is_above_fleet = is_above_fleet and source != _FLEET
-        if source not in _NEVER_KEPT and (lost := _missing(model, earlier.get(source, {}), present)):
+    for source, present in local.by_source.items():  # Highest precedence first.
+        if source == _FLEET:
+            is_above_fleet = False
+        lost = {} if source in _NEVER_KEPT else _missing(model, earlier.get(source, {}), present)
+        if lost:
             vanished[source] = lost
             by_source[source] = overlay(lost, present)
             in_effect = _missing(model, lost, stronger)
             values = _merge(model, values, in_effect)
-            above = _merge(model, above, in_effect) if is_above_fleet else above
+            if is_above_fleet:
+                above = _merge(model, above, in_effect)
         stronger = overlay(by_source[source], stronger)
     if not vanished:
         return local
