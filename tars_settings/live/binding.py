@@ -6,7 +6,7 @@ import threading
 import traceback
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 
 from tars_settings.config import FleetConfig
 from tars_settings.connection.client import Client
@@ -45,6 +45,15 @@ _INIT_SUBJECT = "__init__"
 """The problem subject for a skipped `__init__`. That problem concerns the class, so it survives a fork."""
 
 _log = logging.getLogger("tars_settings")
+
+
+class _RestartKeys(NamedTuple):
+    """A result of `Binding.restart_keys`, and what it was computed from."""
+
+    keys: list[str]
+    in_use: Settings
+    latest: Settings
+    schema: bytes
 
 
 class Binding(Generic[S]):
@@ -95,8 +104,7 @@ class Binding(Generic[S]):
         self._saved: Sequence[Assignment] | None = None
         self._previous_secrets: deque[str] = deque(maxlen=MAX_PREVIOUS_SECRETS)
         """Secrets that have been replaced. The application may still use them and quote them in an error."""
-        self._pending_restart: tuple[object, object, bytes, list[str]] = (None, None, b"", [])
-        """The last result of `restart_keys`, after the two objects and the schema that it was computed from."""
+        self._last_restart_keys: _RestartKeys | None = None
         self._in_use: S | None = None
         """The settings from which the application read the restart-only keys."""
 
@@ -107,11 +115,15 @@ class Binding(Generic[S]):
 
     def disambiguate(self, other: "Binding[Any]") -> None:
         """Let operators address a field per class if two classes define it with different environment variables."""
-        names = fields_of(self.model).keys() & fields_of(other.model).keys()
-        both = {name: [variables(binding.model, name)[:1] for binding in (self, other)] for name in names}
-        common = {name for name, (own, others) in both.items() if own and others and own != others}
-        for binding in (self, other) if common else ():
-            binding.shared_fields |= common
+        ambiguous = set()
+        for name in fields_of(self.model).keys() & fields_of(other.model).keys():
+            own_variables = variables(self.model, name)
+            other_variables = variables(other.model, name)
+            if own_variables and other_variables and own_variables[0] != other_variables[0]:
+                ambiguous.add(name)
+        if ambiguous:
+            self.shared_fields |= ambiguous
+            other.shared_fields |= ambiguous
 
     def update(self, assignments: Sequence[Assignment]) -> None:
         """Rebuild the settings from the fleet's values. The caller must hold `lock`.
@@ -199,14 +211,19 @@ class Binding(Generic[S]):
 
     def restart_keys(self) -> list[str]:
         """Return the keys whose new value takes effect only after a restart."""
-        snapshot, old, is_default = self.snapshot, self._in_use, needs_restart(self.model)
-        schema = self.load_schema() if is_default else self._schema  # Without it, live keys would be listed too.
-        if snapshot is None or old is None or not (is_default or b'"restart"' in schema):
+        snapshot, in_use = self.snapshot, self._in_use
+        is_restart_default = needs_restart(self.model)
+        # Without the schema, the live keys of such a class would be listed too.
+        schema = self.load_schema() if is_restart_default else self._schema
+        if snapshot is None or in_use is None:
             return []
-        last_old, last_new, last_schema, keys = self._pending_restart
-        if not (last_old is old and last_new is snapshot.settings and last_schema is schema):
-            keys = pending_restart(parse_schema(schema), old, snapshot.settings)
-            self._pending_restart = old, snapshot.settings, schema, keys
+        if not is_restart_default and b'"restart"' not in schema:
+            return []
+        last = self._last_restart_keys
+        if last and last.in_use is in_use and last.latest is snapshot.settings and last.schema is schema:
+            return last.keys
+        keys = pending_restart(parse_schema(schema), in_use, snapshot.settings)
+        self._last_restart_keys = _RestartKeys(keys=keys, in_use=in_use, latest=snapshot.settings, schema=schema)
         return keys
 
     def set_problem(self, subject: str, text: str | None) -> None:
@@ -260,7 +277,7 @@ def read_assignments(
     with client.signal.lock:
         store = client.peer.store
         received = client.peer.assignments(scopes)
-    known = previous.assignments if previous else ()
+    known: Sequence[Assignment] = previous.assignments if previous else ()
     if store.has_gaps and not known:
         known = load_last_known_good(binding.config, binding.service)
     if not store.trust.document:

@@ -50,7 +50,8 @@ class ReadBack:
 
     def on_published(self, status: Status, now_s: float) -> None:
         """Record a published status. A periodic refresh causes no read-back, so an idle worker reads nothing."""
-        is_changed, is_unconfirmed = not self.is_unchanged(status), self.next_s < math.inf
+        is_changed = not self.is_unchanged(status)
+        is_unconfirmed = self.next_s < math.inf
         if is_changed or not (self.needs_repair or is_unconfirmed):
             self._repairs = 0
         elif self.needs_repair:
@@ -89,8 +90,12 @@ class ReadBack:
         may_be_echo = status is not None and status.run == self._published.run and self.next_s < math.inf
         if retained:
             self.cancel()
-        if found is Found.OFFLINE or (found is Found.OUTDATED and (retained or self._is_reading or not may_be_echo)):
+        if found is Found.OFFLINE:
             self._repair()
+        elif found is Found.OUTDATED:
+            is_left_to_read_back = may_be_echo and not retained and not self._is_reading
+            if not is_left_to_read_back:
+                self._repair()
         return found
 
     def _classify(self, status: Status | None, published: Status) -> Found:

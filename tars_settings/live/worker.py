@@ -2,13 +2,13 @@
 
 import logging
 import math
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace as replace_fields
-from itertools import chain, groupby, zip_longest
+from itertools import groupby, zip_longest
 from operator import attrgetter
 from secrets import token_hex
 from threading import Thread, main_thread
-from typing import Any
+from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
@@ -26,7 +26,15 @@ from tars_settings.live.responder import Responder
 from tars_settings.live.startup import unsaved_messages
 from tars_settings.protocol.events import Connected, Disconnected, Event, Now, Publish, Received
 from tars_settings.protocol.names import Topics
-from tars_settings.protocol.status import FROZEN_MESSAGE, Status, encode_status, parse_status, truncate_strings
+from tars_settings.protocol.status import (
+    FROZEN_MESSAGE,
+    Refusal,
+    Shadow,
+    Status,
+    encode_status,
+    parse_status,
+    truncate_strings,
+)
 from tars_settings.settings.fields import variables
 from tars_settings.settings.model import Settings
 from tars_settings.settings.state.assigned import OwnValues, find_own_values
@@ -36,8 +44,11 @@ from tars_settings.settings.stored_values import (
     open_replica,
 )
 from tars_settings.settings.validation.local_keys import LocalKey, assigned_keys, group_by_source
+from tars_settings.settings.validation.snapshot import Snapshot
 from tars_settings.storage.locks import claim_process_number
 from tars_settings.version import VERSION
+
+T = TypeVar("T")
 
 MAX_CLOCK_JUMP_S = 60.0
 """A larger clock jump triggers a new status: operators treat a worker as offline once its status is 25 minutes old."""
@@ -92,40 +103,53 @@ class LocalWorker(ClientHandler):
 
     def _status_of(self, bindings: Collection[Binding[Any]]) -> Status:
         with self.client.signal.lock:
-            state, problems, store = self.client.state, self.client.problems, self.client.peer.store
+            state = self.client.state
+            client_problems = self.client.problems
+            store = self.client.peer.store
         snapshots = [binding.snapshot for binding in bindings if binding.snapshot]
-        # The newest rejections of each class come first, because an operator may be waiting for them.
-        refused = dict.fromkeys(filter(None, chain(*zip_longest(*(reversed(s.refused) for s in snapshots)))))
-        shadowed = tuple(dict.fromkeys(shadow for snapshot in snapshots for shadow in snapshot.shadowed))
-        own_values = {binding: find_own_values(binding.instance) for binding in bindings}
-        assigned = dict.fromkeys(key for own in own_values.values() for key in own.overwritten_keys)
-        hidden = dict.fromkeys(key for snapshot in snapshots for key in snapshot.hidden) | assigned
-        unknown = [key for key in snapshots[0].unknown if all(key in s.unknown for s in snapshots)] if snapshots else []
+        shadowed: list[Shadow] = []
+        hidden: list[str] = []
+        for snapshot in snapshots:
+            shadowed += snapshot.shadowed
+            hidden += snapshot.hidden
+        assigned: list[str] = []
+        restart: list[str] = []
+        local: list[LocalKey] = []
+        for binding in bindings:
+            own_values = find_own_values(binding.instance)
+            assigned += own_values.overwritten_keys
+            restart += binding.restart_keys()
+            local += _local_keys(binding, own_values)
+        shadows = _unique(shadowed)
+        problems = (*self._own_problems(), *client_problems, *store.skipped_pushes())
+        schemas = [binding.schema_hash for binding in self.bindings if binding.schema_hash]
+        all_answer_queries = all(binding.answers_queries for binding in self.bindings)
         return Status(
             state,
             trust=store.trust.version,
             journals=tuple(store.journal_ids(sorted(store.scopes))),
-            refused=tuple(refused)[:MAX_STATUS_ITEMS],
-            shadowed=shadowed if len(shadowed) <= MAX_SHADOWS else None,
-            hidden=truncate_strings(hidden, MAX_STATUS_KEYS),
-            assigned=truncate_strings(assigned, MAX_STATUS_KEYS),
-            unknown=truncate_strings(unknown, MAX_STATUS_KEYS),
-            restart=truncate_strings([key for binding in bindings for key in binding.restart_keys()], MAX_STATUS_KEYS),
-            problems=truncate_strings((*self._own_problems(), *problems, *store.skipped_pushes())),
-            schemas=tuple(dict.fromkeys(binding.schema_hash for binding in self.bindings if binding.schema_hash)),
+            refused=_newest_rejections_first(snapshots)[:MAX_STATUS_ITEMS],
+            shadowed=shadows if len(shadows) <= MAX_SHADOWS else None,
+            hidden=truncate_strings(_unique([*hidden, *assigned]), MAX_STATUS_KEYS),
+            assigned=truncate_strings(_unique(assigned), MAX_STATUS_KEYS),
+            unknown=truncate_strings(_keys_unknown_to_all(snapshots), MAX_STATUS_KEYS),
+            restart=truncate_strings(restart, MAX_STATUS_KEYS),
+            problems=truncate_strings(problems),
+            schemas=_unique(schemas),
             release=VERSION,
             read_keys=self._read_keys,
             groups=self.config.groups,
-            answers=self.client.may_read(self._query_topic)
-            and all(binding.answers_queries for binding in self.bindings),
+            answers=self.client.may_read(self._query_topic) and all_answer_queries,
             run=self._run_id,
             entries=True,
-            local=group_by_source(key for binding in bindings for key in _local_keys(binding, own_values[binding])),
-            forged=1 << self.client.peer.forged_messages.bit_length() >> 1,
+            local=group_by_source(local),
+            forged=_round_down_to_power_of_two(self.client.peer.forged_messages),
         )
 
     def _own_problems(self) -> Iterator[str]:
-        yield from (f"{subject}: {text}" for binding in self.bindings for subject, text in binding.problems.items())
+        for binding in self.bindings:
+            for subject, text in binding.problems.items():
+                yield f"{subject}: {text}"
         if self._update_problem:
             yield self._update_problem
         with self.client.signal.lock:
@@ -176,7 +200,8 @@ class LocalWorker(ClientHandler):
         """Start the read-back afresh in each session."""
         if isinstance(event, Connected):
             runtime = self.client.runtime
-            self._read_back, self._is_echoed = ReadBack(runtime.read_back_delay_s, runtime.clock.monotonic()), False
+            self._read_back = ReadBack(runtime.read_back_delay_s, runtime.clock.monotonic())
+            self._is_echoed = False
 
     def optional_topics(self) -> Collection[str]:
         """Return the topic on which operators query this process."""
@@ -216,13 +241,17 @@ class LocalWorker(ClientHandler):
         crash_type = find_crash_type(find_uncaught_exception()) or self._crash_type
         if crash_type:
             return [self._offline_message(at=now, problems=truncate_strings([f"exited with {crash_type}"]))]
-        last = self._offline_message(at=now)
-        if not self._is_exit_clean or self._outdated or self._update_problem or not self._catch_ups:
-            return [last]
-        bindings = dict.fromkeys((*self._updated, *self.bindings))
-        status = self._offline_status(at=now, final=replace(self._status_of(bindings), at=now, local=None))
-        final = replace(self._encrypt(self._status_topic, encode_status(status)), retain=False)
-        return [final, last] if len(final.payload) <= self.client.max_payload_bytes(final.topic) else [last]
+        offline = self._offline_message(at=now)
+        has_applied_all = self._catch_ups > 0 and not self._outdated and not self._update_problem
+        if not (self._is_exit_clean and has_applied_all):
+            return [offline]
+        bindings = _unique([*self._updated, *self.bindings])
+        final_status = replace(self._status_of(bindings), at=now, local=None)
+        content = encode_status(self._offline_status(at=now, final=final_status))
+        acknowledgement = replace(self._encrypt(self._status_topic, content), retain=False)
+        if len(acknowledgement.payload) > self.client.max_payload_bytes(acknowledgement.topic):
+            return [offline]
+        return [acknowledgement, offline]
 
     def update_settings(self) -> None:
         """Rebuild the settings of all bindings."""
@@ -251,11 +280,7 @@ class LocalWorker(ClientHandler):
         if self._catch_ups != self.client.peer.completed_catch_ups:
             self._catch_ups = self.client.peer.completed_catch_ups
             self._published, self._published_schemas = None, set()
-        for binding in self.bindings:
-            schema = binding.load_schema()
-            if binding.schema_hash not in self._published_schemas:
-                self._published_schemas.add(binding.schema_hash)
-                yield self._encrypt(self.client.peer.store.topics.schema(self.service, binding.schema_hash), schema)
+        yield from self._unpublished_schemas()
         # By now, every push that arrived before the pending queries has been applied.
         self._responder.answer(self.client, self._process_name, self.bindings, self.config)
         now = self.client.runtime.now()
@@ -265,14 +290,21 @@ class LocalWorker(ClientHandler):
         if any(binding.snapshot is None or binding in self._outdated for binding in self.bindings):
             return  # The status would acknowledge a push for a class that is still starting, or already leaving.
         status = self.status()
-        if status != self._published or self._read_back.needs_repair:
-            if status.forged > self._logged_forged:
-                self._logged_forged = status.forged
-                _log.warning(
-                    "%s or more messages were forged or corrupt: find out who writes to the broker", status.forged
-                )
-            self._published = status
-            yield self._status_message(replace(status, at=int(self.client.runtime.clock.time())), now.s)
+        if status == self._published and not self._read_back.needs_repair:
+            return
+        if status.forged > self._logged_forged:
+            self._logged_forged = status.forged
+            _log.warning("%s or more messages were forged or corrupt: find out who writes to the broker", status.forged)
+        self._published = status
+        yield self._status_message(replace(status, at=int(self.client.runtime.clock.time())), now.s)
+
+    def _unpublished_schemas(self) -> Iterator[Publish]:
+        """Yield a message for each schema that is not published yet, and record it as published."""
+        for binding in self.bindings:
+            schema = binding.load_schema()
+            if binding.schema_hash not in self._published_schemas:
+                self._published_schemas.add(binding.schema_hash)
+                yield self._encrypt(self.client.peer.store.topics.schema(self.service, binding.schema_hash), schema)
 
     def _expire_status(self, now: Now) -> None:
         """Force a new status if the timestamp of the last one is old, or is wrong after a clock jump."""
@@ -328,7 +360,8 @@ class LocalWorker(ClientHandler):
         self.turn = self.process.number - 1
         process = name if self.process.number == 1 else f"{name}~{self.process.number}"
         topics = self.client.peer.store.topics
-        self._status_topic, self._query_topic = (t(self.service, process) for t in (topics.status, topics.question))
+        self._status_topic = topics.status(self.service, process)
+        self._query_topic = topics.question(self.service, process)
         self._process_name = f"{self.service}@{process}"
         # This imports diskcache. On the client's thread, the import would delay a process that is about to fork.
         self._last_known_good = open_last_known_good(self.config, self.service, self._status_topic, sync=sync)
@@ -375,14 +408,48 @@ def update_binding(binding: Binding[Any], client: Client | None, *, is_first: bo
         binding.update(assignments)
 
 
+def _newest_rejections_first(snapshots: Sequence[Snapshot[Any]]) -> tuple[Refusal, ...]:
+    """Return the newest rejection of each class, then the second newest, and so on.
+
+    The status has room for only a few, and an operator may be waiting for the newest.
+    """
+    per_class = [reversed(snapshot.refused) for snapshot in snapshots]
+    rejections: list[Refusal] = []
+    for one_of_each in zip_longest(*per_class):
+        rejections += [rejection for rejection in one_of_each if rejection is not None]
+    return _unique(rejections)
+
+
+def _keys_unknown_to_all(snapshots: Sequence[Snapshot[Any]]) -> list[str]:
+    """Return the pushed keys that no class has."""
+    if not snapshots:
+        return []
+    first, *others = snapshots
+    unknown = list(first.unknown)
+    for other in others:
+        unknown = [key for key in unknown if key in other.unknown]
+    return unknown
+
+
+def _unique(items: Iterable[T]) -> tuple[T, ...]:
+    return tuple(dict.fromkeys(items))
+
+
+def _round_down_to_power_of_two(count: int) -> int:
+    return 1 << (count.bit_length() - 1) if count else 0
+
+
 def _local_keys(binding: Binding[Any], own: OwnValues) -> Iterator[LocalKey]:
+    """Yield the keys that the application has assigned, and then those that the class's own sources set."""
     instance, snapshot = binding.instance, binding.snapshot
     assigned = () if instance is None else assigned_keys(type(instance), sorted(own.paths))
-    for local in (*assigned, *(snapshot.local if snapshot else ())):
+    from_sources = snapshot.local if snapshot else ()
+    for local in (*assigned, *from_sources):
         yield local
         name, dot, rest = local.key.partition(".")
         if snapshot and name in binding.shared_fields:  # Operators see such a field under its variable.
-            yield local._replace(key=variables(type(snapshot.settings), name)[0] + dot + rest)
+            variable = variables(type(snapshot.settings), name)[0]
+            yield local._replace(key=variable + dot + rest)
 
 
 def log_no_live_updates(model: type[Settings], config: FleetConfig) -> None:
@@ -419,9 +486,10 @@ _workers: dict[tuple[FleetConfig, str], LocalWorker] = {}
 def join_worker(binding: Binding[Any]) -> LocalWorker:
     """Add a binding to its service's worker, starting the worker if necessary. Raises ConfigurationError."""
     # Writer keys compare by identity, so they would break the lookup. A worker does not need one.
-    key = replace_fields(binding.config, writer_key=None), binding.service
+    config = replace_fields(binding.config, writer_key=None)
+    key = config, binding.service
     with process_lock:
-        worker = _workers.get(key) or LocalWorker(*key, binding.runtime)
+        worker = _workers.get(key) or LocalWorker(config, binding.service, binding.runtime)
         for other in worker.bindings:
             binding.disambiguate(other)
         worker.bindings = (*worker.bindings, binding)
@@ -442,6 +510,7 @@ def leave_worker(worker: LocalWorker, binding: Binding[Any], *, error: BaseExcep
             worker.bindings = others
             worker.client.wake()  # The status may have been held back for this class.
             return
-        if _workers.get(key := (worker.config, worker.service)) is worker:
+        key = worker.config, worker.service
+        if _workers.get(key) is worker:
             del _workers[key]
     worker.client.close()
