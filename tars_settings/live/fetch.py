@@ -82,24 +82,21 @@ def fetch(model: type[S], timeout_s: float = 5.0, *, arguments: Mapping[str, Any
     """
     if not isinstance(model, type):
         raise TypeError(f"fetch() takes a settings class, not an instance: write fetch({type(model).__name__})")
-    service, arguments = service_name(model), dict(arguments or {})
+    service = service_name(model)
+    arguments = dict(arguments or {})
     call = Call((), arguments)
     captured = capture_arguments(model, call) if has_own_init(model) else None
-    if captured is None and has_own_init(model) and arguments:
+    if captured is not None:
+        passed = captured
+        local = read_with_arguments(model, passed, call)
+    elif has_own_init(model) and arguments:
         return model(**arguments)  # Raises the error that ended the capture.
-    passed = arguments if captured is None else captured
-    local = read_with_arguments(model, passed, None if captured is None else call)
+    else:
+        passed = arguments
+        local = read_with_arguments(model, passed, None)
     config = config_of(model, local)
     if not config.follows_fleet:
-        log_no_live_updates(model, config)
-        try:
-            settings = model(**arguments)
-        except Exception as error:  # Validators can raise anything.
-            if config.has_fleet and may_need_pushed_value(error, local):
-                note_unasked_broker(error, FROZEN)
-            raise
-        warned_objects[id(settings)] = settings
-        return settings
+        return _build_without_broker(model, arguments, local, config)
     require_fleet_source(model, local)
     if _is_isolated_test(model, config):
         return model(**arguments)
@@ -115,6 +112,19 @@ def fetch(model: type[S], timeout_s: float = 5.0, *, arguments: Mapping[str, Any
         _save_last_known_good(config, service, snapshot.assignments, runtime)
     object.__setattr__(settings, "__arguments__", passed)
     objects[id(settings)] = settings
+    return settings
+
+
+def _build_without_broker(model: type[S], arguments: Mapping[str, Any], local: LocalValues, config: FleetConfig) -> S:
+    """Call the class, in a process that has no fleet or is under the kill switch. Logs why."""
+    log_no_live_updates(model, config)
+    try:
+        settings = model(**arguments)
+    except Exception as error:  # Validators can raise anything.
+        if config.has_fleet and may_need_pushed_value(error, local):
+            note_unasked_broker(error, FROZEN)
+        raise
+    warned_objects[id(settings)] = settings
     return settings
 
 
@@ -240,14 +250,16 @@ def _build_from_fleet(model: type[S], local: LocalValues, config: FleetConfig, r
     assignments = read.assignments()
     if read.obstacle:
         try:
-            return build_snapshot(model, local, assignments, None, last_known_good, model.__new__(model))
+            return build_snapshot(
+                model, local, assignments, last_known_good=last_known_good, settings=model.__new__(model)
+            )
         except Exception as error:  # Validators can raise anything.
             if not may_need_pushed_value(error, local):
                 raise
         read.wait()
         assignments = read.assignments()
     try:
-        return build_snapshot(model, local, assignments, None, last_known_good, model.__new__(model))
+        return build_snapshot(model, local, assignments, last_known_good=last_known_good, settings=model.__new__(model))
     except Exception as error:
         if read.obstacle:
             note_unasked_broker(error, read.obstacle)
@@ -258,8 +270,10 @@ def _wait_per_server(client: Client, condition: Callable[[], bool], wait_s: floa
     """Return whether *condition* holds within *wait_s* of the client's first attempt on its latest server."""
     left_s = wait_s
     while not client.signal.wait(condition, left_s):
-        switched_s = transport.switched_s if (transport := client.transport) else 0.0
-        if (left_s := min(switched_s + wait_s, end_s) - time.monotonic()) <= 0:
+        transport = client.transport
+        switched_s = transport.switched_s if transport else 0.0
+        left_s = min(switched_s + wait_s, end_s) - time.monotonic()
+        if left_s <= 0:
             return condition()
     return True
 

@@ -189,27 +189,44 @@ class _Update:
         """The application's counterpart of each part of the snapshot, so that references between parts stay intact."""
 
     def plan(self, model: BaseModel, seen: Any, before: Any, new: Any, path: AttributePath) -> None:
-        own, seen_values, old, values = children(model), children(seen), children(before), children(new)
-        changes, self._copies[id(new)] = {}, model
-        names = old.keys() | values.keys()
+        """Record what to change in one *model* of the application's object, and in the models nested in it.
+
+        *seen*, *before* and *new* are the model's counterparts at *path*, in the objects that `_apply_changes` takes.
+        """
+        own_values = children(model)
+        seen_values = children(seen)
+        old_values = children(before)
+        new_values = children(new)
+        self._copies[id(new)] = model
+        names = old_values.keys() | new_values.keys()
         if not self._replaced:  # Most values of a large class are the very same objects in both snapshots.
-            names = {name for name in names if values.get(name, MISSING) is not old.get(name, MISSING)}
+            names = {name for name in names if new_values.get(name, MISSING) is not old_values.get(name, MISSING)}
+
+        changes = {}
         # Private attributes come last, because they may refer to a field.
         for name in sorted(names, key=is_private):
-            child_path, value, previous = (*path, name), values.get(name, MISSING), old.get(name, MISSING)
-            is_nested = not is_private(name) and _is_mutable_model(value)
-            if is_nested and type(own.get(name)) is type(seen_values.get(name)) is type(value):
+            child_path = (*path, name)
+            old_value = old_values.get(name, MISSING)
+            new_value = new_values.get(name, MISSING)
+            is_nested_model = not is_private(name) and _is_mutable_model(new_value)
+            if is_nested_model and type(own_values.get(name)) is type(seen_values.get(name)) is type(new_value):
                 # Updated in place, because a module may hold this nested model.
-                self.plan(own[name], seen_values[name], previous, value, child_path)
-            elif self._is_replaced(child_path, own.get(name), previous, value):
-                changes[name] = detached_attribute(name, value, self._copies)
+                self.plan(own_values[name], seen_values[name], old_value, new_value, child_path)
+            elif self._is_replaced(child_path, own_values.get(name), old_value, new_value):
+                changes[name] = detached_attribute(name, new_value, self._copies)
                 self._changed.add(child_path)
+
         for name in cached_names(new):
-            if vars(new)[name] is not getattr(before, "__dict__", {}).get(name):  # Validation has computed it.
-                changes[name] = vars(new)[name]
+            cached = vars(new)[name]
+            if cached is not getattr(before, "__dict__", {}).get(name):  # Validation has computed it.
+                changes[name] = cached
                 self._changed.add((*path, name))
-        assigned = seen.model_fields_set - getattr(before, "model_fields_set", set()) - changes.keys()
-        self._changes.append(_ModelChange(path, model, changes, new.model_fields_set | assigned, values))
+
+        assigned_fields = seen.model_fields_set - getattr(before, "model_fields_set", set())
+        fields_set = new.model_fields_set | (assigned_fields - changes.keys())
+        self._changes.append(
+            _ModelChange(path=path, model=model, values=changes, fields_set=fields_set, fresh=new_values)
+        )
 
     def _is_replaced(self, path: AttributePath, own: Any, previous: Any, value: Any) -> bool:
         if is_private(path[-1]) and path in self._recomputed:

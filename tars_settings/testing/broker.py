@@ -112,12 +112,10 @@ class InMemoryConnection:
         with self._changed:
             self.subscriptions.update(topics)
             self.events.append(Subscribed(tuple(topics)))
-            self.events += [
-                Received(topic, payload, retained=True)
-                for wanted in topics
-                for topic, payload in self._broker.retained.items()
-                if _matches(wanted, topic)
-            ]
+            for wanted in topics:
+                for topic, payload in self._broker.retained.items():
+                    if _matches(wanted, topic):
+                        self.events.append(Received(topic, payload, retained=True))
 
     def stop_echo(self, topic: str, *, may_unsubscribe: bool) -> bool:
         with self._changed:

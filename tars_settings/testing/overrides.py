@@ -39,14 +39,9 @@ def override(model: type[Settings], values: Mapping[str, Any] | None = None, /, 
         KeyError: the class has no such setting.
         ValidationError: a value is invalid, either by itself or together with an instance's other settings.
     """
-    keys = {**(values or {}), **{name.replace("__", "."): value for name, value in fields.items()}}
-    for key in keys:
-        require_field(model, key)
-    tree = merge(Assignment("", key, value, 0, "", "", 0) for key, value in keys.items())
-
+    entry = (model, _to_tree(model, values or {}, fields))
     existing = _rebuild_all(model)
     states = [(settings, settings.__getstate__()) for settings, _ in existing]
-    entry = (model, tree)
     overrides.append(entry)
     try:
         _validate_overrides(model)
@@ -68,6 +63,18 @@ def override(model: type[Settings], values: Mapping[str, Any] | None = None, /, 
             settings.__setstate__(state)
         for live in _open_lives():
             live._update()
+
+
+def _to_tree(model: type[Settings], values: Mapping[str, Any], fields: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the arguments of `override` as nested dicts. Raises KeyError if the class has no such setting."""
+    by_key = dict(values)
+    for name, value in fields.items():
+        by_key[name.replace("__", ".")] = value
+    assignments = []
+    for key, value in by_key.items():
+        require_field(model, key)
+        assignments.append(Assignment(scope="", key=key, value=value, epoch=0, writer_id="", writer="", at=0))
+    return merge(assignments)
 
 
 def _validate_overrides(model: type[Settings]) -> None:
@@ -121,9 +128,9 @@ def _apply_difference(settings: S, before: S) -> None:
     """
     after = _rebuild(settings)
     current, old = vars(settings), vars(before)
-    fields = {
-        name: current[name] if name in current and are_equal(value, old.get(name)) else value
-        for name, value in vars(after).items()
-    }
+    fields = {}
+    for name, value in vars(after).items():
+        is_unaffected = name in current and are_equal(value, old.get(name))
+        fields[name] = current[name] if is_unaffected else value
     state = {"__dict__": fields, "__pydantic_private__": settings.__pydantic_private__}
     settings.__setstate__(after.__getstate__() | state)
