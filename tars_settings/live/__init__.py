@@ -1,1 +1,32 @@
-"""The worker's side: `join` and `fetch`, updating settings when a push arrives, and reporting the outcome."""
+"""The worker's side: `join` and `fetch`, updating settings when a push arrives, and reporting the outcome.
+
+A `Live` handle has one `Binding`, and all bindings of a service in a process share one `LocalWorker`. A push takes this
+path: `LocalWorker.update_settings`, `update_binding`, `Binding.update`, and then `build_snapshot` for a joined class or
+`update_instance` for a joined object.
+
+What the application calls:
+
+- `live`: `join`, and the `Live` handle with `start`, `close`, `reload` and `wait_until_ready`.
+- `fetch`: reading the fleet's values once.
+- `watch` and `callback`: the iterator of `Live.watch`, and the thread of `Live.on_change`.
+
+Starting:
+
+- `local_values`: reading the environment and files again at `join` and `reload`.
+- `required`: waiting for the broker if a required value is missing.
+- `startup`: what `fetch` leaves behind for `join`.
+
+Applying a push:
+
+- `worker`: the connection that a service's classes share, and the status that it publishes.
+- `binding`: one joined class, with its latest settings and its problems.
+- `in_place`: writing the new values into the object that was passed to `join`.
+
+Reporting to operators:
+
+- `restart`: which changed settings need a restart.
+- `exits`: whether the process is crashing or shutting down.
+- `readback`: checking that the broker still holds the worker's status, and detecting a name clash.
+- `responder`: responding to queries, including pre-flight validation.
+- `local_inputs`: the local values that a query for `check` receives.
+"""

@@ -1,4 +1,4 @@
-"""Updating the application's own settings object in place: `join(settings)`.
+"""Writing pushed values into the application's own settings object, for `join(settings)` as opposed to a class.
 
 Only what a push changes is assigned, so references to nested models stay valid and the application's own state stays
 as it is. The object's fields share no model, dict, list or set with `live.current`.

@@ -1,4 +1,4 @@
-"""`join()` and `Live`: settings that receive live updates from the fleet."""
+"""The API that an application uses for live updates: `join()`, and the `Live` handle that it returns."""
 
 import asyncio
 import logging

@@ -1,4 +1,4 @@
-"""Read-back and repair of a worker's retained status (PROTOCOL rule H9)."""
+"""Checking that the broker still holds a worker's status, and when to publish it again (PROTOCOL rule H9)."""
 
 import math
 from enum import Enum

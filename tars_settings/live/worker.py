@@ -1,4 +1,4 @@
-"""The worker for one service in this process: it updates the joined classes and publishes their status."""
+"""`LocalWorker`, one per service and process: passes pushes to the joined classes, and publishes their status."""
 
 import logging
 import math
