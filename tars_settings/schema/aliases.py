@@ -6,14 +6,15 @@ from typing import Any
 
 from tars_settings.limits import MAX_OPTIONS
 from tars_settings.protocol.names import join_names, names_in
-from tars_settings.schema.model import Schema
+from tars_settings.schema.model import Schema, options_of, schemas_below
 
 
 def find_names(schema: Schema, key: str) -> list[str]:
     """Return the names under which a class reads a key, its own name first. Empty if it has no such setting."""
-    parts, paths = [schema], [tuple[str, ...]()]
+    parts = [schema]
+    paths: list[tuple[str, ...]] = [()]
     for name in names_in(key):
-        options = [option for part in parts for option in part.options]
+        options = options_of(parts)
         names = _find_field(options, name)
         parts = _parts_below(options, names[0])
         if not parts:
@@ -38,7 +39,7 @@ def rename_fields(parts: Sequence[Schema], value: Any) -> Any:
     """Return a pushed value with the aliases of nested models replaced by field names. *parts* describe the value."""
     if not (parts and isinstance(value, dict)):
         return value
-    options = [option for part in parts for option in part.options]
+    options = options_of(parts)
     renamed = {}
     for alias, inner in value.items():
         name = _find_field(options, alias)[0]
@@ -59,5 +60,4 @@ def _find_field(options: Sequence[Schema], name: str) -> list[str]:
 
 
 def _parts_below(options: Iterable[Schema], name: str) -> list[Schema]:
-    parts = (option.below(name) for option in options)
-    return [part for part in parts if part is not None][:MAX_OPTIONS]
+    return schemas_below(options, name)[:MAX_OPTIONS]

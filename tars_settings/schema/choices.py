@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 from unicodedata import normalize
 
-from tars_settings.schema.model import Schema
+from tars_settings.schema.model import Schema, options_of, schemas_below
 
 
 def match_choices(parts: Sequence[Schema], value: Any) -> Any:
@@ -12,28 +12,34 @@ def match_choices(parts: Sequence[Schema], value: Any) -> Any:
 
     A string is unchanged if it is valid as it is, or if it does not match exactly one choice.
     """
-    options = [option for part in parts for option in part.options]
+    options = options_of(parts)
     if not options:
         return value
     if isinstance(value, list):
         return [match_choices(_item_schemas(options, index), item) for index, item in enumerate(value)]
     if isinstance(value, dict):
-        return {
-            name: match_choices([part for option in options if (part := option.below(name))], item)
-            for name, item in value.items()
-        }
+        return {name: match_choices(schemas_below(options, name), item) for name, item in value.items()}
     return _match(options, value) if type(value) is str else value
 
 
 def _item_schemas(options: Sequence[Schema], index: int) -> list[Schema]:
-    items = (option.prefix_items[index] if index < len(option.prefix_items) else option.items for option in options)
-    return [item for item in items if item]
+    schemas = []
+    for option in options:
+        if index < len(option.prefix_items):
+            schemas.append(option.prefix_items[index])
+        elif option.items:
+            schemas.append(option.items)
+    return schemas
 
 
 def _match(options: Sequence[Schema], text: str) -> str:
-    choices = {choice for option in options for choice in option.choices if isinstance(choice, str)}
-    is_free = any(option.is_any or (option.type == "string" and not option.choices) for option in options)
-    if is_free or not choices or text in choices:
+    choices: set[str] = set()
+    for option in options:
+        allows_any_string = option.is_any or (option.type == "string" and not option.choices)
+        if allows_any_string:
+            return text
+        choices.update(choice for choice in option.choices if isinstance(choice, str))
+    if not choices or text in choices:
         return text
     for form in ("NFC", "NFKC"):  # NFKC can merge choices that NFC keeps apart.
         wanted = normalize(form, text)

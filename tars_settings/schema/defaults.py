@@ -93,23 +93,34 @@ def _holds_no_model(place: _Place) -> bool:
 
 def _list_possible_members(place: _Place) -> list[Schema]:
     """Return the models that a field may hold. Empty if the schema does not have the defaults of that model."""
-    schema = place.schema
-    members = [option for option in schema.options if option.properties]
-    is_nullable = any(option.type == "null" for option in schema.options)
-    if schema.secret and is_nullable and schema.default is UNSET and place.pushed is UNSET:
-        return []  # Workers up to 0.5.0 withhold even a default of None if the model contains a secret.
+    if _may_be_withheld_none(place):
+        return []
+    members = [option for option in place.schema.options if option.properties]
     if len(members) < 2:
         return members
+    return [member for member in members if _may_hold_member(place, member)]
 
-    pushed = place.pushed if isinstance(place.pushed, dict) else {}
-    selected = [member for member in members if _fits(member, pushed)]
-    if isinstance(schema.default, dict):
+
+def _may_be_withheld_none(place: _Place) -> bool:
+    """Workers up to 0.5.0 withhold even a default of None if the model contains a secret."""
+    schema = place.schema
+    if not schema.secret or schema.default is not UNSET or place.pushed is not UNSET:
+        return False
+    return any(option.type == "null" for option in schema.options)
+
+
+def _may_hold_member(place: _Place, member: Schema) -> bool:
+    """Return whether a field may hold this member of its union, with the defaults that the schema gives the member."""
+    if isinstance(place.pushed, dict) and not _fits(member, place.pushed):
+        return False
+    default = place.schema.default
+    if isinstance(default, dict):
         # All members carry the values of this default, which are wrong for a member that a push selects instead.
-        return [member for member in selected if _fits(member, schema.default)]
-    if schema.default is UNSET and not place.is_required:
+        return _fits(member, default)
+    if default is UNSET and not place.is_required:
         # Under a `default_factory`, only the member that the factory creates has defaults.
-        return [member for member in selected if _has_defaults(member)]
-    return selected
+        return _has_defaults(member)
+    return True
 
 
 def _fits(member: Schema, values: Mapping[str, Any]) -> bool:

@@ -14,7 +14,7 @@ import msgspec
 
 from tars_settings.errors import PushError
 from tars_settings.protocol.lines import is_nested_too_deeply
-from tars_settings.schema.model import Schema
+from tars_settings.schema.model import Schema, options_of
 
 _OLD_DECIMAL = [("number", ""), ("string", "")]
 """The types and formats with which 0.1.0 workers describe a `Decimal`."""
@@ -48,6 +48,10 @@ def to_json(value: Any) -> Any:
         return {str(to_json(key)): to_json(inner) for key, inner in value.items()}
     if isinstance(value, Sequence | Set) and not isinstance(value, str | bytes | bytearray):
         return [to_json(inner) for inner in value]
+    return _scalar_to_json(value)
+
+
+def _scalar_to_json(value: Any) -> Any:
     if isinstance(value, float) and not isfinite(value):
         return str(value)  # JSON has no `inf` or `nan`, but pydantic parses these strings as floats.
     if value is None or type(value) in (str, int, float, bool):
@@ -66,12 +70,24 @@ def is_ambiguous(parts: Sequence[Schema], value: Any) -> bool:
 
     For example, JSON has no dates, so a date pushed to a `date | str` setting would arrive as a string.
     """
-    if isinstance(value, str | int | dict | None) or _is_model(value) or (isinstance(value, float) and isfinite(value)):
+    if _has_json_type(value):
         return False
-    options = [option for part in parts for option in part.options if option.type != "null"]
-    if isinstance(value, Decimal) and [(option.type, option.format) for option in options] == _OLD_DECIMAL:
+    options = [option for option in options_of(parts) if option.type != "null"]
+    if isinstance(value, Decimal) and _is_old_decimal(options):
         return False
     if isinstance(value, list):
         items = [option.items for option in options if option.items]
-        return any(is_ambiguous(items, item) for item in value[:1])
-    return len(options) != 1 or options[0].is_any
+        return bool(value) and is_ambiguous(items, value[0])
+    has_one_type = len(options) == 1 and not options[0].is_any
+    return not has_one_type
+
+
+def _has_json_type(value: Any) -> bool:
+    """Return whether a value becomes a JSON scalar of its own type, or a JSON object."""
+    if isinstance(value, float):
+        return isfinite(value)
+    return isinstance(value, str | int | dict | None) or _is_model(value)
+
+
+def _is_old_decimal(options: Sequence[Schema]) -> bool:
+    return [(option.type, option.format) for option in options] == _OLD_DECIMAL

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from tars_settings.schema.model import Schema
+from tars_settings.schema.model import Schema, options_of
 
 CONTAINERS = ("array", "object")
 
@@ -15,11 +15,7 @@ def find_syntax_error(parts: Sequence[Schema], current: Any, text: str) -> str:
 
     *parts* are the setting's schemas and *current* is its value. The message never quotes the input.
     """
-    options = non_null_options(parts)
-    if has_text_parser(parts) or any(option.type == "string" for option in options):
-        return ""
-    can_be_container = isinstance(current, list | dict) or any(option.type in CONTAINERS for option in options)
-    if not (needs_json(options) or (can_be_container and text.lstrip().startswith(("[", "{")))):
+    if not _is_meant_as_json(parts, current, text):
         return ""
     try:
         json.loads(text)
@@ -31,9 +27,19 @@ def find_syntax_error(parts: Sequence[Schema], current: Any, text: str) -> str:
     return ""
 
 
+def _is_meant_as_json(parts: Sequence[Schema], current: Any, text: str) -> bool:
+    options = non_null_options(parts)
+    if has_text_parser(parts) or any(option.type == "string" for option in options):
+        return False
+    if needs_json(options):
+        return True
+    can_be_container = isinstance(current, list | dict) or any(option.type in CONTAINERS for option in options)
+    return can_be_container and text.lstrip().startswith(("[", "{"))
+
+
 def non_null_options(parts: Iterable[Schema]) -> list[Schema]:
     """Return the types that the schemas allow, other than null."""
-    return [option for part in parts for option in part.options if option.type != "null"]
+    return [option for option in options_of(parts) if option.type != "null"]
 
 
 def has_text_parser(parts: Sequence[Schema]) -> bool:

@@ -16,21 +16,38 @@ def find_keys(schemas: Sequence[Schema], names: Iterable[str]) -> dict[str, str]
     A name may be in upper case, use hyphens, or be the setting's environment variable.
     """
     result = {name: name for name in names}
-    if unknown := [name for name in result if not any(schema.find(name) for schema in schemas)]:
-        keys: dict[str, set[str]] = {}
-        for schema in schemas:
-            paths: dict[str, list[str]] = {"": [""]}
-            for key, part in schema.settings():
-                parent, _, name = key.rpartition(".")
-                own = (name, *part.names)
-                paths[key] = [f"{path}{other}." for path in paths.get(parent, ()) for other in own][:MAX_OPTIONS]
-                for other in (*paths[key], part.variable, *part.variables, *part.names):
-                    keys.setdefault(_fold(other.rstrip(".")), set()).add(key)
-        for name in unknown:
-            found = keys.get(_fold(name)) or {key for key in _with_dots(name) if any(s.find(key) for s in schemas)}
-            if len(found) == 1:
-                result[name] = found.pop()
+    unknown = [name for name in result if not _is_known(schemas, name)]
+    if not unknown:
+        return result
+
+    keys_by_spelling = _index_spellings(schemas)
+    for name in unknown:
+        found = keys_by_spelling.get(_fold(name))
+        if not found:
+            found = {key for key in _with_dots(name) if _is_known(schemas, key)}
+        if len(found) == 1:
+            result[name] = found.pop()
     return result
+
+
+def _is_known(schemas: Iterable[Schema], key: str) -> bool:
+    return any(schema.find(key) for schema in schemas)
+
+
+def _index_spellings(schemas: Iterable[Schema]) -> dict[str, set[str]]:
+    """Return the keys that each folded spelling can mean: a path of names and aliases, an alias, or a variable."""
+    keys: dict[str, set[str]] = {}
+    for schema in schemas:
+        paths_by_key = {"": [""]}  # Each path ends in a dot, so that a field can append its name.
+        for key, part in schema.settings():
+            parent, _, name = key.rpartition(".")
+            paths = []
+            for parent_path in paths_by_key.get(parent, ()):
+                paths += [f"{parent_path}{own_name}." for own_name in (name, *part.names)]
+            paths_by_key[key] = paths[:MAX_OPTIONS]
+            for spelling in (*paths_by_key[key], part.variable, *part.variables, *part.names):
+                keys.setdefault(_fold(spelling.rstrip(".")), set()).add(key)
+    return keys
 
 
 def _with_dots(name: str) -> Iterator[str]:
@@ -48,11 +65,22 @@ def suggest(name: str, known: Iterable[str]) -> str:
     service, at, own_name = name.partition("@")
     known = list(known)
     if at and service in known:  # All scopes of a service start alike, which is no sign of a typo.
-        name, known = own_name, [other for other in known if other.startswith(service + at)]
-    by_name = {_fold(form): other for other in known for form in (re.split("[.@]", other)[-1], other)}
+        name = own_name
+        known = [other for other in known if other.startswith(service + at)]
+
+    known_by_form = {}
+    for other in known:
+        last_component = re.split("[.@]", other)[-1]
+        known_by_form[_fold(last_component)] = other
+        known_by_form[_fold(other)] = other
+
     folded = _fold(name)
-    similar = difflib.get_close_matches(folded, by_name, 1) or [form for form in by_name if form.startswith(folded)]
-    return f" Did you mean {by_name[similar[0]]}?" if similar else ""
+    similar = difflib.get_close_matches(folded, known_by_form, n=1)
+    if not similar:
+        similar = [form for form in known_by_form if form.startswith(folded)]
+    if not similar:
+        return ""
+    return f" Did you mean {known_by_form[similar[0]]}?"
 
 
 def resolve_variables(schema: Schema, texts: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
@@ -62,26 +90,48 @@ def resolve_variables(schema: Schema, texts: Mapping[str, str]) -> tuple[dict[st
     """
     env = schema.env or EnvOptions()
     fold = str if env.case_sensitive else str.lower
-    names = {fold(name): name for name, text in texts.items() if text or not env.ignore_empty}
-    used: set[str] = set()
-    """Tracked separately from `names`, because one variable can set several settings."""
+    written_names = {fold(name): name for name, text in texts.items() if text or not env.ignore_empty}
+    unused = dict(written_names)  # A copy, because one variable can set several settings.
+
     values: dict[str, str] = {}
     for key, part in schema.settings():
-        has_entries = env.nested_delimiter and any(option.type == "object" for option in part.options)
-        for variable in map(fold, part.variables or filter(None, [part.variable])):
-            if variable in names:
-                values.setdefault(key, texts[names[variable]])
-                used.add(variable)
-            start = variable + env.nested_delimiter  # For example LABELS__ROOM, an entry of a dict.
-            for name in [name for name in names if has_entries and name.startswith(start) and name not in used]:
-                inner = f"{key}.{join_names(name.removeprefix(start).split(env.nested_delimiter))}"
-                if schema.find(inner):
-                    values[inner] = texts[names[name]]
-                    used.add(name)
-        if key in texts and fold(key) in names.keys() - used:
-            values[key] = texts[names[fold(key)]]
-            used.add(fold(key))
-    return values, [name for variable, name in names.items() if variable not in used]
+        for variable in map(fold, _variables_of(part)):
+            if variable in written_names:
+                values.setdefault(key, texts[written_names[variable]])  # The preferred variable comes first.
+                unused.pop(variable, None)
+            if env.nested_delimiter and _has_entries(part):
+                entry_keys = _find_entry_keys(schema, key, variable, unused, delimiter=env.nested_delimiter)
+                for name, entry_key in entry_keys.items():
+                    values[entry_key] = texts[unused.pop(name)]
+        if key in texts and fold(key) in unused:
+            values[key] = texts[unused.pop(fold(key))]
+    return values, list(unused.values())
+
+
+def _has_entries(part: Schema) -> bool:
+    return any(option.type == "object" for option in part.options)
+
+
+def _variables_of(part: Schema) -> tuple[str, ...]:
+    if part.variables:
+        return part.variables
+    return (part.variable,) if part.variable else ()
+
+
+def _find_entry_keys(
+    schema: Schema, key: str, variable: str, names: Iterable[str], *, delimiter: str
+) -> dict[str, str]:
+    """Return the key for each of the *names* that sets a part of a setting, as `LABELS__ROOM` sets `labels.room`."""
+    prefix = variable + delimiter
+    entry_keys = {}
+    for name in names:
+        if not name.startswith(prefix):
+            continue
+        inner_names = name.removeprefix(prefix).split(delimiter)
+        entry_key = f"{key}.{join_names(inner_names)}"
+        if schema.find(entry_key):
+            entry_keys[name] = entry_key
+    return entry_keys
 
 
 def _fold(name: str) -> str:

@@ -4,7 +4,7 @@ Workers generate the schema with `schema_builder` and publish it for operators.
 """
 
 from collections import defaultdict
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from functools import lru_cache
 from itertools import islice
 from typing import Any
@@ -137,8 +137,7 @@ class Schema(Struct, frozen=True, rename="camel", omit_defaults=True):
         """Return the subschemas at a key: none if it is unknown, several if more than one union member defines it."""
         parts = [self]
         for name in names_in(key):
-            options = [option for part in parts for option in part.options]
-            parts = [part for option in options if (part := option.below(name)) is not None][:MAX_OPTIONS]
+            parts = schemas_below(options_of(parts), name)[:MAX_OPTIONS]
         return parts
 
     def settings(self, prefix: str = "") -> "Iterator[tuple[str, Schema]]":
@@ -160,6 +159,24 @@ class Schema(Struct, frozen=True, rename="camel", omit_defaults=True):
 
 DECIMAL_TEXT = Schema("string", "decimal")
 """The string form of a `Decimal`. Version 0.1.0 pushes decimals as strings, so the schema must allow them."""
+
+
+def options_of(parts: Iterable[Schema]) -> list[Schema]:
+    """Return the `options` of several schemas as one list."""
+    options: list[Schema] = []
+    for part in parts:
+        options += part.options
+    return options
+
+
+def schemas_below(options: Iterable[Schema], name: str) -> list[Schema]:
+    """Return the schema of a model field or dict entry in each of the options that allows the name."""
+    parts = []
+    for option in options:
+        part = option.below(name)
+        if part is not None:
+            parts.append(part)
+    return parts
 
 
 @lru_cache(maxsize=64)
@@ -246,27 +263,34 @@ def describe(schema: Schema) -> list[SettingInfo]:
 
 
 def _describe_one(key: str, schema: Schema) -> SettingInfo:
-    option = next((option for option in schema.options if option.type != "null"), schema)
+    options = schema.options
+    main_option = next((option for option in options if option.type != "null"), schema)
+    choices: list[Any] = []
+    for option in options:
+        choices += option.choices
+    is_default_shown = not schema.secret and schema.default is not UNSET
+    excludes_minimum = main_option.exclusive_minimum is not None
+    excludes_maximum = main_option.exclusive_maximum is not None
     return SettingInfo(
-        key,
-        type_name(schema),
-        schema.description,
-        None if schema.secret or schema.default is UNSET else schema.default,
-        tuple(choice for option in schema.options for choice in option.choices),
-        option.minimum if option.exclusive_minimum is None else option.exclusive_minimum,
-        option.maximum if option.exclusive_maximum is None else option.exclusive_maximum,
-        schema.unit,
-        schema.variable,
-        schema.secret is True,
-        schema.advanced,
-        any(option.type == "null" for option in schema.options),
-        schema.restart,
-        schema.help,
-        schema.examples,
-        option.pattern,
-        schema.local,
-        excludes_minimum=option.exclusive_minimum is not None,
-        excludes_maximum=option.exclusive_maximum is not None,
+        key=key,
+        type=type_name(schema),
+        description=schema.description,
+        default=schema.default if is_default_shown else None,
+        choices=tuple(choices),
+        minimum=main_option.exclusive_minimum if excludes_minimum else main_option.minimum,
+        maximum=main_option.exclusive_maximum if excludes_maximum else main_option.maximum,
+        unit=schema.unit,
+        variable=schema.variable,
+        secret=schema.secret is True,
+        advanced=schema.advanced,
+        nullable=any(option.type == "null" for option in options),
+        restart=schema.restart,
+        help=schema.help,
+        examples=schema.examples,
+        pattern=main_option.pattern,
+        local=schema.local,
+        excludes_minimum=excludes_minimum,
+        excludes_maximum=excludes_maximum,
     )
 
 

@@ -13,7 +13,7 @@ from typing import Any
 
 from tars_settings.schema.choices import match_choices
 from tars_settings.schema.encoding import to_json
-from tars_settings.schema.model import Schema, type_name
+from tars_settings.schema.model import Schema, options_of, schemas_below, type_name
 from tars_settings.schema.validation import ValueValidator, validation_error
 
 _DURATION = re.compile(r"(?:(\d+)d)?(?:(\d+)h)?(?:(\d+)m)?(?:(\d+(?:\.\d+)?)s?)?", re.IGNORECASE)
@@ -62,39 +62,82 @@ def parse_texts(schemas: Sequence[Schema], texts: Mapping[str, Any]) -> dict[str
     result = {}
     for key, value in texts.items():
         known = [schema for schema in schemas if schema.find(key)]
-        if type(value) is str:
-            candidates = [parse_text(schema, key, value) for schema in known or [_UNKNOWN]]
-        else:
-            types = [schema.find(key) for schema in known] or [[]]
-            candidates = [match_choices(parts, parse_value(parts, value)) for parts in types]
-        is_unambiguous = len(set(map(repr, candidates))) == 1 or not isinstance(value, str)
-        if is_unambiguous or any(validation_error(schema, key, str(value)) for schema in known):
-            result[key] = candidates[0]
-        else:
+        if not known:
+            result[key] = _parse_unknown(value)
+            continue
+        candidates = [_parse_input(schema, key, value) for schema in known]
+        schemas_agree = len(set(map(repr, candidates))) == 1
+        if not schemas_agree and _is_valid_unparsed(known, key, value):
             result[key] = str(value)
+        else:
+            result[key] = candidates[0]
     return result
+
+
+def _parse_unknown(value: Any) -> Any:
+    """Convert a string or a value from a file to JSON, for a key that no worker defines."""
+    return _guess(value) if type(value) is str else parse_value([], value)
+
+
+def _parse_input(schema: Schema, key: str, value: Any) -> Any:
+    """Convert a string or a value from a file to JSON, according to a schema that defines the key."""
+    if type(value) is str:  # A `Number` is a value from a file.
+        return parse_text(schema, key, value)
+    parts = schema.find(key)
+    return match_choices(parts, parse_value(parts, value))
+
+
+def _is_valid_unparsed(schemas: Iterable[Schema], key: str, value: Any) -> bool:
+    """Return whether a value is a string that every schema accepts as it is."""
+    if not isinstance(value, str):
+        return False
+    return not any(validation_error(schema, key, str(value)) for schema in schemas)
 
 
 def parse_value(parts: Sequence[Schema], value: Any) -> Any:
     """Convert a value loaded from a file to JSON. *parts* are its schemas, empty if no worker defines it."""
-    options = [option for part in parts for option in part.options]
-    anything = [_ANY] if parts else []
     if isinstance(value, Number):
-        number = value.read()
-        if not parts:
-            return _guess(str(value))
-        has_digits = isinstance(number, int) or repr(number) == value
-        return number if has_digits or all(option.format != "decimal" for option in options) else str(value)
-    if isinstance(value, str) and any(option.format == "duration" for option in options):
-        candidates = _parse_durations(options, [value]) if ValueValidator(parts).validation_error(value) else ()
-        return next(map(to_json, candidates), value)
+        return _parse_number(parts, value)
+    if isinstance(value, str):
+        return _parse_string(parts, value)
+
+    options = options_of(parts)
+    untyped = [_ANY] if parts else []  # The contents of a known setting are known too, even without a type.
     if isinstance(value, list):
-        items = [option.items for option in options if option.items]
-        return [parse_value(items or anything, item) for item in value]
+        item_parts = [option.items for option in options if option.items]
+        return [parse_value(item_parts or untyped, item) for item in value]
     if isinstance(value, dict):
-        inner = {name: [part for option in options if (part := option.below(name))] for name in value}
-        return {name: parse_value(inner[name] or anything, item) for name, item in value.items()}
+        entries = {}
+        for name, item in value.items():
+            entries[name] = parse_value(schemas_below(options, name) or untyped, item)
+        return entries
     return to_json(value)  # TOML has dates and times.
+
+
+def _parse_number(parts: Sequence[Schema], written: Number) -> Any:
+    """Return a number from a file, or its text if the setting may need digits that a float drops, as in `1.10`."""
+    number = written.read()
+    if not parts:
+        return _guess(str(written))
+    keeps_digits = isinstance(number, int) or repr(number) == written
+    if not keeps_digits and _allows_format(options_of(parts), "decimal"):
+        return str(written)
+    return number
+
+
+def _parse_string(parts: Sequence[Schema], text: str) -> Any:
+    """Return a string from a file as it is, unless it is valid only as the shorthand for a duration."""
+    options = options_of(parts)
+    if not _allows_format(options, "duration"):
+        return to_json(text)
+    if not ValueValidator(parts).validation_error(text):
+        return text
+    durations = _parse_durations(options, [text])
+    return to_json(durations[0]) if durations else text
+
+
+def _allows_format(options: Iterable[Schema], format_: str) -> bool:
+    return any(option.format == format_ for option in options)
 
 
 def parse_text(schema: Schema, key: str, text: str) -> Any:
@@ -108,22 +151,41 @@ def parse_text(schema: Schema, key: str, text: str) -> Any:
     parts = schema.find(key)
     if all(part == _UNKNOWN for part in parts):
         return _guess(text)
-    options = [option for part in parts for option in part.options]
+
+    options = options_of(parts)
     parsers = {part.parser for part in (*parts, *options)}
-    is_json = "text" not in parsers and any(option.type in ("array", "object") for option in options)
     text = match_choices(parts, text)
-    decoded = match_choices(parts, _decode(text)) if is_json else text  # Mirrors pydantic-settings.
-    is_container = isinstance(decoded, list | dict)
-    if parsers != {""}:
-        return decoded if is_container else text
+    decoded = text
+    if "text" not in parsers and any(option.type in ("array", "object") for option in options):
+        decoded = match_choices(parts, _decode(text))  # Mirrors pydantic-settings.
+
+    has_custom_parser = parsers != {""}
+    if has_custom_parser:  # The schema cannot tell which interpretation is valid.
+        return decoded if isinstance(decoded, list | dict) else text
     if decoded is None or _means_none(options, text):
         return None
-    type_ = ValueValidator(parts)
-    shorthands = (match_choices(parts, value) for value in _parse_shorthands(options, text))
-    for value in (decoded, *(() if is_container else (text, *shorthands))):
+    return _choose_interpretation(parts, text, decoded)
+
+
+def _choose_interpretation(parts: Sequence[Schema], text: str, decoded: Any) -> Any:
+    """Return the first valid interpretation of a string, or else the one that gives the most useful error.
+
+    *decoded* is what pydantic-settings would make of the string. A JSON list or object has no other interpretation.
+    """
+    candidates = [decoded]
+    if not isinstance(decoded, list | dict):
+        candidates.append(text)
+        for shorthand in _parse_shorthands(options_of(parts), text):
+            candidates.append(match_choices(parts, shorthand))
+
+    validator = ValueValidator(parts)
+    for candidate in candidates:
         with suppress(ValueError):
-            return _normalize(value, type_.convert(value))
-    return decoded if value == text else value  # Prefer the list, so that the error points at the invalid item.
+            return _normalize(candidate, validator.convert(candidate))
+
+    # Prefer the last shorthand, such as a list, so that the error points at the invalid item.
+    last = candidates[-1]
+    return decoded if last == text else last
 
 
 def write_text(schema: Schema, key: str, value: Any) -> str | None:
@@ -133,24 +195,44 @@ def write_text(schema: Schema, key: str, value: Any) -> str | None:
     """
     if value is None:
         return None
-    if isinstance(value, str) and (parts := schema.find(key)):
-        match = _ISO_DURATION.fullmatch(value)
-        return "".join(filter(None, match.groups())).lower() if match and type_name(parts[0]) == "duration" else value
-    if isinstance(value, str | list):
-        items = [value] if isinstance(value, str) else value
-        text = "\n".join(item if isinstance(item, str) else json.dumps(item) for item in items)
-        if parse_text(schema, key, text) == value:
-            return text
-    text = json.dumps(value, ensure_ascii=False)
-    return text if len(text) <= MAX_INLINE_JSON_LENGTH else json.dumps(value, ensure_ascii=False, indent=2)
+    if isinstance(value, str):
+        parts = schema.find(key)
+        if parts and type_name(parts[0]) == "duration":
+            return _shorten_duration(value)
+        if parts or parse_text(schema, key, value) == value:
+            return value
+    elif isinstance(value, list):
+        lines = "\n".join(map(_format_item, value))
+        if parse_text(schema, key, lines) == value:
+            return lines
+
+    inline = json.dumps(value, ensure_ascii=False)
+    if len(inline) <= MAX_INLINE_JSON_LENGTH:
+        return inline
+    return json.dumps(value, ensure_ascii=False, indent=2)
+
+
+def _shorten_duration(text: str) -> str:
+    """Return the short form of an ISO 8601 duration, or the string unchanged if it has none."""
+    match = _ISO_DURATION.fullmatch(text)
+    if match is None:
+        return text
+    return "".join(match.groups(default="")).lower()
+
+
+def _format_item(item: Any) -> str:
+    return item if isinstance(item, str) else json.dumps(item)
 
 
 def _guess(text: str) -> Any:
     """Parse a string without a schema, as JSON only where a worker with a string setting can recover the input."""
     value = _decode(text)
-    if isinstance(value, list | dict) or (value is not None and json.dumps(value) == text and value == value):
+    if isinstance(value, list | dict):
         return value
-    return text
+    is_nan = value != value
+    if value is None or is_nan:
+        return text
+    return value if json.dumps(value) == text else text
 
 
 def _decode(text: str) -> Any:
@@ -160,45 +242,70 @@ def _decode(text: str) -> Any:
     return text
 
 
-def _means_none(options: Iterable[Schema], text: str) -> bool:
+def _means_none(options: Sequence[Schema], text: str) -> bool:
     """Return whether the input is `null` and stands for None, which requires that it is not a valid string value."""
-    texts = [
-        option for option in options if option.type == "string" and not option.format.startswith(_STRUCTURED_FORMATS)
-    ]
-    is_word = any(not option.choices or text in option.choices for option in texts)
-    return text.strip().lower() == "null" and not is_word and any(option.type == "null" for option in options)
+    if text.strip().lower() != "null":
+        return False
+    for option in options:
+        holds_words = option.type == "string" and not option.format.startswith(_STRUCTURED_FORMATS)
+        if holds_words and (not option.choices or text in option.choices):
+            return False
+    return any(option.type == "null" for option in options)
 
 
 def _parse_shorthands(options: Sequence[Schema], text: str) -> Iterator[Any]:
     """Yield the shorthand interpretations of a string that would be invalid as an environment variable."""
     yield from _parse_durations(options, [text])
-    if isinstance(quoted := _decode(text), str) and quoted != text:
-        yield quoted
-    if any(option.type == "number" for option in options) and _DECIMAL_COMMA.fullmatch(text.strip()):
+
+    unquoted = _decode(text)
+    if isinstance(unquoted, str) and unquoted != text:
+        yield unquoted
+
+    allows_floats = any(option.type == "number" for option in options)
+    if allows_floats and _DECIMAL_COMMA.fullmatch(text.strip()):
         yield float(text.replace(",", "."))
+
     for option in options:
-        with suppress(ValueError):
-            number = ValueValidator([_INTEGER]).convert(text)
-            yield from (choice for choice in option.choices if choice == number)
+        yield from _parse_integer_choices(option, text)
         if option.type == "array" and _LIST.fullmatch(text):
-            items = _split_items(text)
-            yield from filter(None, [list(_parse_durations(option.items.options if option.items else (), items))])
-            yield items
+            yield from _parse_lists(option, text)
+
+
+def _parse_integer_choices(option: Schema, text: str) -> list[Any]:
+    """Return the choices that equal the integer in a string. A `Literal[1, 2]` does not accept the string itself."""
+    try:
+        number = ValueValidator([_INTEGER]).convert(text)
+    except ValueError:
+        return []
+    return [choice for choice in option.choices if choice == number]
+
+
+def _parse_lists(option: Schema, text: str) -> Iterator[list[Any]]:
+    """Yield a list without brackets as a list of durations if it can be one, and then as a list of strings."""
+    items = _split_items(text)
+    if option.items:
+        durations = _parse_durations(option.items.options, items)
+        if durations:
+            yield durations
+    yield items
 
 
 def _split_items(text: str) -> list[str]:
     """Split a list without brackets at line breaks, or at commas if it is a single line. Skip empty items."""
     lines = [line.strip() for line in text.split("\n") if line.strip()]
-    return lines if len(lines) > 1 else [item.strip() for line in lines for item in line.split(",") if item.strip()]
+    if len(lines) != 1:
+        return lines
+    return [item.strip() for item in lines[0].split(",") if item.strip()]
 
 
-def _parse_durations(options: Iterable[Schema], texts: Sequence[str]) -> Iterator[timedelta]:
-    """Parse strings such as `10m` or `-1.5` as durations. Yield nothing unless the type allows durations."""
-    if any(option.format == "duration" for option in options):
-        for read_seconds in (float, parse_duration):
-            with suppress(ValueError, OverflowError):
-                yield from [timedelta(seconds=read_seconds(text)) for text in texts]
-                return
+def _parse_durations(options: Iterable[Schema], texts: Sequence[str]) -> list[timedelta]:
+    """Parse strings such as `10m` or `-1.5` as durations. Empty unless the type allows durations and all are valid."""
+    if not _allows_format(options, "duration"):
+        return []
+    for read_seconds in (float, parse_duration):
+        with suppress(ValueError, OverflowError):
+            return [timedelta(seconds=read_seconds(text)) for text in texts]
+    return []
 
 
 def _normalize(value: Any, converted: Any) -> Any:
@@ -207,8 +314,10 @@ def _normalize(value: Any, converted: Any) -> Any:
     Strings keep their spelling, except that durations are normalised, and numbers and booleans become JSON scalars.
     """
     result = to_json(converted)
-    if isinstance(value, str):
-        if isinstance(converted, float) and value.strip().isdecimal():
-            return int(value)
-        return value if isinstance(result, str) and not isinstance(converted, timedelta) else result
-    return value if value == result else result
+    if not isinstance(value, str):
+        return value if value == result else result
+    if isinstance(converted, float) and value.strip().isdecimal():
+        return int(value)
+    if isinstance(result, str) and not isinstance(converted, timedelta):
+        return value
+    return result

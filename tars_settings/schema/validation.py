@@ -7,7 +7,7 @@ from typing import Any
 from tars_settings.limits import MAX_OPTIONS, MAX_STATUS_TEXT_LENGTH
 from tars_settings.mask import mask_value
 from tars_settings.schema.encoding import encode_value, is_ambiguous
-from tars_settings.schema.model import Schema
+from tars_settings.schema.model import Schema, options_of
 
 MAX_NODES = 1_000
 """Any fleet member can publish a schema, so a type with more nodes than this is not validated."""
@@ -16,6 +16,8 @@ MAX_WORK = 10_000_000
 MAX_DEPTH = 20
 MAX_SHOWN_LENGTH = 40
 
+_MEMBER_LABEL = "|"
+"""Identifies union members in an error's location, because no field has this name."""
 _KINDS = {
     "duration": "timedelta",
     "date": "date",
@@ -95,7 +97,7 @@ class ValueValidator:
         return None
 
     def _union(self, parts: Sequence[Schema], depth: int) -> Any:
-        options = [option for part in parts for option in part.options][:MAX_OPTIONS]
+        options = options_of(parts)[:MAX_OPTIONS]
         self._nodes_left -= len(options)
         if not options or self._nodes_left < 0 or depth > MAX_DEPTH:
             return {"type": "any"}
@@ -105,30 +107,47 @@ class ValueValidator:
             # `1.1`.
             is_text = {type_["type"] for type_ in types} <= {"str", "none"}
             return {"type": "nullable", "schema": {"type": "str"}} if is_text else {"type": "any"}
-        # No field is named `|`, so this label identifies union members in an error's location.
-        return types[0] if len(types) == 1 else {"type": "union", "choices": [(type_, "|") for type_ in types]}
+        if len(types) == 1:
+            return types[0]
+        return {"type": "union", "choices": [(type_, _MEMBER_LABEL) for type_ in types]}
 
     def _member(self, schema: Schema, depth: int) -> Any:
         if schema.choices:
             return {"type": "literal", "expected": list(schema.choices)}
         kind = _KINDS.get(schema.format) or _KINDS.get(schema.type, "any")
-        limits = {name: getattr(schema, limit) for name, limit in _CONSTRAINTS.get(kind, {}).items()}
-        type_: dict[str, Any] = {"type": kind} | {name: limit for name, limit in limits.items() if limit is not None}
-        others = schema.additional_properties
         if kind == "list" and schema.prefix_items:
             return {"type": "tuple", "items_schema": [self._union([item], depth) for item in schema.prefix_items]}
-        if kind == "list" and schema.items:
-            return type_ | {"items_schema": self._union([schema.items], depth)}
         if kind == "dict" and schema.properties:
-            fields = {name: self._field(schema, name, part, depth) for name, part in schema.properties.items()}
-            return {"type": "typed-dict", "fields": fields, "extra_behavior": "allow" if others else "forbid"}
-        return type_ | ({"values_schema": self._union([others], depth)} if isinstance(others, Schema) else {})
+            return self._model(schema, depth)
 
-    def _field(self, schema: Schema, name: str, part: Schema, depth: int) -> Any:
-        aliases = [[alias] for alias in (*part.names, name)]
-        is_required = name in schema.required
-        type_ = self._union([part], depth)
-        return {"type": "typed-dict-field", "schema": type_, "required": is_required, "validation_alias": aliases}
+        type_ = {"type": kind, **_constraints_of(schema, kind)}
+        if kind == "list" and schema.items:
+            type_["items_schema"] = self._union([schema.items], depth)
+        elif isinstance(schema.additional_properties, Schema):
+            type_["values_schema"] = self._union([schema.additional_properties], depth)
+        return type_
+
+    def _model(self, schema: Schema, depth: int) -> Any:
+        fields = {}
+        for name, part in schema.properties.items():
+            fields[name] = {
+                "type": "typed-dict-field",
+                "schema": self._union([part], depth),
+                "required": name in schema.required,
+                "validation_alias": [[alias] for alias in (*part.names, name)],
+            }
+        extra_behavior = "allow" if schema.additional_properties else "forbid"
+        return {"type": "typed-dict", "fields": fields, "extra_behavior": extra_behavior}
+
+
+def _constraints_of(schema: Schema, kind: str) -> dict[str, Any]:
+    """Return the limits that a schema sets for a pydantic-core type, under pydantic-core's names."""
+    constraints = {}
+    for name, attribute in _CONSTRAINTS.get(kind, {}).items():
+        limit = getattr(schema, attribute)
+        if limit is not None:
+            constraints[name] = limit
+    return constraints
 
 
 def validation_error(schema: Schema, key: str, value: Any, *, for_shell: bool = True) -> str | None:
@@ -145,18 +164,32 @@ def _format_error(error: Any, for_shell: bool) -> str:
     """Format a pydantic ValidationError as one message. Each member of a union can contribute an error."""
     texts = []
     for line in error.errors(include_url=False, include_input=False, include_context=False)[:MAX_OPTIONS]:
-        message = re.sub("^[A-Z][a-z]+ should ", "must ", line["msg"]).partition(" after validation")[0]
-        message = message.replace("greater than or equal to", "at least").replace("less than or equal to", "at most")
-        if line["type"].endswith(("type", "parsing", "from_float", "inexact")):
-            examples = _EXPECTED | _IN_SHELL if for_shell else _EXPECTED
-            expected = next((text for kind, text in examples.items() if line["type"].startswith(kind)), "")
-            message = f"must be {expected}" if expected else message
-        path = [part for part in line["loc"] if part != "|"]
-        place = [f"item {part + 1}" if isinstance(part, int) else f"entry {part!r}" for part in path]
-        if line["type"] == "missing":
-            message = "is missing"
-        elif place and message == line["msg"]:  # Pydantic's own sentence has its own subject.
-            place[-1] += ":"
-        if not line["type"].startswith("none"):
-            texts.append(f"{', '.join(place)} {message}".lstrip())
+        if line["type"].startswith("none"):  # That the value could also be null does not help to correct it.
+            continue
+        place = ", ".join(_format_place(part) for part in line["loc"] if part != _MEMBER_LABEL)
+        requirement = _format_requirement(line, for_shell)
+        if not place:
+            texts.append(requirement)
+        elif requirement == line["msg"]:  # Pydantic's own sentence has its own subject.
+            texts.append(f"{place}: {requirement}")
+        else:
+            texts.append(f"{place} {requirement}")
     return " or ".join(dict.fromkeys(texts))
+
+
+def _format_place(part: int | str) -> str:
+    return f"item {part + 1}" if isinstance(part, int) else f"entry {part!r}"
+
+
+def _format_requirement(line: Any, for_shell: bool) -> str:
+    """Return what one error demands: an example if the type is wrong, or else pydantic's message, shortened."""
+    if line["type"] == "missing":
+        return "is missing"
+    is_wrong_type = line["type"].endswith(("type", "parsing", "from_float", "inexact"))
+    if is_wrong_type:
+        examples = (_EXPECTED | _IN_SHELL) if for_shell else _EXPECTED
+        for kind, expected in examples.items():
+            if line["type"].startswith(kind):
+                return f"must be {expected}"
+    message = re.sub("^[A-Z][a-z]+ should ", "must ", line["msg"]).partition(" after validation")[0]
+    return message.replace("greater than or equal to", "at least").replace("less than or equal to", "at most")
