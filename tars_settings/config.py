@@ -124,13 +124,7 @@ def resolve_config(dotenv_variables: Mapping[str, str | None], environ: Mapping[
 
     *environ* defaults to `os.environ`. Raises ConfigurationError if a value or a key file is invalid.
     """
-    environ = os.environ if environ is None else environ
-    variables = {name: value for name in NAMES if (value := dotenv_variables.get(PREFIX + name))}
-    # `docker run --env-file` does not strip quotes.
-    variables |= {name: value for name in NAMES if (value := environ.get(PREFIX + name, "").strip(_QUOTES))}
-    # An empty broker URL lets unit tests opt out of the fleet in a dotenv file.
-    if not environ.get(PREFIX + "BROKER", "unset").strip(_QUOTES):
-        variables = {name: value for name, value in variables.items() if name not in ("BROKER", "FLEET_KEY")}
+    variables = _merge_variables(dotenv_variables, os.environ if environ is None else environ)
     state_dir = Path(os.path.expanduser(variables.get("STATE_DIR") or _default_state_dir())).absolute()
     instance = variables.get("INSTANCE") or default_instance(state_dir)
     if not is_name(instance):
@@ -138,7 +132,9 @@ def resolve_config(dotenv_variables: Mapping[str, str | None], environ: Mapping[
     prefix = variables.get("PREFIX") or DEFAULT_TOPIC_PREFIX
     if not _TOPIC_PREFIX.fullmatch(prefix):
         raise ConfigurationError(f"{PREFIX}PREFIX is not a valid topic: expected a prefix such as system/config")
-    fleet_key, writer_key = None, None
+
+    fleet_key = None
+    writer_key = None
     if "FLEET_KEY" in variables or "WRITER_KEY" in variables:
         from tars_settings.protocol.crypto import FleetKey, Signer  # Lazy: only a fleet needs it.
 
@@ -146,9 +142,34 @@ def resolve_config(dotenv_variables: Mapping[str, str | None], environ: Mapping[
         if fleet_key and "ROOT_ID" in variables:
             fleet_key = parse_key("ROOT_ID", variables["ROOT_ID"], fleet_key.with_later_roots)
         writer_key = parse_key("WRITER_KEY", variables.get("WRITER_KEY"), Signer.parse)
-    groups = _parse_groups(variables.get("GROUPS", ""))
-    may_follow = _parse_bool("FOLLOW", variables.get("FOLLOW", "yes"))
-    return FleetConfig(variables.get("BROKER"), fleet_key, writer_key, instance, state_dir, prefix, groups, may_follow)
+
+    return FleetConfig(
+        broker=variables.get("BROKER"),
+        fleet_key=fleet_key,
+        writer_key=writer_key,
+        instance=instance,
+        state_dir=state_dir,
+        prefix=prefix,
+        groups=_parse_groups(variables.get("GROUPS", "")),
+        may_follow=_parse_bool("FOLLOW", variables.get("FOLLOW", "yes")),
+    )
+
+
+def _merge_variables(dotenv_variables: Mapping[str, str | None], environ: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables that are in effect and not empty, by their names without the prefix."""
+    variables = {}
+    for name in NAMES:
+        from_environ = environ.get(PREFIX + name, "").strip(_QUOTES)  # `docker run --env-file` does not strip quotes.
+        value = from_environ or dotenv_variables.get(PREFIX + name)
+        if value:
+            variables[name] = value
+
+    # An empty broker URL lets unit tests opt out of the fleet in a dotenv file.
+    broker = environ.get(PREFIX + "BROKER")
+    if broker is not None and not broker.strip(_QUOTES):
+        variables.pop("BROKER", None)
+        variables.pop("FLEET_KEY", None)
+    return variables
 
 
 def fleet_variables(dotenv_variables: Mapping[str, str | None]) -> dict[str, str | None]:
@@ -182,13 +203,16 @@ def default_instance(state_dir: Path) -> str:
     differs. The file that `record_host` writes tells such a name apart from one on a disk cloned from another host.
     """
     full_name = socket.gethostname()
-    name, host = to_name(full_name, "host"), to_name(full_name.partition(".")[0], "host")
+    name = to_name(full_name, "host")
+    host = to_name(full_name.partition(".")[0], "host")
     start = f"{host}-" if "." in full_name else f"{host}-local-"  # Some networks drop a Mac's `.local`.
     with suppress(OSError):
         known = sorted(path.name.partition("@")[2].removesuffix("~1.lock") for path in state_dir.glob("*@*~1.lock"))
-        if name not in known:
-            named_alike = (other for other in known if f"{other}-".startswith(start))
-            return next((other for other in named_alike if _was_on_host(state_dir, other, full_name)), name)
+        if name in known:
+            return name
+        for other in known:
+            if f"{other}-".startswith(start) and _was_on_host(state_dir, other, full_name):
+                return other
     return name
 
 
@@ -204,10 +228,11 @@ def record_host(state_dir: Path, instance: str, *, sync: bool = True) -> None:
 
 def _was_on_host(state_dir: Path, instance: str, full_name: str) -> bool:
     """Return whether an instance whose name starts with this hostname ran on this host, in any domain."""
-    path, (_, _, domain) = state_dir / f"{instance}.host", full_name.partition(".")
+    path = state_dir / f"{instance}.host"
     if path.exists():
         return path.read_text("utf-8", "replace") == _short_host_name(full_name)
     # Older versions wrote no host file. On `robot.lan`, `robot-2-lan` is the host `robot-2` in the same domain.
+    domain = full_name.partition(".")[2]
     return not (domain and instance.endswith(to_name(f"x-{domain}", "")[1:]))
 
 
@@ -225,7 +250,8 @@ def parse_key(name: str, text: str | None, parse: Callable[[str], T]) -> T | Non
     """Parse a variable that holds either a key or the path of a private key file. Raises ConfigurationError."""
     if text is None:
         return None
-    source, path = PREFIX + name, os.path.expanduser(text)
+    source = PREFIX + name
+    path = os.path.expanduser(text)
     try:
         if text.startswith(("./", "~")) or os.path.isabs(path) or os.path.isfile(path):
             from tars_settings.storage.private_files import read_private_file  # Lazy: only key files need it.

@@ -53,7 +53,11 @@ def mask_value(value: Any, is_secret: bool = False, key: str = "") -> Any:
     if is_secret and value is not None:
         return MASK
     if isinstance(value, dict):
-        return {name: mask_value(inner, key=f"{key}.{name}" if key else str(name)) for name, inner in value.items()}
+        entries = {}
+        for name, inner in value.items():
+            inner_key = f"{key}.{name}" if key else str(name)
+            entries[name] = mask_value(inner, key=inner_key)
+        return entries
     if isinstance(value, list | tuple):
         masked = [mask_value(inner, key=key) for inner in value]
         return masked if isinstance(value, list) else tuple(masked)
