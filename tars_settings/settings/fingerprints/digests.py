@@ -34,6 +34,8 @@ _UNPUBLISHED_BY_TYPE = {"dict": ("min_length", "max_length")} | dict.fromkeys(
     ("date", "time", "datetime", "timedelta"), _BOUNDS
 )
 _KEY_RULES = ("type", "expected", "members", "pattern", "min_length", "max_length", *_BOUNDS)
+_NOT_VALIDATED = ("metadata", "serialization", "default", "config", "computed_fields")
+"""The keys of a core schema that hold no validators."""
 _FILE_OPTIONS = {"env_file", "secrets_dir"}
 _READS_ENVIRONMENT = re.compile(r"getenv|environ\b|\b(config|env)[(.]")
 
@@ -48,9 +50,12 @@ class Fingerprint(NamedTuple):
 def record_source_code(model: type[BaseModel]) -> None:
     """Read the modules of a new class and its validators now, before a deployment can replace the files."""
     schema = model.__pydantic_core_schema__ if model.__pydantic_complete__ else {}
-    functions = (it for it in _iter_validators(schema, {}, set()) if not isinstance(it, str))
-    for module in {base.__module__ for base in model.__mro__} | {it.__module__ or "" for it in functions}:
-        if module.partition(".")[0] not in _LIBRARIES:
+    modules = {base.__module__ for base in model.__mro__}
+    for part in _iter_validators(schema, {}, set()):
+        if not isinstance(part, str):
+            modules.add(part.__module__ or "")
+    for module in modules:
+        if not _is_library(module):
             module_source(module)
 
 
@@ -70,42 +75,73 @@ def fingerprints(model: type[BaseModel]) -> dict[str, Fingerprint]:
         parts = list(_iter_validators(schema, _definitions(model), set()))
         if parts:
             found[f"field:{name}"] = _fingerprint(model, parts)
-    hooks = {name: it.func for name, it in model.__pydantic_decorators__.model_validators.items()}
-    hooks |= {name: getattr(model, name) for name in ("__init__", "model_post_init")}
-    for name, hook in hooks.items():
-        if _is_own(function := _unwrap(hook)):
+
+    for name, hook in _model_hooks(model).items():
+        function = _unwrap(hook)
+        if _is_own(function):
             found[f"model:{name}"] = _fingerprint(model, [function])
-    files: list[str] = []
+
+    file_options: list[str] = []
+    for statement in _iter_class_statements(model):
+        found |= _environment_defaults(statement)
+        file_options += _file_options(statement)
+    if file_options:
+        found[FILES] = Fingerprint(_digest(file_options))
+    return found
+
+
+def _model_hooks(model: type[BaseModel]) -> dict[str, Any]:
+    """Return the model validators and the constructors of a class by name, including those of libraries."""
+    validators = model.__pydantic_decorators__.model_validators
+    hooks = {name: validator.func for name, validator in validators.items()}
+    for name in ("__init__", "model_post_init"):
+        hooks[name] = getattr(model, name)
+    return hooks
+
+
+def _iter_class_statements(model: type[BaseModel]) -> Iterator[Statement]:
+    """Yield the statements of a class, its bases first. Skip modules that mention no environment or file option."""
     for base in reversed(model.__mro__):
         source = _own_source(base.__module__)
-        if _READS_ENVIRONMENT.search(source) or any(option in source for option in _FILE_OPTIONS):
-            for statement in outline(source).classes.get(base.__name__, ()):
-                found |= _environment_defaults(statement)
-                files += _file_options(statement)
-    return found | ({FILES: Fingerprint(_digest(files))} if files else {})
+        if _READS_ENVIRONMENT.search(source) or _mentions_file_option(source):
+            yield from outline(source).classes.get(base.__name__, ())
+
+
+def _mentions_file_option(source: str) -> bool:
+    return any(option in source for option in _FILE_OPTIONS)
 
 
 def _environment_defaults(statement: Statement) -> dict[str, Fingerprint]:
     """Return the fingerprints of the fields that a class's statement defines with a default from the environment."""
     if statement.depth > 1 or not _READS_ENVIRONMENT.search(statement.text):
         return {}
-    items = statement.parse()
-    if not statement.depth:  # The body of a class can be on the line of its header.
-        items = [item for node in items if isinstance(node, ast.ClassDef) for item in node.body]
-    return {
-        f"default:{name}": Fingerprint(_digest([text]))
-        for item in items
-        if isinstance(item, ast.AnnAssign) and item.value
-        if _READS_ENVIRONMENT.search(text := statement.text_of(item.value))
-        for name in defined_names(item)
-    }
+    found = {}
+    for node in _iter_body_nodes(statement):
+        if not isinstance(node, ast.AnnAssign) or node.value is None:
+            continue
+        default = statement.text_of(node.value)
+        if _READS_ENVIRONMENT.search(default):
+            for name in defined_names(node):
+                found[f"default:{name}"] = Fingerprint(_digest([default]))
+    return found
+
+
+def _iter_body_nodes(statement: Statement) -> Iterator[ast.AST]:
+    """Yield the nodes of a statement that are directly in the body of its class."""
+    is_header = statement.depth == 0
+    for node in statement.parse():
+        if not is_header:
+            yield node
+        elif isinstance(node, ast.ClassDef):  # The body of a class can be on the line of its header.
+            yield from node.body
 
 
 def _file_options(statement: Statement) -> list[str]:
     """Return the source of the options in a statement that select dotenv files and secrets directories."""
-    nodes = statement.parse() if any(option in statement.text for option in _FILE_OPTIONS) else ()
+    if not _mentions_file_option(statement.text):
+        return []
     parts: list[ast.AST] = []
-    for node in nodes:
+    for node in statement.parse():
         for inner in ast.walk(node):
             parts += [inner, *_as_keywords(inner)]
     return [ast.unparse(part) for part in parts if defined_names(part) & _FILE_OPTIONS]
@@ -135,31 +171,52 @@ def _field_schemas(schema: Any) -> Mapping[str, Any]:
 
 
 def _iter_validators(schema: Any, definitions: Mapping[str, Any], seen: set[str]) -> Iterator[FunctionType | str]:
-    """Yield the application's functions in a core schema, and the constraints that `Schema` has no keyword for."""
+    """Yield the application's functions in a core schema, and the constraints that `Schema` has no keyword for.
+
+    *seen* collects the references that were followed, so that each definition is visited once.
+    """
     if isinstance(schema, dict):
-        if isinstance(reference := schema.get("schema_ref"), str) and reference not in seen:
-            seen.add(reference)
-            yield from _iter_validators(definitions.get(reference), definitions, seen)
-        if schema.get("post_init") and _is_own(hook := _unwrap(getattr(schema.get("cls"), "model_post_init", None))):
-            yield hook
-        is_node = isinstance(schema.get("type"), str)
-        if is_node:
-            yield from _iter_constraints(schema)
-        for name, inner in schema.items():
-            if not (is_node and name in ("metadata", "serialization", "default", "config", "computed_fields")):
-                yield from _iter_validators(inner, definitions, seen)
+        yield from _iter_validators_in_dict(schema, definitions, seen)
     elif isinstance(schema, list | tuple):
         for inner in schema:
             yield from _iter_validators(inner, definitions, seen)
-    elif callable(schema) and _is_own(function := _unwrap(schema)):
-        yield function
+    elif callable(schema):
+        function = _unwrap(schema)
+        if _is_own(function):
+            yield function
+
+
+def _iter_validators_in_dict(
+    schema: dict[Any, Any], definitions: Mapping[str, Any], seen: set[str]
+) -> Iterator[FunctionType | str]:
+    """Like `_iter_validators`, for a node of the schema or a plain dict such as the fields of a model by name."""
+    reference = schema.get("schema_ref")
+    if isinstance(reference, str) and reference not in seen:
+        seen.add(reference)
+        yield from _iter_validators(definitions.get(reference), definitions, seen)
+
+    if schema.get("post_init"):
+        hook = _unwrap(getattr(schema.get("cls"), "model_post_init", None))
+        if _is_own(hook):
+            yield hook
+
+    is_node = isinstance(schema.get("type"), str)
+    if is_node:
+        yield from _iter_constraints(schema)
+    for name, inner in schema.items():
+        if is_node and name in _NOT_VALIDATED:
+            continue
+        yield from _iter_validators(inner, definitions, seen)
 
 
 def _iter_constraints(node: Mapping[str, Any]) -> Iterator[str]:
     for name in (*_UNPUBLISHED, *_UNPUBLISHED_BY_TYPE.get(node["type"], ())):
         if node.get(name) is not None:
             yield f"{name}={node[name]}"
-    if node["type"] == "dict" and (keys := node.get("keys_schema", {})).get("type") not in (None, "any"):
+    if node["type"] != "dict":
+        return
+    keys = node.get("keys_schema", {})
+    if keys.get("type") not in (None, "any"):
         rules = [f"{name}={keys[name]}" for name in _KEY_RULES if name in keys]
         if rules != ["type=str"]:
             yield f"keys {rules}"
@@ -175,37 +232,77 @@ def _unwrap(value: Any) -> Any:
 
 
 def _is_own(value: Any) -> bool:
-    return isinstance(value, FunctionType) and (value.__module__ or "").partition(".")[0] not in _LIBRARIES
+    return isinstance(value, FunctionType) and not _is_library(value.__module__ or "")
+
+
+def _is_library(module: str) -> bool:
+    return module.partition(".")[0] in _LIBRARIES
 
 
 def _fingerprint(model: type[BaseModel], parts: Sequence[FunctionType | str]) -> Fingerprint:
-    queue = [part for part in dict.fromkeys(parts) if not isinstance(part, str)]
-    texts, mentioned = [part for part in parts if isinstance(part, str)], set[str]()
-    limit = len(queue) + MAX_HELPERS
-    for function in queue:  # The list grows during the loop.
+    """Return the fingerprint of constraints and functions, with the helpers and constants that the functions name.
+
+    Workers of different releases compare digests, so the texts and their order must not change.
+    """
+    texts = [part for part in parts if isinstance(part, str)]
+    functions = [part for part in dict.fromkeys(parts) if not isinstance(part, str)]
+    max_functions = len(functions) + MAX_HELPERS
+    mentioned: set[str] = set()
+    for function in functions:  # The list grows during the loop.
         names = sorted(_iter_names(function.__code__))
         mentioned.update(names)
-        try:
-            texts.append(function_source(function))
-        except (OSError, SyntaxError, TokenError):
-            texts.append(repr(names))
-        module_outline = outline(_own_source(function.__module__))
-        modules = [it for name in names if isinstance(it := function.__globals__.get(name), ModuleType)]
-        spaces = [function.__globals__, *map(vars, model.__mro__)]
-        with suppress(ValueError):  # A closure variable may not have a value yet.
-            spaces.append(inspect.getclosurevars(function).nonlocals)
-        spaces += [vars(module) for module in modules if module.__name__.partition(".")[0] not in _LIBRARIES]
-        for name in dict.fromkeys(names):
-            assigned = module_outline.assignments(name)
-            texts += assigned
-            for value in (_unwrap(space[name]) for space in spaces if name in space):
-                if _is_own(value) and value not in queue and len(queue) < limit:
-                    queue.append(value)
-                elif not assigned and type(value) in (int, float):  # A string could be a secret.
+        texts.append(_source_or_names(function, names))
+        for reference in _iter_references(model, function, names):
+            texts += reference.assignments
+            for value in reference.values:
+                if _is_own(value):
+                    if value not in functions and len(functions) < max_functions:
+                        functions.append(value)
+                elif not reference.assignments and type(value) in (int, float):  # A string could be a secret.
                     texts.append(repr(value))
-    fields = fields_of(model).values()
-    reads = (f.name for f in fields if mentioned & _READS_ALL or not mentioned.isdisjoint((f.name, *f.inputs)))
-    return Fingerprint(_digest(texts), frozenset(reads))
+    return Fingerprint(digest=_digest(texts), reads=_fields_mentioned(model, mentioned))
+
+
+def _source_or_names(function: FunctionType, names: list[str]) -> str:
+    """Return the source of a function. If it is unavailable, the names in the function stand in for it."""
+    try:
+        return function_source(function)
+    except (OSError, SyntaxError, TokenError):
+        return repr(names)
+
+
+class _Reference(NamedTuple):
+    """What one name in a function may refer to."""
+
+    assignments: Sequence[str]
+    """The source of the statements that assign the name in the function's module."""
+    values: Sequence[Any]
+    """Its value in each namespace that has the name."""
+
+
+def _iter_references(model: type[BaseModel], function: FunctionType, names: Sequence[str]) -> Iterator[_Reference]:
+    """Yield what each distinct name may refer to: a global, an attribute of the class or of a module, or a closure."""
+    module_outline = outline(_own_source(function.__module__))
+    namespaces: list[Mapping[str, Any]] = [function.__globals__]
+    namespaces += [vars(base) for base in model.__mro__]
+    with suppress(ValueError):  # A closure variable may not have a value yet.
+        namespaces.append(inspect.getclosurevars(function).nonlocals)
+    for name in names:
+        value = function.__globals__.get(name)
+        if isinstance(value, ModuleType) and not _is_library(value.__name__):
+            namespaces.append(vars(value))
+
+    for name in dict.fromkeys(names):
+        values = [_unwrap(namespace[name]) for namespace in namespaces if name in namespace]
+        yield _Reference(assignments=module_outline.assignments(name), values=values)
+
+
+def _fields_mentioned(model: type[BaseModel], names: set[str]) -> frozenset[str]:
+    """Return the top-level fields that code with these names may read."""
+    fields = fields_of(model)
+    if not names.isdisjoint(_READS_ALL):
+        return frozenset(fields)
+    return frozenset(field.name for field in fields.values() if not names.isdisjoint((field.name, *field.inputs)))
 
 
 def _iter_names(code: CodeType) -> Iterator[str]:
@@ -221,7 +318,7 @@ def _iter_names(code: CodeType) -> Iterator[str]:
 
 def _own_source(module: str) -> str:
     """Return the source of one of the application's modules. Empty for a library."""
-    return "" if module.partition(".")[0] in _LIBRARIES else module_source(module)
+    return "" if _is_library(module) else module_source(module)
 
 
 def _digest(texts: Iterable[str]) -> str:

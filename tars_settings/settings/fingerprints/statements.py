@@ -55,18 +55,19 @@ class Outline:
                 body += [*decorators, statement]
                 decorators = []
             else:
-                body, decorators = None, []
+                body = None
+                decorators = []
                 for name in set(_TARGET.findall(statement.text)):
                     self._by_target.setdefault(name, []).append(statement)
 
     def assignments(self, name: str) -> list[str]:
         """Return the source of the top-level assignments to a name."""
-        return [
-            statement.text_of(node)
-            for statement in self._by_target.get(name, ())
-            for node in statement.parse()
-            if isinstance(node, ast.Assign | ast.AnnAssign) and name in defined_names(node)
-        ]
+        texts = []
+        for statement in self._by_target.get(name, ()):
+            for node in statement.parse():
+                if isinstance(node, ast.Assign | ast.AnnAssign) and name in defined_names(node):
+                    texts.append(statement.text_of(node))
+        return texts
 
 
 @lru_cache(maxsize=16)
@@ -79,18 +80,31 @@ def defined_names(node: ast.AST) -> set[str]:
     """Return the names that an assignment or a keyword argument defines."""
     if isinstance(node, ast.keyword):
         return {node.arg or ""}
-    targets = node.targets if isinstance(node, ast.Assign) else [node.target] if isinstance(node, ast.AnnAssign) else []
-    return {target.id for target in targets if isinstance(target, ast.Name)}
+    if isinstance(node, ast.Assign):
+        return {target.id for target in node.targets if isinstance(target, ast.Name)}
+    if isinstance(node, ast.AnnAssign) and isinstance(node.target, ast.Name):
+        return {node.target.id}
+    return set()
 
 
 def _iter_statements(source: str) -> Iterator[Statement]:
-    lines, depth, first = source.split("\n"), 0, 0
+    if not source:
+        return
+    lines = source.split("\n")
+    terminated_lines = (f"{line}\n" for line in lines)
+    depth = 0
+    first_line = None  # The number of the line on which the current statement began, if one has.
     with suppress(SyntaxError, ValueError, tokenize.TokenError):
-        for token in tokenize.generate_tokens((f"{line}\n" for line in lines).__next__) if source else ():
-            if token.type in (tokenize.INDENT, tokenize.DEDENT):
-                depth += 1 if token.type == tokenize.INDENT else -1
-            elif token.type == tokenize.NEWLINE and first:
-                yield Statement("\n".join(lines[first - 1 : token.start[0]]).lstrip(), depth)
-                first = 0
-            elif token.type not in (tokenize.COMMENT, tokenize.NL, tokenize.NEWLINE):
-                first = first or token.start[0]
+        for token in tokenize.generate_tokens(terminated_lines.__next__):
+            line_number, _ = token.start
+            if token.type == tokenize.INDENT:
+                depth += 1
+            elif token.type == tokenize.DEDENT:
+                depth -= 1
+            elif token.type == tokenize.NEWLINE:
+                if first_line is not None:
+                    text = "\n".join(lines[first_line - 1 : line_number])
+                    yield Statement(text=text.lstrip(), depth=depth)
+                first_line = None
+            elif first_line is None and token.type not in (tokenize.COMMENT, tokenize.NL):
+                first_line = line_number
