@@ -106,21 +106,29 @@ def build_explanation(settings: Settings, key: str, redactor: Redactor) -> Expla
     value = input_at(settings, [[field.name] for field in path])
     if value is PydanticUndefined:
         value = None  # The key is inside an optional model that is None, or is absent from a dict.
+
     found = list(_iter_origins(settings, key, path))
-    assigned = find_own_values(settings).paths
-    if any(overlap(join_names(other), join_names(field.name for field in path)) for other in assigned):
+    if _is_assigned(settings, path):
         found.insert(0, Origin(ASSIGNMENT, value, "by the application"))
     if found and found[0].source == _DEFAULT:
         # If another source sets part of a nested model, the other parts use the nested class's defaults.
         found[0] = replace(found[0], value=value)
+
     sources = [origin.source for origin in found]
+    winning_source = sources[0] if sources else ""
 
     def mask(value: Any, source: str) -> Any:
         is_merged = isinstance(to_json_data(value), dict)  # Dicts and models are merged across sources.
         return _mask(path, key, value, sources if is_merged else [source], redactor)
 
     origins = tuple(replace(origin, value=mask(origin.value, origin.source)) for origin in found)
-    return Explanation(key, mask(value, sources[0] if sources else ""), origins)
+    return Explanation(key=key, value=mask(value, winning_source), origins=origins)
+
+
+def _is_assigned(settings: Settings, path: Sequence[ModelField]) -> bool:
+    """Return whether the application has assigned a setting, a part of it, or a model that contains it."""
+    key = join_names(field.name for field in path)
+    return any(overlap(join_names(assigned), key) for assigned in find_own_values(settings).paths)
 
 
 def _mask(path: Sequence[ModelField], key: str, value: Any, sources: Sequence[str], redactor: Redactor) -> Any:
@@ -135,7 +143,8 @@ def _mask(path: Sequence[ModelField], key: str, value: Any, sources: Sequence[st
     if FLEET in sources:  # If pushed strings were scanned, an operator could push guesses and see which gets masked.
         return masked
     data = to_json_data(masked)
-    return masked if (scanned := redactor.mask(data)) == data else scanned
+    scanned = redactor.mask(data)
+    return masked if scanned == data else scanned
 
 
 def _iter_origins(settings: Settings, key: str, path: list[ModelField]) -> Iterator[Origin]:
@@ -163,8 +172,16 @@ def _iter_fleet_origins(assignments: Iterable[Assignment], key: str) -> Iterator
     for of_scope in reversed(by_scope):
         if causes := origins_at(build_origins(of_scope), key):
             cause = max(causes.values(), key=attrgetter("push"))
-            value = look_up(merge(of_scope), key)
-            yield Origin(FLEET, value, cause.scope, cause.epoch, cause.writer, cause.by, cause.at, cause.reason)
+            yield Origin(
+                source=FLEET,
+                value=look_up(merge(of_scope), key),
+                place=cause.scope,
+                epoch=cause.epoch,
+                writer=cause.writer,
+                by=cause.by,
+                at=cause.at,
+                reason=cause.reason,
+            )
 
 
 def _find_place(model: type[Settings], files: LocalFiles, key: str, source: str) -> str:
@@ -190,10 +207,14 @@ def _find_dotenv_place(model: type[Settings], files: LocalFiles, names: Sequence
     for path in reversed(list(files.existing_env_files())):
         if not path.is_file():
             pipes.insert(0, str(path))
-        elif name := _match(model, names, values := dotenv_values(path, encoding=files.env_file_encoding)):
-            if not pipes or values[name] == files.dotenv_variables.get(loaded):
-                return f"{name} in {path}"
-            break
+            continue
+        values = dotenv_values(path, encoding=files.env_file_encoding)
+        name = _match(model, names, values)
+        if not name:
+            continue
+        if not pipes or values[name] == files.dotenv_variables.get(loaded):
+            return f"{name} in {path}"
+        break  # A later pipe overrides this file.
     return f"{loaded} in {' or '.join(pipes)}" if loaded and pipes else ""
 
 

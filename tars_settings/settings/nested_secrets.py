@@ -4,7 +4,7 @@ Such a class reads its directory whenever it is instantiated, and passes nothing
 The files are therefore read a second time here, only to find out what to mask.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from pydantic import BaseModel
 from pydantic_settings import BaseSettings, SecretsSettingsSource
 
-from tars_settings.settings.fields import all_types_in, fields_of
+from tars_settings.settings.fields import all_types_in, fields_of, fields_of_types
 from tars_settings.settings.local_files import to_paths
 
 
@@ -29,26 +29,38 @@ def read_nested_secrets(model: type[BaseModel]) -> Iterator[NestedSecrets]:
     A default such as `database: Database = Database()` has read the files at import time, so its values are included.
     """
     find = _find_nested if model.__pydantic_complete__ else _find_nested.__wrapped__
-    for nested, defaults in find(model):
-        if values := _read_directories(nested):
-            yield NestedSecrets(nested, values)
-            names = {field.input_in(values): name for name, field in fields_of(nested).items() if field.inputs}
-            for default in defaults:
-                yield NestedSecrets(nested, {it: getattr(default, names.get(it, it), None) for it in values})
+    for nested, defaults in find(model).items():
+        values = _read_directories(nested)
+        if not values:
+            continue
+        yield NestedSecrets(nested, values)
+        field_names = {field.input_in(values): name for name, field in fields_of(nested).items() if field.inputs}
+        for default in defaults:
+            held = {name: getattr(default, field_names.get(name, name), None) for name in values}
+            yield NestedSecrets(nested, held)
 
 
 @lru_cache(maxsize=512)
-def _find_nested(model: type[BaseModel]) -> list[tuple[type[BaseSettings], list[BaseSettings]]]:
+def _find_nested(model: type[BaseModel]) -> dict[type[BaseSettings], list[BaseSettings]]:
     """Return each nested settings class, with its instances that are the default of a field or a part of one."""
-    types = list(dict.fromkeys(type_ for type_ in all_types_in(model) if isinstance(type_, type)))
-    defaults = [field.info.default for type_ in types for field in fields_of(type_).values() if field.info]
-    objects = {id(it): it for it in defaults if isinstance(it, BaseModel)}
-    for default in (queue := list(objects.values())):  # The list grows during the loop.
-        inner = {id(it): it for it in vars(default).values() if isinstance(it, BaseModel) and id(it) not in objects}
-        objects |= inner
-        queue += inner.values()
-    nested = (type_ for type_ in types if issubclass(type_, BaseSettings) and type_ is not model)
-    return [(type_, [it for it in queue if isinstance(it, type_)]) for type_ in nested]
+    classes = dict.fromkeys(type_ for type_ in all_types_in(model) if isinstance(type_, type))
+    defaults = _models_in(field.info.default for field in fields_of_types(classes) if field.info)
+    nested: dict[type[BaseSettings], list[BaseSettings]] = {}
+    for class_ in classes:
+        if issubclass(class_, BaseSettings) and class_ is not model:
+            nested[class_] = [default for default in defaults if isinstance(default, class_)]
+    return nested
+
+
+def _models_in(values: Iterable[Any]) -> list[BaseModel]:
+    """Return the models among some values and, at any depth, among their attributes. Each object appears once."""
+    models: dict[int, BaseModel] = {}
+    queue = list(values)
+    for value in queue:  # The list grows during the loop.
+        if isinstance(value, BaseModel) and id(value) not in models:
+            models[id(value)] = value
+            queue += vars(value).values()
+    return list(models.values())
 
 
 def _read_directories(model: type[BaseSettings]) -> dict[str, Any]:

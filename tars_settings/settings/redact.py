@@ -12,7 +12,16 @@ from pydantic_core import InitErrorDetails, PydanticCustomError, PydanticUndefin
 from pydantic_core.core_schema import ErrorType
 
 from tars_settings.mask import MASK, has_secret_name, mask_passwords, mask_value
-from tars_settings.settings.fields import ModelField, all_types_in, fields_of, input_at, is_secret, path_to, types_in
+from tars_settings.settings.fields import (
+    ModelField,
+    all_types_in,
+    fields_of,
+    fields_of_types,
+    input_at,
+    is_secret,
+    path_to,
+    types_in,
+)
 from tars_settings.settings.nested_secrets import NestedSecrets, read_nested_secrets
 from tars_settings.settings.provenance import SECRETS_DIR, SOURCE_NAMES, LocalValues, local_values_of
 
@@ -51,22 +60,24 @@ class Redactor:
     ) -> None:
         self._model = model
         self._assignments = tuple(assignments)
-        # An older version of the class may declare a secret as a plain `str`.
-        signed = (a.value for a in self._assignments if a.is_secret and isinstance(a.value, str))
-        secrets = {*iter_secrets(model, values), *signed, *previous_secrets, *iter_source_secrets(model, local)}
+        self._hide_input = model.model_config.get("hide_input_in_errors", False)
+        self._own_names = _names_of(fields_of(model).values())
+        self._known_names = _names_of(fields_of_types(all_types_in(model)))
+
+        secrets = set(iter_secrets(model, values))
+        for assignment in self._assignments:
+            # An older version of the class may declare a secret as a plain `str`.
+            if assignment.is_secret and isinstance(assignment.value, str):
+                secrets.add(assignment.value)
+        secrets.update(previous_secrets)
+        secrets.update(iter_source_secrets(model, local))
+
         # Unlike the outer class, a nested class reads its files again on validation, and they may have changed since.
         current = tuple(read_nested_secrets(model))
         secrets.update(_iter_nested_secrets(current))
-        self.nested_secrets = (*current, *(local.nested_secrets if local else ()))
-        forms = {form for text in secrets for form in (text, text.strip(), repr(text)[1:-1]) if form}
-        # A short secret is masked only where it is a whole word. Otherwise `a` would be masked in every word.
-        patterns = [re.escape(text) if len(text) > 3 else rf"(?<!\w){re.escape(text)}(?!\w)" for text in forms]
-        patterns.sort(key=len, reverse=True)
-        self._pattern = re.compile("|".join(patterns), re.IGNORECASE) if patterns else None
-        self._hide_input = model.model_config.get("hide_input_in_errors", False)
-        self._own_names = {name for field in fields_of(model).values() for name in (field.name, *field.inputs)}
-        fields = [field for type_ in all_types_in(model) for field in fields_of(type_).values()]
-        self._known_names = {name for field in fields for name in (field.name, *field.inputs)}
+        recorded = local.nested_secrets if local else ()
+        self.nested_secrets = (*current, *recorded)
+        self._pattern = _compile_pattern(secrets)
 
     @classmethod
     def for_settings(
@@ -90,11 +101,13 @@ class Redactor:
     def _mask_secrets(self, text: str) -> str:
         if self._pattern is None or not self._pattern.search(text):
             return text
-        parts = [part for part in self._pushed_strings if part in text]
-        pushed = [match.span() for part in parts for match in re.finditer(re.escape(part), text)]
+        pushed_spans = []
+        for pushed in self._pushed_strings:
+            if pushed in text:
+                pushed_spans += [match.span() for match in re.finditer(re.escape(pushed), text)]
 
         def replace(secret: re.Match[str]) -> str:
-            is_pushed = any(start <= secret.start() and secret.end() <= end for start, end in pushed)
+            is_pushed = any(start <= secret.start() and secret.end() <= end for start, end in pushed_spans)
             return secret[0] if is_pushed else MASK
 
         return self._pattern.sub(replace, text)
@@ -102,8 +115,11 @@ class Redactor:
     @cached_property
     def _pushed_strings(self) -> set[str]:
         """The pushed values of settings that are not secret."""
-        public = (a for a in self._assignments if not a.is_secret)
-        return {text for a in public for text in _public_strings(self._model, a.key, a.value)}
+        strings: set[str] = set()
+        for assignment in self._assignments:
+            if not assignment.is_secret:
+                strings |= _public_strings(self._model, assignment.key, assignment.value)
+        return strings
 
     def mask_error(
         self, error: Exception, only: Container[ErrorId] | None = None, hints: Mapping[ErrorId, str] = {}
@@ -126,7 +142,8 @@ class Redactor:
 
     def _mask_line(self, line: Any, hints: str) -> InitErrorDetails:
         details = InitErrorDetails(type=line["type"], loc=line["loc"], input=self._mask_input(line))
-        message, context = self.mask(line["msg"]) + hints, line.get("ctx")
+        message = self.mask(line["msg"]) + hints
+        context = line.get("ctx")
         if message != line["msg"] or self.mask(context) != context:
             details["type"] = PydanticCustomError(line["type"], message)
         elif line["type"] not in _ERROR_TYPES:
@@ -152,6 +169,35 @@ class Redactor:
         return {name: self._mask_unknown(inner) if name in self._known_names else MASK for name, inner in value.items()}
 
 
+def _names_of(fields: Iterable[ModelField]) -> set[str]:
+    """Return the field names and input names of some fields."""
+    names = set()
+    for field in fields:
+        names.add(field.name)
+        names.update(field.inputs)
+    return names
+
+
+def _compile_pattern(secrets: Iterable[str]) -> re.Pattern[str] | None:
+    """Return a pattern that matches each secret as it is, stripped, or escaped by `repr`. None without secrets."""
+    forms: set[str] = set()
+    for secret in secrets:
+        escaped = repr(secret)[1:-1]
+        forms.update((secret, secret.strip(), escaped))
+    forms.discard("")
+    if not forms:
+        return None
+
+    patterns = []
+    for form in forms:
+        if len(form) > 3:
+            patterns.append(re.escape(form))
+        else:  # A short secret is masked only where it is a whole word. Otherwise `a` would be masked in every word.
+            patterns.append(rf"(?<!\w){re.escape(form)}(?!\w)")
+    patterns.sort(key=len, reverse=True)  # The first alternative wins, and one secret can begin with another.
+    return re.compile("|".join(patterns), re.IGNORECASE)
+
+
 def error_id(line: Any) -> ErrorId:
     """Return an ID that matches an entry of `ValidationError.errors()` across validations of the same class."""
     return line["type"], line["loc"]
@@ -163,25 +209,31 @@ def iter_secrets(annotation: Any, value: Any, key: str = "") -> Iterator[str]:
     If a list or dict mixes secrets with other values, all of its values count as secrets.
     """
     values = vars(value) if isinstance(value, BaseModel) else value
-    fields = [field for type_ in types_in(annotation) for field in fields_of(type_).values()]
+    fields = fields_of_types(types_in(annotation))
     if fields and isinstance(values, Mapping):
         for field in fields:
             for name in {field.name, *field.inputs} & values.keys():
-                yield from iter_field_secrets(field, values[name], f"{key}.{field.name}" if key else field.name)
+                yield from iter_field_secrets(field, values[name], _key_below(key, field.name))
     elif is_secret(annotation) or has_secret_name(key):
         yield from _strings(value)
     elif isinstance(values, Mapping):
         for name, inner in values.items():
-            yield from iter_secrets(_item_type(annotation), inner, f"{key}.{name}" if key else str(name))
+            yield from iter_secrets(_item_type(annotation), inner, _key_below(key, name))
     elif isinstance(values, list | tuple):
         for inner in values:
             yield from iter_secrets(_item_type(annotation), inner, key)
 
 
+def _key_below(key: str, name: object) -> str:
+    return f"{key}.{name}" if key else str(name)
+
+
 def _item_type(annotation: Any) -> Any:
     """Return the model in a type such as `list[Account]` or `dict[str, Account]`. `Any` unless there is exactly one."""
-    items = [item for type_ in types_in(annotation) for argument in get_args(type_) for item in types_in(argument)]
-    models = [item for item in items if fields_of(item)]
+    models = []
+    for container in types_in(annotation):
+        for argument in get_args(container):
+            models += [item for item in types_in(argument) if fields_of(item)]
     return models[0] if len(models) == 1 else Any
 
 
@@ -197,33 +249,49 @@ def is_from_secret_source(field: ModelField, source: str) -> bool:
 
 def iter_source_secrets(model: type[BaseModel], local: LocalValues | None) -> Iterator[str]:
     """Yield the local values that are secret because of their source, as strings. Overridden values are included."""
-    for class_name, values in local.by_source.items() if local else ():
-        if (source := SOURCE_NAMES.get(class_name, class_name)) in _SECRET_SOURCES:
+    if local is None:
+        return
+    for class_name, values in local.by_source.items():
+        source = SOURCE_NAMES.get(class_name, class_name)
+        if source in _SECRET_SOURCES:
             yield from _iter_secrets_from(source, model, values)
-    yield from _iter_nested_secrets(local.nested_secrets if local else ())
+    yield from _iter_nested_secrets(local.nested_secrets)
 
 
 def _iter_nested_secrets(nested: Iterable[NestedSecrets]) -> Iterator[str]:
-    return (text for model, values in nested for text in _iter_secrets_from(SECRETS_DIR, model, values))
+    for secrets in nested:
+        yield from _iter_secrets_from(SECRETS_DIR, secrets.model, secrets.values)
 
 
 def has_nested_secret(path: Sequence[ModelField], nested: Iterable[NestedSecrets]) -> bool:
     """Return whether a nested class reads a setting, or a part of it, from the class's own secrets directory."""
-    for it in nested:
-        if it.model in all_types_in(path[-1].annotation) and any(_iter_nested_secrets([it])):
+    for secrets in nested:
+        setting_contains_class = secrets.model in all_types_in(path[-1].annotation)
+        if setting_contains_class and any(_iter_nested_secrets([secrets])):
             return True
-        below = (path[depth:] for depth, field in enumerate(path[:-1], 1) if it.model in types_in(field.annotation))
-        if any(input_at(it.values, [field.inputs for field in rest]) is not PydanticUndefined for rest in below):
+        if _supplies_setting(secrets, path):
             return is_from_secret_source(path[-1], SECRETS_DIR)
     return False
 
 
+def _supplies_setting(secrets: NestedSecrets, path: Sequence[ModelField]) -> bool:
+    """Return whether a setting is inside the nested class, and the class's secrets directory has a value for it."""
+    for depth, enclosing in enumerate(path[:-1], start=1):
+        if secrets.model in types_in(enclosing.annotation):
+            inner_path = [field.inputs for field in path[depth:]]
+            if input_at(secrets.values, inner_path) is not PydanticUndefined:
+                return True
+    return False
+
+
 def _iter_secrets_from(source: str, annotation: Any, value: Any) -> Iterator[str]:
-    fields = [field for type_ in types_in(annotation) for field in fields_of(type_).values()]
+    fields = fields_of_types(types_in(annotation))
     if not (fields and isinstance(value, Mapping)):
         yield from _strings(value)
         return
-    by_name = {name: field for field in fields for name in (field.name, *field.inputs)}
+    by_name: dict[str, ModelField] = {}
+    for field in fields:
+        by_name |= dict.fromkeys((field.name, *field.inputs), field)
     for name, inner in value.items():
         field = by_name.get(name) or ModelField(name, Any, ())
         if is_from_secret_source(field, source):
@@ -232,9 +300,10 @@ def _iter_secrets_from(source: str, annotation: Any, value: Any) -> Iterator[str
 
 def is_secret_input(model: type[BaseModel], key: str, source: str, value: Any) -> bool:
     """Return whether the value that a local source supplies for a key is secret, or contains a secret."""
-    path, forms = path_to(model, key), [value]
+    path = path_to(model, key)
     if is_secret(path[-1].annotation) or is_from_secret_source(path[-1], source):
         return True
+    forms = [value]
     with suppress(ValueError, TypeError, RecursionError):
         forms.append(json.loads(value))  # The entries of a JSON object can have secret names.
     return any(mask_value(form, key=secret_name(path, key)) != form for form in forms)

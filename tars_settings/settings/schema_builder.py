@@ -2,9 +2,8 @@
 
 import logging
 import zlib
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from enum import Flag
-from functools import partial
 from typing import Any, NamedTuple
 
 import msgspec
@@ -33,8 +32,10 @@ def encode_schema(model: type[BaseModel], common: Collection[str] = ()) -> bytes
     """
     content = b""
     for number in range(len(_EMPTY) + 1):
-        schema = _Builder(model, list(_EMPTY)[:number]).schema
-        content = msgspec.json.encode(mask_defaults(_add_variables(model, schema, common) if common else schema))
+        schema = _Builder(model, omitted=list(_EMPTY)[:number]).build()
+        if common:
+            schema = _add_variables(model, schema, common)
+        content = msgspec.json.encode(mask_defaults(schema))
         if len(zlib.compress(content)) <= MAX_SCHEMA_BYTES:
             return content
     raise ValueError(f"the schema of {model.__name__} is larger than {MAX_SCHEMA_BYTES} bytes, compressed")
@@ -117,9 +118,8 @@ class _Generator(GenerateJsonSchema):
 
 def _extra_keywords(schema: Any) -> JsonSchemaValue:
     match schema["type"]:
-        case "model-field" if alias := schema.get("validation_alias"):
-            paths = alias if isinstance(alias[0], list) else [[alias] if isinstance(alias, str) else alias]
-            names = [path[0] for path in paths if len(path) == 1]
+        case "model-field":
+            names = _alias_names(schema.get("validation_alias"))
             return {"names": names} if names else {}
         case "default":
             return {_FACTORY_ID: id(schema["default_factory"]) if "default_factory" in schema else None}
@@ -134,30 +134,47 @@ def _extra_keywords(schema: Any) -> JsonSchemaValue:
     return {}
 
 
+def _alias_names(alias: Any) -> list[Any]:
+    """Return the names in the validation alias of a core schema. A path counts only if it has one element."""
+    if not alias:
+        return []
+    if isinstance(alias, str):
+        return [alias]
+    has_choices = isinstance(alias[0], list)
+    paths = alias if has_choices else [alias]
+    return [path[0] for path in paths if len(path) == 1]
+
+
 class _Builder:
     """Resolves the references in pydantic's schema of a class, and adds what operators need to know."""
 
     def __init__(self, model: type[BaseModel], omitted: Collection[str]) -> None:
-        schema = model.model_json_schema(by_alias=False, schema_generator=_Generator)
         self._model = model
+        self._root = model.model_json_schema(by_alias=False, schema_generator=_Generator)
+        self._definitions = self._root.get("$defs", {})
         self._nested_secrets = tuple(read_nested_secrets(model))
         self._omitted = {name: _EMPTY[name] for name in omitted}
-        self._definitions = schema.get("$defs", {})
         self._parts_left = MAX_SCHEMA_PARTS
-        config: Mapping[str, Any] = model.model_config
+
+    def build(self) -> Schema:
+        """Return the schema of the class. Call it only once."""
+        config: Mapping[str, Any] = self._model.model_config
         env = EnvOptions(
-            bool(config.get("case_sensitive")),
-            config.get("env_nested_delimiter") or "",
-            bool(config.get("env_ignore_empty")),
-            config.get("env_parse_none_str"),
-            config.get("env_file_encoding") or "utf-8",
+            case_sensitive=bool(config.get("case_sensitive")),
+            nested_delimiter=config.get("env_nested_delimiter") or "",
+            ignore_empty=bool(config.get("env_ignore_empty")),
+            parse_none_str=config.get("env_parse_none_str"),
+            file_encoding=config.get("env_file_encoding") or "utf-8",
         )
-        self.schema = structs.replace(self._build(schema, "", UNSET, (), restart=False), env=env, code=digests(model))
+        schema = self._build(self._root, key="", default=UNSET, seen=(), restart=False)
+        return structs.replace(schema, env=env, code=digests(self._model))
 
     def _build(
         self, raw: Mapping[str, Any], key: str | None, default: Any, seen: tuple[str, ...], *, restart: bool
     ) -> Schema:
         """Return the schema of the value at a key, without its default. *key* is None inside lists and dicts.
+
+        *seen* names the definitions that enclose the value.
 
         *restart* is the flag of the enclosing value. It applies unless the field, or else its model, has its own.
         """
@@ -168,31 +185,30 @@ class _Builder:
         seen = (*seen, *references)
         if default == _Unpublished(raw.get(_CLASS_ID, 0)):
             default = UNSET  # With `default_factory=Model`, the fields have the defaults that the class declares.
-        # The `restart` and `local` flags of an object also apply to its fields.
-        local = {"local": True} if raw.get("local") is True else {}
-        marks = local | ({"restart": raw["restart"]} if isinstance(raw.get("restart"), bool) else {})
-        restart = marks.get("restart", restart)
-        build = partial(self._build, seen=seen, restart=restart)
-        parts: dict[str, Any] = {
-            **{
-                name: [build(part | (marks if "$ref" in part else {}), key, default) for part in raw[name]]
-                for name in ("anyOf", "oneOf")
-                if name in raw
-            },
-            "prefixItems": [build(part, None, UNSET) for part in raw.get("prefixItems", ())],
-            "properties": {
-                name: self._build_setting(part | local, key, name, default, seen, restart=restart)
-                for name, part in raw.get("properties", {}).items()
-            },
-        }
-        for name in ("items", "additionalProperties"):
-            if isinstance(raw.get(name), dict):
-                parts[name] = build(raw[name], None, UNSET)
+        restart = _restart_flag(raw, inherited=restart)
+
+        parts: dict[str, Any] = {}
+        for keyword in ("anyOf", "oneOf"):
+            members = [_pass_flags_to_member(raw, member) for member in raw.get(keyword, ())]
+            parts[keyword] = [self._build(member, key, default, seen, restart=restart) for member in members]
+        parts["prefixItems"] = [self._build_item(item, seen, restart=restart) for item in raw.get("prefixItems", ())]
+        parts["properties"] = {}
+        for name, field in raw.get("properties", {}).items():
+            field = _pass_local_flag(raw, field)
+            parts["properties"][name] = self._build_setting(field, key, name, default, seen, restart=restart)
+        for keyword in ("items", "additionalProperties"):
+            if isinstance(raw.get(keyword), dict):
+                parts[keyword] = self._build_item(raw[keyword], seen, restart=restart)
+
         try:
             schema = msgspec.convert({**raw, **parts}, Schema)
         except msgspec.ValidationError:  # The class uses one of our keywords with another meaning.
             schema = msgspec.convert(parts, Schema)
         return structs.replace(schema, default=UNSET)
+
+    def _build_item(self, raw: Mapping[str, Any], seen: tuple[str, ...], *, restart: bool) -> Schema:
+        """Return the schema of a value inside a list or dict, which has no key and no default."""
+        return self._build(raw, key=None, default=UNSET, seen=seen, restart=restart)
 
     def _resolve(self, raw: Mapping[str, Any]) -> tuple[Mapping[str, Any], list[str]]:
         """Return a schema merged with its definitions, and their names. A `RootModel[Model]` has two."""
@@ -215,29 +231,65 @@ class _Builder:
         *,
         restart: bool,
     ) -> Schema:
+        """Return the schema of a model's field. *parent* and *defaults* are the key and the default of that model."""
         resolved, _ = self._resolve(raw)
-        own = resolved.get("restart")
-        restart = own if isinstance(own, bool) else restart
+        restart = _restart_flag(resolved, inherited=restart)
         if parent is None:
-            return structs.replace(self._build(raw, None, UNSET, seen, restart=restart), restart=restart)
+            return structs.replace(self._build_item(raw, seen, restart=restart), restart=restart)
+
         key = f"{parent}.{name}" if parent else name
         path = path_to(self._model, key)
-        secret = bool(path) and is_secret(path[-1].annotation)
         default = _default_of_field(raw, name, defaults)
         schema = self._build(raw, key, default, seen, restart=restart)
-        if isinstance(default, _Unpublished):
-            default = UNSET
-        if path and default is not None and has_nested_secret(path, self._nested_secrets):
-            default = UNSET
         all_variables = tuple(variables(self._model, key))
-        return structs.replace(
-            schema,
-            restart=restart,
-            secret=True if secret else False if path and path[-1].is_public else None,
-            variables=all_variables if len(all_variables) > 1 else (),
-            parser=_parser_for(self._model, path[-1], schema) if path else "",
-            **{"default": default, "variable": next(iter(all_variables), "")} | self._omitted,
-        )
+        keywords = {
+            "default": self._published_default(path, default),
+            "restart": restart,
+            "secret": _secret_flag(path),
+            "variable": all_variables[0] if all_variables else "",
+            "variables": all_variables if len(all_variables) > 1 else (),
+            "parser": _parser_for(self._model, path[-1], schema) if path else "",
+        }
+        keywords.update(self._omitted)
+        return structs.replace(schema, **keywords)
+
+    def _published_default(self, path: Sequence[ModelField], default: Any) -> Any:
+        """Return a default, or UNSET if it is computed or may come from the secrets directory of a nested class."""
+        if isinstance(default, _Unpublished):
+            return UNSET
+        if path and default is not None and has_nested_secret(path, self._nested_secrets):
+            return UNSET
+        return default
+
+
+def _restart_flag(raw: Mapping[str, Any], *, inherited: bool) -> bool:
+    own = raw.get("restart")
+    return own if isinstance(own, bool) else inherited
+
+
+def _pass_local_flag(outer: Mapping[str, Any], inner: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return a part of an object with the object's `local` flag, which also applies to its fields."""
+    return {**inner, "local": True} if outer.get("local") is True else inner
+
+
+def _pass_flags_to_member(union: Mapping[str, Any], member: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return a member of a union with the union's `restart` and `local` flags, if it is a reference, as a model is."""
+    if "$ref" not in member:
+        return member
+    if isinstance(union.get("restart"), bool):
+        member = {**member, "restart": union["restart"]}
+    return _pass_local_flag(union, member)
+
+
+def _secret_flag(path: Sequence[ModelField]) -> bool | None:
+    """Return the value of `Schema.secret`. None leaves the decision to the setting's name."""
+    if not path:
+        return None
+    if is_secret(path[-1].annotation):
+        return True
+    if path[-1].is_public:
+        return False
+    return None
 
 
 def _default_of_field(raw: Mapping[str, Any], name: str, enclosing: Any) -> Any:
