@@ -135,4 +135,6 @@ class _RecordingHook:
 
 def to_paths(value: Any) -> tuple[Path, ...]:
     """Return an option that accepts None, one path or several as a tuple."""
-    return tuple(Path(path).expanduser() for path in ([value] if isinstance(value, str | os.PathLike) else value or ()))
+    if isinstance(value, str | os.PathLike):
+        return (Path(value).expanduser(),)
+    return tuple(Path(path).expanduser() for path in value or ())

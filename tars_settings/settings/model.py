@@ -85,7 +85,13 @@ class _SourceValues(BaseModel):
             by_source[FleetSettingsSource.__name__] = {}
             above = _with_nested_settings(type(self), above)
         nested = tuple(read_nested_secrets(type(self)))
-        local = LocalValues(_without_our_variables(type(self), values), above, by_source, files, nested_secrets=nested)
+        local = LocalValues(
+            values=_without_our_variables(type(self), values),
+            above=above,
+            by_source=by_source,
+            files=files,
+            nested_secrets=nested,
+        )
         object.__setattr__(self, "__provenance__", Provenance(local))
 
 
@@ -228,12 +234,18 @@ def read_sources(
     model: type[Settings], settings: Settings | None = None, earlier: LocalValues | None = None
 ) -> LocalValues:
     """Like `read_local_values`, but also accept a class whose sources do not include the fleet."""
-    arguments, call = getattr(settings, "__arguments__", {}), None
+    arguments = dict(getattr(settings, "__arguments__", {}))
+    call = None
     if settings is not None and hasattr(settings, "__arguments__") and not hasattr(settings, "__copied__"):
         call = settings.__provenance__.local.call
-    elif has_own_init(model) and (own := capture_arguments(model)) is not None:
-        arguments, call = {**own, **arguments}, Call((), {})
-    return read_with_arguments(model, {**arguments, **(earlier.files.arguments() if earlier else {})}, call)
+    elif has_own_init(model):  # No call of it is on record, so try one without arguments.
+        passed_by_init = capture_arguments(model)
+        if passed_by_init is not None:
+            arguments = {**passed_by_init, **arguments}
+            call = Call((), {})
+    if earlier:
+        arguments.update(earlier.files.arguments())
+    return read_with_arguments(model, arguments, call)
 
 
 def read_with_arguments(model: type[Settings], arguments: Mapping[str, Any], call: Call | None) -> LocalValues:
@@ -248,8 +260,11 @@ def skipped_init(model: type[Settings], local: LocalValues) -> str | None:
     if has_own_init(model) and local.call is None:
         return f"{model.__name__}.__init__ needs arguments, so pushes do not run it: pass an instance to join()"
     bases = model.__mro__[model.__mro__.index(Settings) + 1 : model.__mro__.index(BaseSettings)]
-    name = next((base.__name__ for base in bases if "__init__" in vars(base)), None)
-    return name and f"pushes do not run {name}.__init__: list {name} before Settings among the base classes"
+    for base in bases:
+        if "__init__" in vars(base):
+            name = base.__name__
+            return f"pushes do not run {name}.__init__: list {name} before Settings among the base classes"
+    return None
 
 
 def require_fleet_source(model: type[Settings], local: LocalValues) -> None:
@@ -282,7 +297,8 @@ def _raise_if_live(settings: Settings, name: str, change: str) -> None:
 
 def _initialise(settings: Settings) -> Exception | None:
     """Validate the values of all sources into *settings*. Return the error, if any, with secrets masked."""
-    model, local = type(settings), settings.__provenance__.local
+    model = type(settings)
+    local = settings.__provenance__.local
     config = _fleet_config_or_none(model, local) if local.above is not None else None
     try:
         if config:
@@ -307,7 +323,8 @@ def config_of(model: type[Settings], local: LocalValues) -> FleetConfig:
     Raises ConfigurationError if the class declares no service, an environment variable is unusable, or the fleet key is
     for another service.
     """
-    config, service = resolve_config(local.files.dotenv_variables), service_name(model)
+    config = resolve_config(local.files.dotenv_variables)
+    service = service_name(model)
     if config.fleet_key and not config.fleet_key.keys_for(service):
         raise ConfigurationError(
             f"{PREFIX}FLEET_KEY reads only {config.fleet_key.service}, and {model.__name__} belongs to {service}: "
@@ -344,10 +361,14 @@ def _with_nested_settings(model: type[BaseModel], values: Mapping[str, Any]) -> 
     """Return *values* plus the values that nested `BaseSettings` classes read from their own sources."""
     result = dict(values)
     for field in fields_of(model).values():
-        for type_ in settings_classes_in(field) if field.inputs else ():
-            name, own = field.input_in(values), {**DotEnvSettingsSource(type_)(), **EnvSettingsSource(type_)()}
-            if own and isinstance(values.get(name, {}), dict):
-                result[name] = own | values.get(name, {})
+        if not field.inputs:
+            continue
+        for nested in settings_classes_in(field):
+            name = field.input_in(values)
+            given = values.get(name, {})
+            own = {**DotEnvSettingsSource(nested)(), **EnvSettingsSource(nested)()}
+            if own and isinstance(given, dict):
+                result[name] = own | given
     return result
 
 
@@ -357,5 +378,6 @@ def _without_our_variables(model: type[BaseModel], values: dict[str, Any]) -> di
     prefixes = ("", config.get("env_prefix", ""))
     ours = {name for name in values if any((prefix + name).upper().startswith(PREFIX) for prefix in prefixes)}
     if ours:
-        ours -= {name for field in fields_of(model).values() for name in field.inputs}
+        for field in fields_of(model).values():
+            ours.difference_update(field.inputs)
     return {name: value for name, value in values.items() if name not in ours}

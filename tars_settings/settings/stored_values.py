@@ -78,14 +78,18 @@ def fill_gaps(
     Journals go missing when a disk is corrupt or a broker is only partly restored. Values from writers who are no
     longer authorised are dropped.
     """
-    journals = {(scope, journal.writer_id) for scope in scopes for journal in store.journals(scope)}
+    stored_journals: set[tuple[str, str]] = set()
+    for scope in scopes:
+        stored_journals.update((scope, journal.writer_id) for journal in store.journals(scope))
+
     writers = store.trust.writers
-    missing = [
-        assignment
-        for assignment in known
-        if (assignment.scope, assignment.writer_id) not in journals
-        if (writer := writers.get(assignment.writer_id)) and writer.may_set(assignment.scope, assignment.key)
-    ]
+    missing = []
+    for assignment in known:
+        if (assignment.scope, assignment.writer_id) in stored_journals:
+            continue
+        writer = writers.get(assignment.writer_id)
+        if writer and writer.may_set(assignment.scope, assignment.key):
+            missing.append(assignment)
     if not missing:
         return assignments
     return sorted([*missing, *assignments], key=lambda a: (scopes.index(a.scope), a.epoch, a.writer_id))
@@ -99,7 +103,9 @@ def load_last_known_good(config: FleetConfig, service: str) -> Sequence[Assignme
     """
     if config.fleet_key is None:
         return ()
-    return (_load_saved(config, service) or ()) if config.may_follow else _load_frozen(config, service)
+    if not config.may_follow:
+        return _load_frozen(config, service)
+    return _load_saved(config, service) or ()
 
 
 def _load_saved(config: FleetConfig, service: str) -> Sequence[Assignment] | None:
@@ -107,13 +113,20 @@ def _load_saved(config: FleetConfig, service: str) -> Sequence[Assignment] | Non
     if not os.path.isdir(config.fleet_dir / LAST_KNOWN_GOOD):
         return None  # Avoids the slow import of diskcache.
     files = open_last_known_good(config, service)
-    contents = [content for name in (service, service + GROUPS) if (content := files.load(name))]
-    assignments = [a for content in contents for a in decode_assignments(content)]
-    return _in_scope_order(config, service, assignments) if contents else None
+    main_content = files.load(service)
+    groups_content = files.load(service + GROUPS)
+    if not main_content and not groups_content:
+        return None
+    assignments = decode_assignments(main_content) + decode_assignments(groups_content)
+    return _in_scope_order(config, service, assignments)
 
 
 def _in_scope_order(config: FleetConfig, service: str, assignments: Sequence[Assignment]) -> Sequence[Assignment]:
-    return [a for scope in config.scopes_of(service) for a in assignments if a.scope == scope]
+    """Return the assignments of the service's current scopes, lowest precedence first."""
+    ordered = []
+    for scope in config.scopes_of(service):
+        ordered += [assignment for assignment in assignments if assignment.scope == scope]
+    return ordered
 
 
 def apply_kill_switch(config: FleetConfig, service: str) -> None:
@@ -135,7 +148,9 @@ def unfreeze(config: FleetConfig, service: str) -> None:
 
 def _load_frozen(config: FleetConfig, service: str) -> Sequence[Assignment]:
     assignments = _frozen.get((config.fleet_dir, service, config.instance))
-    return _in_scope_order(config, service, _freeze(config, service) if assignments is None else assignments)
+    if assignments is None:
+        assignments = _freeze(config, service)
+    return _in_scope_order(config, service, assignments)
 
 
 def _freeze(config: FleetConfig, service: str, *, is_worker: bool = False) -> Sequence[Assignment]:
@@ -147,15 +162,18 @@ def _freeze(config: FleetConfig, service: str, *, is_worker: bool = False) -> Se
         pin = _pin(config, service, is_worker=False)
         content = pin.load()
     if content is None:
-        content = _captured[key] = _captured.get(key) or msgspec.json.encode(_values_to_pin(config, service))
+        content = _captured.get(key) or msgspec.json.encode(_values_to_pin(config, service))
+        _captured[key] = content
     pin.save(content)  # Also reseals an existing pin during a key rotation.
-    assignments = _frozen[key] = decode_assignments(content)
+    assignments = decode_assignments(content)
+    _frozen[key] = assignments
     return assignments
 
 
 def _values_to_pin(config: FleetConfig, service: str) -> Sequence[Assignment]:
     """Return what the service last ran on this host. The replica also has pushes that only other services received."""
-    saved, cached = _load_saved(config, service), _load_replica(config, service)
+    saved = _load_saved(config, service)
+    cached = _load_replica(config, service)
     if saved is None:
         return cached
     # Instances that share a state directory overwrite each other's last-known-good values.
@@ -181,7 +199,9 @@ def open_last_known_good(
 
 def encode_assignments(config: FleetConfig, service: str, assignments: Iterable[Assignment]) -> dict[str, bytes]:
     """Return the content of the last-known-good files for these assignments, by file name."""
-    files: dict[str, list[Assignment]] = {service: [], **({service + GROUPS: []} if config.groups else {})}
+    files: dict[str, list[Assignment]] = {service: []}
+    if config.groups:
+        files[service + GROUPS] = []
     own = scopes_above(f"{service}@{config.instance}")
     for assignment in assignments:
         files[service if assignment.scope in own else service + GROUPS].append(assignment)
