@@ -4,7 +4,7 @@ They are a source like any other: validators see them, and `explain` shows them.
 over whatever the fleet had set at that key at the time, and gives way when a push changes that.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from pydantic import BaseModel
@@ -20,6 +20,7 @@ from tars_settings.settings.state.object_tree import (
     detached,
     differences,
     has_type,
+    is_private,
     leaves,
     value_at,
 )
@@ -30,15 +31,27 @@ def record_assigned(
 ) -> dict[AttributePath, Assigned]:
     """Return *known* plus the fields in which *settings* differs from what was *built* from the fleet's assignments."""
     result = dict(known)
-    if paths := list(changed_fields(built, settings)):
-        origins = build_origins(assignments)
-        in_effect = active(known, origins)
-        for changed in paths:
-            # A change inside a value that the application has assigned as a whole updates that value.
-            path = next((changed[:depth] for depth in range(len(changed)) if changed[:depth] in in_effect), changed)
-            result = {other: value for other, value in result.items() if other[: len(path)] != path}
-            result[path] = Assigned(detached(value_at(settings, path)), _pushes_at(origins, path))
+    changed_paths = list(changed_fields(built, settings))
+    if not changed_paths:
+        return result
+
+    origins = build_origins(assignments)
+    in_effect = active(known, origins)
+    for changed in changed_paths:
+        # A change inside a value that the application has assigned as a whole updates that value.
+        path = _outermost_enclosing(changed, in_effect)
+        # The new value replaces those that were assigned at or below its path.
+        result = {other: value for other, value in result.items() if other[: len(path)] != path}
+        result[path] = Assigned(value=detached(value_at(settings, path)), overrides=_pushes_at(origins, path))
     return result
+
+
+def _outermost_enclosing(path: AttributePath, candidates: Container[AttributePath]) -> AttributePath:
+    """Return the shortest of the candidates that is above a path, or else the path itself."""
+    for depth in range(len(path)):
+        if path[:depth] in candidates:
+            return path[:depth]
+    return path
 
 
 def active(
@@ -49,11 +62,12 @@ def active(
     *origins* is a result of `build_origins`.
     """
     result = {}
-    for path, it in assigned.items():
+    for path, value in assigned.items():
         key = join_names(path)
         current = origins_at(origins, key)
-        later = [a for leaf, a in current.items() if it.overrides.get(leaf) != a.push]
-        if it.overrides.keys() <= current.keys() and all(a.key.startswith(f"{key}.") for a in later):
+        later = [assignment for leaf, assignment in current.items() if value.overrides.get(leaf) != assignment.push]
+        are_overridden_keys_set = value.overrides.keys() <= current.keys()
+        if are_overridden_keys_set and all(assignment.key.startswith(f"{key}.") for assignment in later):
             result[path] = later
     return result
 
@@ -73,7 +87,9 @@ def find_own_values(settings: BaseModel | None) -> OwnValues:
         return OwnValues()
     recent = [] if provenance.built is None else list(changed_fields(provenance.built, settings))
     origins = build_origins(provenance.assignments) if recent or provenance.pinned else {}
-    keys = {key for path in recent for key in origins_at(origins, join_names(path))}
+    keys: set[str] = set()
+    for path in recent:
+        keys.update(origins_at(origins, join_names(path)))
     keys.update(overridden_leaves(provenance.local.assigned, provenance.pinned, origins))
     return OwnValues(paths=[*provenance.pinned, *recent], overwritten_keys=sorted(keys))
 
@@ -82,28 +98,38 @@ def overridden_leaves(
     assigned: Mapping[AttributePath, Assigned], paths: Iterable[AttributePath], origins: Mapping[str, Any]
 ) -> list[str]:
     """Return the pushed keys that the assigned values at some paths override."""
-    return [
-        leaf
-        for path in paths
-        for leaf, assignment in origins_at(origins, join_names(path)).items()
-        if assigned[path].overrides.get(leaf) == assignment.push
-    ]
+    keys = []
+    for path in paths:
+        for leaf, assignment in origins_at(origins, join_names(path)).items():
+            if assigned[path].overrides.get(leaf) == assignment.push:
+                keys.append(leaf)
+    return keys
 
 
 def changed_fields(old: Any, new: Any, path: AttributePath = ()) -> Iterator[AttributePath]:
     """Yield the public fields in which two models differ, looking into nested models but not into dicts or lists."""
     before = children(old)
-    fields, extras = type(new).__pydantic_fields__, new.model_extra or ()
+    fields = type(new).__pydantic_fields__
+    extras = new.model_extra or ()
     for name, value in children(new).items():
         previous = before.get(name, MISSING)
         if value is previous:
             continue
-        if name.startswith("_") or not (name in fields or name in extras):
+        is_field = name in fields or name in extras
+        if is_private(name) or not is_field:
             continue
-        if type(value) is type(previous) and has_type(value, BaseModel) and children(value):
+        is_same_model_class = type(value) is type(previous) and has_type(value, BaseModel)
+        if is_same_model_class and children(value):
             yield from changed_fields(previous, value, (*path, name))
-        elif not are_equal(previous, value) and differences(leaves({name: previous}), leaves({name: value})):
+        elif _has_changed(name, previous, value):
             yield (*path, name)
+
+
+def _has_changed(name: str, previous: Any, value: Any) -> bool:
+    """Return whether two values of a field are unequal, and also differ in one of their leaves."""
+    if are_equal(previous, value):
+        return False
+    return bool(differences(leaves({name: previous}), leaves({name: value})))
 
 
 def _pushes_at(origins: Mapping[str, Any], path: AttributePath) -> dict[str, object]:

@@ -122,7 +122,9 @@ class _MethodReader:
 
     def _read_instruction(self, position: int) -> int:
         """Record the instruction at a position, and return the next position."""
-        operation, argument = self._at(position).operation, self._at(position).argument
+        instruction = self._at(position)
+        operation = instruction.operation
+        argument = instruction.argument
         if isinstance(argument, CodeType):
             self._read_inner_function(position, argument)
         elif operation == "LOAD_GLOBAL" and argument == "super":
@@ -132,18 +134,32 @@ class _MethodReader:
         elif operation == "STORE_VARIABLE" and argument == self._self_name:
             self._usage.is_opaque = True
         elif operation in ("LOAD_VARIABLE", "LOAD_CLOSURE") and argument != self._self_name:
-            if argument in self._code.co_varnames or argument in self._code.co_cellvars:
-                self._locals_at.add(position)
-            if argument in self._aliases:
-                self._add_filling(self._aliases[argument], position)
+            self._read_other_variable(position, argument)
         elif operation == "BRANCH":
-            self._usage.has_branch = True
-            self._usage.checks |= {read[0] for read in self._usage.reads} - self._usage.fills
+            self._read_branch()
         elif operation in ("RETURN_VALUE", "YIELD_VALUE"):
-            previous = self._at(position - 1)
-            is_self = previous.operation == "LOAD_VARIABLE" and previous.argument == self._self_name
-            self._usage.returns_value |= not is_self and previous.operation != "LOAD_CONST"
+            self._read_result(self._at(position - 1))
         return position + 1
+
+    def _read_other_variable(self, position: int, name: str) -> None:
+        is_local = name in self._code.co_varnames or name in self._code.co_cellvars
+        if is_local:
+            self._locals_at.add(position)
+        if name in self._aliases:
+            self._add_filling(self._aliases[name], position)
+
+    def _read_branch(self) -> None:
+        """Record that any attribute that was read so far, and not assigned, may decide what happens next."""
+        usage = self._usage
+        usage.has_branch = True
+        usage.checks |= _attributes_read(usage) - usage.fills
+
+    def _read_result(self, result: _Instruction) -> None:
+        """Record the instruction that produces a value to return or yield."""
+        is_self = result.operation == "LOAD_VARIABLE" and result.argument == self._self_name
+        is_constant = result.operation == "LOAD_CONST"
+        if not is_self and not is_constant:
+            self._usage.returns_value = True
 
     def _read_self(self, position: int) -> None:
         previous, following = self._at(position - 1), self._at(position + 1)
@@ -209,7 +225,8 @@ class _MethodReader:
     def _read_inner_function(self, position: int, code: CodeType) -> None:
         if self._self_name not in code.co_freevars:
             return
-        inner, usage = _MethodReader(code, self._self_name).read(), self._usage
+        inner = _MethodReader(code, self._self_name).read()
+        usage = self._usage
         usage.reads |= inner.reads
         usage.stores |= {store._replace(reads=None, is_conditional=True) for store in inner.stores}
         usage.checks |= inner.checks
@@ -217,7 +234,7 @@ class _MethodReader:
         usage.fills |= inner.fills
         usage.fills_parts |= inner.fills_parts
         usage.has_branch |= inner.has_branch
-        self._reads_at[position] = {read[0] for read in inner.reads}
+        self._reads_at[position] = _attributes_read(inner)
         if inner.is_opaque or inner.returns_self:
             usage.is_opaque = True
             self._locals_at.add(position)
@@ -272,6 +289,11 @@ class _MethodReader:
         return frozenset().union(*(self._reads_at.get(position, ()) for position in positions))
 
 
+def _attributes_read(usage: SelfUsage) -> set[str]:
+    """Return the attributes that a function reads, without the names that follow them."""
+    return {names[0] for names in usage.reads}
+
+
 def read_dict_keys(code: CodeType, index: int, known: Container[str], *, is_info: bool) -> frozenset[str] | None:
     """Return the keys that a function reads from a dict of fields, or None if the function is opaque.
 
@@ -293,11 +315,11 @@ def read_dict_keys(code: CodeType, index: int, known: Container[str], *, is_info
             continue
         following = instructions[position + 1 : position + 4]
         if is_info:
-            if following[0].operation != "LOAD_ATTR":
+            attribute, *following = following
+            if attribute.operation != "LOAD_ATTR":  # The whole `ValidationInfo` goes elsewhere.
                 return None
-            if following[0].argument != "data":
+            if attribute.argument != "data":
                 continue
-            following = following[1:]
         found = _keys_in_use(_instruction_at(instructions, position - 1), [*following, _END], known)
         if found is None:
             return None
@@ -340,21 +362,25 @@ def _instructions_of(code: CodeType) -> list[_Instruction]:
     instructions = []
     line = 0
     for original in dis.get_instructions(code):
-        operation, argument = original.opname, original.argval
-        if original.positions and original.positions.lineno:
+        if original.positions and original.positions.lineno:  # Otherwise it belongs to the previous line.
             line = original.positions.lineno
-        if operation in _IGNORED:
-            continue
-        if "_FAST" in operation:
-            instructions += _variable_instructions(code, original, line)
-        elif "JUMP_" in operation or operation == "FOR_ITER":
-            instructions.append(_Instruction("BRANCH", None, line))
-        elif operation == "BINARY_SUBSCR" or (operation == "BINARY_OP" and original.argrepr == "[]"):
-            instructions.append(_Instruction("LOAD_SUBSCR", None, line))
-        else:
-            column = original.positions.col_offset if original.positions else None
-            instructions.append(_Instruction(_RENAMED.get(operation, operation), argument, line, column))
+        instructions += _normalize(code, original, line)
     return instructions
+
+
+def _normalize(code: CodeType, original: dis.Instruction, line: int) -> list[_Instruction]:
+    """Return an instruction in the form that is the same for all versions of Python: none, one or several."""
+    operation = original.opname
+    if operation in _IGNORED:
+        return []
+    if "_FAST" in operation:
+        return _variable_instructions(code, original, line)
+    if "JUMP_" in operation or operation == "FOR_ITER":
+        return [_Instruction("BRANCH", line=line)]
+    if operation == "BINARY_SUBSCR" or (operation == "BINARY_OP" and original.argrepr == "[]"):
+        return [_Instruction("LOAD_SUBSCR", line=line)]
+    column = original.positions.col_offset if original.positions else None
+    return [_Instruction(_RENAMED.get(operation, operation), argument=original.argval, line=line, column=column)]
 
 
 def _variable_instructions(code: CodeType, original: dis.Instruction, line: int) -> list[_Instruction]:

@@ -1,13 +1,14 @@
 """State that an object computes on first use: cached properties, and private attributes that a getter fills in."""
 
 import inspect
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from typing import Any, NamedTuple
 
 from pydantic import BaseModel
 
+from tars_settings.settings.state.bytecode import SelfUsage
 from tars_settings.settings.state.methods import (
     attribute_paths,
     names_behind,
@@ -113,17 +114,43 @@ def _lazy_attributes(owner: type) -> dict[str, _LazyAttribute]:
 
 
 def _members_of(owner: type) -> Iterator[_Member]:
-    for name in {name for base in owner.__mro__ if base not in BaseModel.__mro__ for name in vars(base)}:
-        own = usages_of(owner, name)
-        usages = [*own, *usages_called(owner, set().union(*map(names_used, own)))]
-        by_name: set[str] = set()
-        if any(usage.has_dynamic_store for usage in usages) and any(usage.has_branch for usage in usages):
-            by_name = {_UNDECLARED}.union(*(usage.strings for usage in usages))
-        yield _Member(
-            is_getter=any(usage.returns_value for usage in own),
-            is_property=isinstance(inspect.getattr_static(owner, name, None), property),
-            reads=names_read(usages),
-            checks=by_name.union(*(usage.checks for usage in usages)),
-            fills=by_name.union(*(usage.fills for usage in usages)),
-            fills_parts=set().union(*(usage.fills_parts for usage in usages)),
-        )
+    names: set[str] = set()
+    for base in owner.__mro__:
+        if base not in BaseModel.__mro__:
+            names.update(vars(base))
+    for name in names:
+        yield _read_member(owner, name)
+
+
+def _read_member(owner: type, name: str) -> _Member:
+    own = usages_of(owner, name)
+    used = set().union(*map(names_used, own))
+    usages = [*own, *usages_called(owner, used)]
+
+    checks = _filled_by_name(usages)
+    fills = set(checks)
+    fills_parts: set[str] = set()
+    for usage in usages:
+        checks |= usage.checks
+        fills |= usage.fills
+        fills_parts |= usage.fills_parts
+    return _Member(
+        is_getter=any(usage.returns_value for usage in own),
+        is_property=isinstance(inspect.getattr_static(owner, name, None), property),
+        reads=names_read(usages),
+        checks=checks,
+        fills=fills,
+        fills_parts=fills_parts,
+    )
+
+
+def _filled_by_name(usages: Sequence[SelfUsage]) -> set[str]:
+    """Return the attributes that code may check and then fill by a name that is data, as with `setattr`."""
+    has_dynamic_store = any(usage.has_dynamic_store for usage in usages)
+    has_branch = any(usage.has_branch for usage in usages)
+    if not (has_dynamic_store and has_branch):
+        return set()
+    names = {_UNDECLARED}
+    for usage in usages:
+        names |= usage.strings
+    return names

@@ -161,7 +161,8 @@ def _factories_with_data(owner: type) -> Iterator[Routine]:
         reads = _fields_read(owner, declaration.default_factory, 0, is_info=False)
         # The factory of a private attribute also gets the private attributes before it.
         handled = reads.union(private) if name in private and EVERYTHING in reads else reads
-        yield Routine(reads, _handles(handled), (Store(name, reads, is_conditional=False, line=0),))
+        store = Store(name=name, reads=reads, is_conditional=False, line=0)
+        yield Routine(reads=reads, handles=_handles(handled), stores=(store,))
 
 
 def _field_validators(owner: type) -> Iterator[Routine]:
@@ -189,9 +190,13 @@ def _fields_read(owner: type, function: Any, index: int, *, is_info: bool) -> fr
         function, index = function.__func__, index + 1
     if type(function) is not FunctionType:
         return frozenset({EVERYTHING})
-    names = {key: field.name for field in fields_of(owner).values() for key in (field.name, *field.inputs)}
-    keys = read_dict_keys(function.__code__, index, names, is_info=is_info)
-    return frozenset({EVERYTHING}) if keys is None else frozenset(names[key] for key in keys)
+    field_names: dict[str, str] = {}
+    for field in fields_of(owner).values():
+        field_names |= dict.fromkeys((field.name, *field.inputs), field.name)
+    keys = read_dict_keys(function.__code__, index, field_names, is_info=is_info)
+    if keys is None:
+        return frozenset({EVERYTHING})
+    return frozenset(field_names[key] for key in keys)
 
 
 def _field_schemas(owner: type) -> tuple[dict[str, Any], dict[str, Any]]:
@@ -226,7 +231,8 @@ def _validators_in(schema: Any, definitions: Mapping[str, Any]) -> list[Mapping[
             references.add(part["schema_ref"])
             queue.append(definitions.get(part["schema_ref"]))
         elif kind != "model":
-            validators += [part] if kind in _FUNCTION_SCHEMAS else []
+            if kind in _FUNCTION_SCHEMAS:
+                validators.append(part)
             queue += [inner for key, inner in part.items() if key not in _NOT_VALIDATED]
     return validators
 

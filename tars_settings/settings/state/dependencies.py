@@ -63,7 +63,8 @@ def find_dependencies(tree: Tree, path: AttributePath) -> Dependencies:
     """Return what the value at a path can depend on."""
     prefixes = tree.owners_above(path)
     inner = prefixes[-1]
-    owner, name = tree.owners[inner], path[len(inner)]
+    owner = tree.owners[inner]
+    name = path[len(inner)]
     origin = _find_origin(owner, name, _routines_at(tree, inner, path))
     result = Dependencies()
     lazy = lazy_dependencies(type(owner), name)
@@ -125,19 +126,32 @@ def _add_handling(
     That matters for a pinned value only if the routine may be what makes it.
     """
     rest = path[len(prefix) :]
-    is_named = any(_leads_to(handle, rest, tree.owners.get((*prefix, rest[0]))) for handle in routine.handles)
+    child = tree.owners.get((*prefix, rest[0]))
+    is_named = any(_leads_to(handle, rest, child) for handle in routine.handles)
     is_supplied = routine.supplies_input and _can_be_input(tree.owners[prefix], rest)
     if not (is_named or is_supplied or routine.is_opaque):
         return
     result.is_handled = True
-    is_outer = prefix != tree.owners_above(path)[-1]
-    if has_type(tree.leaves.get(path), _LOCKS) and origin.is_visible and (is_outer or not is_named):
+
+    is_of_owner = prefix == tree.owners_above(path)[-1]  # Otherwise the routine belongs to a model further out.
+    is_named_by_owner = is_named and is_of_owner
+    if has_type(tree.leaves.get(path), _LOCKS) and origin.is_visible and not is_named_by_owner:
         return  # No code can put a setting into a lock.
-    may_assign_unseen = is_outer or routine.is_opaque or routine.supplies_input
-    is_own_validator = routine.field == rest[0] and not is_outer
-    is_origin = is_own_validator or (may_assign_unseen and not origin.is_self_made)
+
     names = {*routine.reads, *(store.name for store in routine.stores)}
-    result.add(attribute_paths(prefix, names), applies_if_pinned=is_origin)
+    may_make_value = _may_make(routine, rest[0], origin, is_of_owner=is_of_owner)
+    result.add(attribute_paths(prefix, names), applies_if_pinned=may_make_value)
+
+
+def _may_make(routine: Routine, name: str, origin: _Origin, *, is_of_owner: bool) -> bool:
+    """Return whether a routine that handles a value, through its attribute *name*, may be what makes the value."""
+    is_own_validator = is_of_owner and routine.field == name
+    if is_own_validator:
+        return True
+    if origin.is_self_made:
+        return False
+    # Such a routine can assign the value without a `self.name = ...` statement.
+    return not is_of_owner or routine.is_opaque or routine.supplies_input
 
 
 def _leads_to(handle: tuple[str, ...], rest: AttributePath, child: Any) -> bool:

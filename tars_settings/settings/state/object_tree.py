@@ -144,13 +144,15 @@ class Tree:
         self._add(root, children(root), (), ())
 
     def _add(self, node: Any, values: Mapping[str, Any], path: AttributePath, above: tuple[int, ...]) -> None:
-        above, has_attributes = (*above, id(node)), is_owner(node)
+        above = (*above, id(node))
+        has_attributes = is_owner(node)
         if has_attributes:
             self.owners[path] = node
             self.owner_ids.add(id(node))
         for name, value in values.items():
             is_leaf = type(value) in _SCALARS or id(value) in above or (has_attributes and is_private(name))
-            if not is_leaf and (inner := children(value)):
+            inner = None if is_leaf else children(value)
+            if inner:
                 self._add(value, inner, (*path, name), above)
             else:
                 self.leaves[(*path, name)] = value
@@ -189,15 +191,24 @@ def leaves(value: Any) -> dict[AttributePath, Any]:
 
 def differences(old: Mapping[AttributePath, Any], new: Mapping[AttributePath, Any]) -> set[AttributePath]:
     """Return the paths at which two results of `leaves` differ."""
-    rebuilt = (path for path, value in new.items() if old.get(path, MISSING) is not value)
-    return {path for path in rebuilt if not are_same(old.get(path, MISSING), new[path])} | (old.keys() - new.keys())
+    changed = set()
+    for path, value in new.items():
+        previous = old.get(path, MISSING)
+        if previous is not value and not are_same(previous, value):
+            changed.add(path)
+    removed = old.keys() - new.keys()
+    return changed | removed
 
 
 def value_at(value: Any, path: AttributePath) -> Any:
     """Return the value at a path, or MISSING."""
     for name in path:
-        is_field = isinstance(value, BaseModel) and name in value.__pydantic_fields__
-        value = (value if type(value) is dict else vars(value) if is_field else children(value)).get(name, MISSING)
+        if type(value) is dict:
+            value = value.get(name, MISSING)
+        elif isinstance(value, BaseModel) and name in value.__pydantic_fields__:
+            value = vars(value).get(name, MISSING)
+        else:
+            value = children(value).get(name, MISSING)
     return value
 
 
@@ -225,21 +236,28 @@ def detached(value: T, copies: dict[int, Any] | None = None) -> T:
     copies = {} if copies is None else copies
     if id(value) in copies:
         return copies[id(value)]  # type: ignore[no-any-return]
-    result: Any = value
-    inner = {} if isinstance(value, dict) else children(value)
-    if inner or isinstance(value, _MUTABLE):
-        result = copies[id(value)] = copy.copy(value)
+    return _copy_container(value, copies)  # type: ignore[no-any-return]
+
+
+def _copy_container(value: Any, copies: dict[int, Any]) -> Any:
+    """Return a copy of a container or node with detached contents. Any other value is returned as it is."""
+    if type(value) is tuple:
+        return tuple(detached(item, copies) for item in value)
+    attributes = {} if isinstance(value, dict) else children(value)
+    if not attributes and not isinstance(value, _MUTABLE):
+        return value
+
+    result = copy.copy(value)
+    copies[id(value)] = result  # Before the contents, which may refer back to the value.
     if isinstance(value, list):
         result[:] = [detached(item, copies) for item in value]
-    elif type(result) is tuple:
-        result = tuple(detached(item, copies) for item in result)
     elif isinstance(value, dict):
         result.update({name: detached(item, copies) for name, item in tuple(value.items())})
     elif isinstance(value, RootModel):
         set_child(result, "root", detached(value.root, copies))
-    elif inner:
-        _detach_attributes(result, inner, copies)
-    return result  # type: ignore[no-any-return]
+    elif attributes:
+        _detach_attributes(result, attributes, copies)
+    return result
 
 
 def _detach_attributes(owner: Any, attributes: Mapping[str, Any], copies: dict[int, Any]) -> None:
