@@ -22,7 +22,7 @@ from tars_settings.cli.registry import SECTIONS
 from tars_settings.fleet.shortcuts import Shortcuts
 from tars_settings.schema.model import SettingInfo
 from tars_settings.ui import answers, create_app
-from tars_settings.ui.openapi import describe_routes
+from tars_settings.ui.api.openapi import describe_routes
 
 NAMES = {
     "Workers": "Settings join Live Change Watch fetch explain SettingsConfigDict FleetSettingsSource",

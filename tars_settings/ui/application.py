@@ -22,9 +22,10 @@ from starlette.types import Scope
 from tars_settings.errors import BrokerError, ConflictError, TarsSettingsError
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.ui.answers import PushAnswer, describe_error
-from tars_settings.ui.openapi import describe_routes
-from tars_settings.ui.rollouts import RolloutThreads
-from tars_settings.ui.routes import OPERATIONS, Operation, Routes
+from tars_settings.ui.api.openapi import describe_routes
+from tars_settings.ui.api.rollouts import RolloutThreads
+from tars_settings.ui.api.routes import OPERATIONS, Operation, Routes
+from tars_settings.ui.api.streams import JSON_LINES, stream_push
 from tars_settings.ui.security import (
     GetUser,
     add_headers,
@@ -34,7 +35,6 @@ from tars_settings.ui.security import (
     require_login,
     while_logged_in,
 )
-from tars_settings.ui.streams import JSON_LINES, stream_push
 
 
 def create_app(

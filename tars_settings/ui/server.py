@@ -20,8 +20,8 @@ from uvicorn import Config, Server
 from tars_settings.errors import TarsSettingsError
 from tars_settings.fleet.admin import login_name
 from tars_settings.fleet.fleet import Fleet
+from tars_settings.ui.api.rollouts import RolloutThreads
 from tars_settings.ui.application import create_app
-from tars_settings.ui.rollouts import RolloutThreads
 from tars_settings.ui.security import HEADERS
 
 LOOPBACK_HOST = re.compile(r"(127\.0\.0\.1|localhost|\[::1\])(:\d+)?")

@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import Locator, Page, Route, expect
 
 from tars_settings import Fleet
-from tars_settings.ui.page_state import check_text
+from tars_settings.ui.views.page_state import check_text
 from tests.answers.records import compare, indent
 from tests.answers.small_fleet import SmallFleet
 from tests.support.web import open_browser

@@ -27,7 +27,7 @@ from tars_settings.cli.command import Command
 from tars_settings.cli.registry import COMMANDS
 from tars_settings.mask import MASK
 from tars_settings.ui import create_app
-from tars_settings.ui.routes import OPERATIONS, Operation
+from tars_settings.ui.api.routes import OPERATIONS, Operation
 from tests.support.closed_ports import closed_port
 from tests.support.command_line import Person, Workers
 from tests.support.interleaving import during_the_bake_time

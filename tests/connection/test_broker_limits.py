@@ -19,7 +19,7 @@ from tars_settings.protocol.crypto import Cipher
 from tars_settings.protocol.gossip import peer
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import Status, encode_status
-from tars_settings.ui.page_state import describe_page
+from tars_settings.ui.views.page_state import describe_page
 from tests.support.brokers import Mosquitto
 from tests.support.certificates import Authority
 from tests.support.clocks import fixed_clock

@@ -150,7 +150,7 @@ def test_waiting_for_news_ends_when_a_status_becomes_stale(tars_fleet: InMemoryF
 
 
 def test_the_web_uis_stream_announces_a_stale_status(tars_fleet: InMemoryFleet) -> None:
-    streams = pytest.importorskip("tars_settings.ui.streams")
+    streams = pytest.importorskip("tars_settings.ui.api.streams")
     report(tars_fleet, now(tars_fleet))
 
     async def read_event() -> object:

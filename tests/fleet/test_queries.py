@@ -25,7 +25,7 @@ from tars_settings.protocol.crypto import Cipher, FleetKey, ReplyKey, Signer
 from tars_settings.protocol.events import Received
 from tars_settings.protocol.lines import parse_lines
 from tars_settings.protocol.query import Answer, InUse, Query, open_answer, sign_query
-from tars_settings.ui.page_state import check_text
+from tars_settings.ui.views.page_state import check_text
 from tests.fleet.queried_settings import ModelSettings, SilentSettings
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import TOPICS, Person, SttSettings, TtsSettings, invent_worker

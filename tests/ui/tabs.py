@@ -18,8 +18,8 @@ RECONNECT_SOON = """{
   window.setTimeout = (action, ms) => setTimeout(action, ms === RECONNECT_MS ? 250 : ms);
 }"""
 FORGET_INPUT = """async () => {
-  const { model, pause } = await import("./model.js");
-  const { at, everywhere } = await import("./places.js");
+  const { model, pause } = await import("./state/model.js");
+  const { at, everywhere } = await import("./state/places.js");
   while (everywhere().some(({ push }) => push?.isRunning)) await pause(10);
   const untouched = at(""); // No route has this name.
   for (const place of everywhere()) Object.assign(place, structuredClone(untouched));
@@ -27,7 +27,7 @@ FORGET_INPUT = """async () => {
   model.update();
 }"""
 SHOW_AGAIN = """async (scope) => {
-  const { model, pause } = await import("./model.js");
+  const { model, pause } = await import("./state/model.js");
   const { state } = model;
   history.replaceState(null, "", `#${scope}`);
   dispatchEvent(new Event("refresh"));

@@ -27,9 +27,11 @@ from starlette.testclient import TestClient
 from tars_settings import Fleet, PushResult, Settings, join
 from tars_settings.protocol.names import ALL
 from tars_settings.testing import InMemoryFleet
-from tars_settings.ui import create_app, page_state, streams
+from tars_settings.ui import create_app
 from tars_settings.ui.answers import describe_workers, list_settings
-from tars_settings.ui.streams import stream_events
+from tars_settings.ui.api import streams
+from tars_settings.ui.api.streams import stream_events
+from tars_settings.ui.views import page_state
 from tests.docs.reader import read_file
 from tests.support.brokers import free_port
 from tests.support.fleets import BrokerFleet, WorkerProcess
@@ -44,9 +46,9 @@ from tests.ui.conftest import OpenPage
 ANN, BEN = ("ann", "kitchen-7"), ("ben", "hallway-3")
 SECRET = "open-sesame"
 ENDLESS_STREAMS = """
-import tars_settings.ui.streams
+import tars_settings.ui.api.streams
 
-tars_settings.ui.streams.MAX_STATE_S = 3600
+tars_settings.ui.api.streams.MAX_STATE_S = 3600
 """
 """Otherwise a server that waits for its streams would also end in time."""
 

@@ -94,7 +94,7 @@ def test_the_push_of_somebody_else_is_not_taken_for_a_lost_one(page: Page, ben: 
 def test_the_message_about_a_lost_server_ends_with_the_next_answer(
     open_page: OpenPage, address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("tars_settings.ui.streams.MAX_STATE_S", 3600)  # The page must ask for the state by itself.
+    monkeypatch.setattr("tars_settings.ui.api.streams.MAX_STATE_S", 3600)  # The page must ask for the state by itself.
     page, held = open_page(address), []
     page.route("**/api/check", lambda route: route.abort(), times=1)
     page.route("**/api/state*", lambda route: held.append(route), times=1)

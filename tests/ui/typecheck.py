@@ -12,8 +12,8 @@ from pathlib import Path
 import msgspec
 from starlette.responses import StreamingResponse
 
-from tars_settings.ui.page_state import PageState
-from tars_settings.ui.routes import OPERATIONS
+from tars_settings.ui.api.routes import OPERATIONS
+from tars_settings.ui.views.page_state import PageState
 
 HERE = Path(__file__).parent
 TYPESCRIPT = "typescript@5.9"

@@ -1,12 +1,12 @@
 /** The navigation: a sidebar, or on a phone a bar with a menu of the services. */
 
-import { h } from "./dom.js";
-import { sectionLinks } from "./filters.js";
-import { LOG, OVERVIEW } from "./links.js";
-import { model } from "./model.js";
-import { editedPlaces } from "./places.js";
-import { count, digits } from "./text.js";
-import { isHealthKnown } from "./workers.js";
+import { h } from "./common/dom.js";
+import { LOG, OVERVIEW } from "./common/links.js";
+import { count, digits } from "./common/text.js";
+import { isHealthKnown } from "./overview/workers.js";
+import { sectionLinks } from "./settings/filters.js";
+import { model } from "./state/model.js";
+import { editedPlaces } from "./state/places.js";
 
 let isMenuOpen = false;
 

@@ -1,21 +1,21 @@
 /** The entry point: renders the page from the model and installs the global event handlers. */
 
-import { problemList } from "./alarm.js";
-import { h, paragraphs, render } from "./dom.js";
-import { saveDrafts } from "./drafts.js";
-import { showSetting } from "./filters.js";
-import { focusNamedSetting, LOG, OVERVIEW, place, scopeOfPlace } from "./links.js";
-import { changeLog, followLog, rollbackDock } from "./log.js";
-import { follow, here, model } from "./model.js";
+import { h, paragraphs, render } from "./common/dom.js";
+import { focusNamedSetting, LOG, OVERVIEW, place, scopeOfPlace } from "./common/links.js";
+import { changeLog, followLog, rollbackDock } from "./history/log.js";
+import { rolloutCards, temporaryOverrides } from "./history/rollouts.js";
 import { hostOf, navigation } from "./navigation.js";
-import { followSearch, overview } from "./overview.js";
-import { editedPlaces } from "./places.js";
-import { closePanels, pushResult, resultTitle, undoForm } from "./result.js";
-import { discardedEdits, orphanedEdits, otherEdits, pushForm } from "./review.js";
-import { scopeBar } from "./scope.js";
-import { rolloutCards, temporaryOverrides } from "./rollouts.js";
-import { settingList } from "./settings.js";
-import { fleetProblems, workerSummary } from "./workers.js";
+import { problemList } from "./overview/alarm.js";
+import { followSearch, overview } from "./overview/overview.js";
+import { fleetProblems, workerSummary } from "./overview/workers.js";
+import { closePanels, pushResult, resultTitle, undoForm } from "./review/result.js";
+import { discardedEdits, orphanedEdits, otherEdits, pushForm } from "./review/review.js";
+import { showSetting } from "./settings/filters.js";
+import { scopeBar } from "./settings/scope.js";
+import { settingList } from "./settings/settings.js";
+import { saveDrafts } from "./state/drafts.js";
+import { follow, here, model } from "./state/model.js";
+import { editedPlaces } from "./state/places.js";
 
 /** @param {typeof model} model */
 function page({ state, problem, isLoggedOut }) {

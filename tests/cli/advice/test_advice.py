@@ -16,7 +16,7 @@ from tars_settings.cli.commands import doctor
 from tars_settings.errors import BrokerError
 from tars_settings.fleet.snapshot.advice import ADVICE
 from tars_settings.fleet.snapshot.notes import PROBLEMS, REMARKS
-from tars_settings.ui.page_state import describe_page
+from tars_settings.ui.views.page_state import describe_page
 from tests.cli.advice import fleet_rows, worker_rows
 from tests.cli.advice.scene import OPEN_ACL, ROWS, SERVICE, Row, Scene
 from tests.support.brokers import Mosquitto

@@ -16,7 +16,7 @@ from tars_settings.protocol.events import Publish
 from tars_settings.testing import InMemoryFleet
 from tars_settings.testing.broker import InMemoryBroker, InMemoryConnection
 from tars_settings.testing.clock import FakeClock
-from tars_settings.ui.routes import Routes
+from tars_settings.ui.api.routes import Routes
 from tests.support.command_line import Person
 from tests.support.runtimes import change_runtime
 

@@ -11,7 +11,7 @@ from pydantic import SecretStr
 from tars_settings import Settings
 from tars_settings.fleet.push import plan, prepare, signing
 from tars_settings.testing import InMemoryFleet
-from tars_settings.ui.routes import Routes
+from tars_settings.ui.api.routes import Routes
 from tests.support.command_line import Person
 
 

@@ -4,7 +4,7 @@ from playwright.sync_api import Page, expect
 
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
-from tars_settings.ui.overview.tables import MAX_COLUMNS, MAX_MARKS, MAX_VARIANTS
+from tars_settings.ui.views.overview.tables import MAX_COLUMNS, MAX_MARKS, MAX_VARIANTS
 from tests.support.web import serve_app
 from tests.ui.actions import assert_accessible, set_screen
 from tests.ui.fleets import Crowd, GatewaySettings

@@ -10,8 +10,8 @@ from pydantic import BaseModel, Field, SecretStr
 
 from tars_settings import Fleet, Settings
 from tars_settings.testing import InMemoryFleet
-from tars_settings.ui.overview import changes, problems, tables
-from tars_settings.ui.page_state import describe_page
+from tars_settings.ui.views.overview import changes, problems, tables
+from tars_settings.ui.views.page_state import describe_page
 from tests.support.waiting import wait_until
 from tests.ui.fleets import SITES, Crowd, GatewaySettings, incident, ungrouped_thousands
 

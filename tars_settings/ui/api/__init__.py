@@ -1,0 +1,1 @@
+"""The HTTP API: its endpoints, streams and OpenAPI document, and the threads that run its rollouts."""

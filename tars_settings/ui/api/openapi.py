@@ -1,0 +1,68 @@
+"""The OpenAPI document, generated from the signatures and docstrings of the `Routes` methods."""
+
+import inspect
+from collections.abc import Iterable
+from typing import Any
+
+import msgspec
+from starlette.responses import StreamingResponse
+
+from tars_settings.ui.api.routes import OPERATIONS, Operation, Routes
+from tars_settings.version import VERSION
+
+ERROR = {
+    "description": "Nothing was changed. `error` is the message that the CLI would print. If `can_force` is true, "
+    "repeating the request with `force` pushes the values anyway.",
+    "content": {
+        "application/json": {
+            "schema": {
+                "type": "object",
+                "properties": {"error": {"type": "string"}, "can_force": {"type": "boolean"}},
+                "required": ["error"],
+            }
+        }
+    },
+}
+
+
+def describe_routes(root_path: str = "") -> dict[str, Any]:
+    """Return the OpenAPI document for an application mounted at *root_path*."""
+    operations = [operation for operation in OPERATIONS if operation.function is not Routes.state]
+    _, components = _describe_types([type_ for o in operations for type_ in (o.response_type, o.request_type)])
+    return {
+        "openapi": "3.1.0",
+        "info": {"title": "tars-settings", "version": VERSION},
+        "servers": [{"url": root_path or "/"}],
+        "paths": {o.path: {o.method.lower(): _describe(o, components)} for o in operations},
+        "components": {"schemas": components},
+    }
+
+
+def _describe(operation: Operation, components: dict[str, Any]) -> dict[str, Any]:
+    (response,), _ = _describe_types([operation.response_type])
+    media_type = "text/event-stream" if operation.response_type is StreamingResponse else "application/json"
+    result: dict[str, Any] = {
+        "operationId": operation.function.__name__,
+        "summary": inspect.getdoc(operation.function),
+        "responses": {
+            "200": {"description": "Success", "content": {media_type: {"schema": response}}},
+            "default": ERROR,
+        },
+    }
+    if operation.method == "GET":
+        schema = components[operation.request_type.__name__]
+        result["parameters"] = [
+            {"name": name, "in": "query", "required": name in schema["required"], "schema": part}
+            for name, part in schema["properties"].items()
+        ]
+    else:
+        (body,), _ = _describe_types([operation.request_type])
+        result["requestBody"] = {"required": True, "content": {"application/json": {"schema": body}}}
+    return result
+
+
+def _describe_types(types: Iterable[Any]) -> tuple[tuple[dict[str, Any], ...], dict[str, Any]]:
+    """Return a JSON Schema for each type, and the components that they reference. Streams are typed as strings."""
+    return msgspec.json.schema_components(
+        types, schema_hook=lambda _: {"type": "string"}, ref_template="#/components/schemas/{name}"
+    )

@@ -1,0 +1,289 @@
+"""The endpoints of the HTTP API, as methods that take and return plain values.
+
+`ui.application` serves each method of `Routes` under its name, for example `settings` as `GET api/settings`, and
+`openapi.py` documents it.
+"""
+
+import inspect
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Annotated, Any
+
+from msgspec import Meta, defstruct
+from msgspec.structs import replace
+from starlette.exceptions import HTTPException
+from starlette.responses import StreamingResponse
+
+from tars_settings.errors import ConfigurationError, PushError
+from tars_settings.fleet.display import mask_rollout, masked_history
+from tars_settings.fleet.fleet import Fleet, ask_worker, require_snapshot
+from tars_settings.fleet.history import PastPush, Rollout
+from tars_settings.fleet.push import draft_push
+from tars_settings.fleet.rollout import DEFAULT_BAKE_S
+from tars_settings.limits import MAX_INTEGER
+from tars_settings.protocol.legacy.markers import as_free_text
+from tars_settings.protocol.names import ALL
+from tars_settings.protocol.query import InUse
+from tars_settings.schema.parsing import write_text
+from tars_settings.ui.answers import (
+    MAX_PUSHES,
+    PushAnswer,
+    ServiceAnswer,
+    SettingsAnswer,
+    WorkersAnswer,
+    describe_result,
+    list_settings,
+    list_workers,
+    search_workers,
+)
+from tars_settings.ui.api.rollouts import RolloutThreads
+from tars_settings.ui.api.streams import stream_events, stream_state
+from tars_settings.ui.views.command import write_command
+from tars_settings.ui.views.overview.cohorts import by_service, count_by_service, find_cohorts
+from tars_settings.ui.views.page_state import MAX_WORKERS, check_text, describe_page
+from tars_settings.ui.views.review import (
+    PreviewAnswer,
+    RollbackPlan,
+    describe_exemptions,
+    describe_preview,
+    describe_refusal,
+    describe_rollback,
+    parse_changes,
+    randomize_secrets,
+    require_no_unset,
+)
+
+ScopeName = Annotated[str, Meta(description="A service, `service@name` for one worker or a group, or `_all`")]
+Count = Annotated[int, Meta(ge=0, le=MAX_INTEGER)]
+Key = Annotated[str, Meta(description="The key of a setting, such as `audio.gain`")]
+VALUES = Meta(description="New values by key")
+TEXTS = Meta(description="New values as strings to parse, such as `10m`")
+Unset = Annotated[Sequence[str], Meta(description="Keys to reset to their inherited value or default")]
+UndoneEpoch = Annotated[Count, Meta(description="The revision to roll back")]
+SeenEpoch = Annotated[
+    Count | None,
+    Meta(description="The latest revision that the client has seen. Fail if a later push changed any of these keys"),
+]
+
+
+class Routes:
+    """The request handlers for one fleet."""
+
+    def __init__(
+        self, fleet: Fleet, reveal_secrets: bool, rollouts: RolloutThreads | None = None, *, can_write: bool = True
+    ) -> None:
+        self._fleet = fleet
+        self._reveal_secrets = reveal_secrets
+        self._can_write = can_write
+        self._rollouts = rollouts or RolloutThreads()
+
+    # Read-only endpoints
+
+    def services(self) -> list[ServiceAnswer]:
+        """List all services with their numbers of online, offline and unhealthy workers."""
+        snapshot = self._fleet.snapshot()
+        return count_by_service(by_service(snapshot, find_cohorts(snapshot)))
+
+    def settings(self, scope: ScopeName = ALL) -> SettingsAnswer:
+        """List the settings of a scope, with secrets masked."""
+        snapshot = require_snapshot(self._fleet, scope)
+        return SettingsAnswer(
+            scope, snapshot.last_epoch(scope), list_settings(snapshot, scope, ask_worker(self._fleet, scope))
+        )
+
+    def explain(
+        self,
+        scope: Annotated[str, Meta(description="A worker, such as `stt-worker@pi-3`")],
+        key: Annotated[str, Meta(description="The setting to explain. Defaults to all settings")] = "",
+    ) -> list[InUse]:
+        """List a worker's effective values and their sources. Empty if the worker does not respond."""
+        keys = [key] if key else []
+        require_snapshot(self._fleet, scope, *keys)
+        return list(ask_worker(self._fleet, scope, keys).values())
+
+    def workers(
+        self,
+        scope: ScopeName = ALL,
+        search: Annotated[str, Meta(description="Search terms for the name, groups, state or problems")] = "",
+        limit: Annotated[Count, Meta(description="The maximum number of workers to return")] = MAX_WORKERS,
+    ) -> WorkersAnswer:
+        """List workers and their problems, unhealthy workers first."""
+        return search_workers(list_workers(require_snapshot(self._fleet, scope), scope), search, limit)
+
+    def history(self, scope: ScopeName = ALL) -> list[PastPush]:
+        """List the pushes to a scope, newest first, with secrets masked."""
+        return masked_history(require_snapshot(self._fleet, scope), scope)
+
+    def events(self, scope: ScopeName = ALL) -> StreamingResponse:
+        """Stream a server-sent event for each new push and for each change in a worker's state or problems."""
+        require_snapshot(self._fleet, scope)
+        return stream_events(self._fleet, scope)
+
+    def state(
+        self,
+        scope: str = "",
+        search: str = "",
+        words: str = "",
+        push: Count = 0,
+        other: str = "",  # noqa: ARG002 - pages that an earlier version served still send it
+        before: Count = 0,
+        pushes: Count = MAX_PUSHES,
+        **options: Any,
+    ) -> StreamingResponse:
+        """Stream the web UI's state, initially and after each change. The format is not stable across versions."""
+        options |= {"can_reveal": self._reveal_secrets, "can_write": self._can_write}
+        describe = partial(describe_page, self._fleet, scope, search, words, push, before, pushes, **options)
+        return stream_state(self._fleet, describe)
+
+    def plan(self, scope: ScopeName, epoch: UndoneEpoch) -> RollbackPlan:
+        """Preview a rollback: return its changes, with values as strings, and the `seen_epoch` to send with it."""
+        return describe_rollback(self._fleet.snapshot(scope), scope, epoch)
+
+    def preview(
+        self,
+        scope: ScopeName,
+        values: Annotated[Mapping[str, Any], VALUES] = {},
+        texts: Annotated[Mapping[str, str | None], TEXTS] = {},
+        unset: Unset = (),
+        reason: Annotated[str, Meta(description="Used only in the CLI command")] = "",
+        for_s: Annotated[Count, Meta(description="The TTL in seconds. 0 makes the change permanent")] = 0,
+        expect_epoch: Annotated[Count | None, Meta(description="Used only in the CLI command")] = None,
+        seen_epoch: Annotated[Count | None, Meta(description="Ignored")] = None,  # noqa: ARG002
+        force: Annotated[bool, Meta(description="Whether the CLI command skips validation")] = False,
+        canary: Annotated[Sequence[str], Meta(description="The groups of a rollout, in order")] = (),
+        bake_s: Annotated[Count, Meta(description="The bake time of a rollout, in seconds")] = DEFAULT_BAKE_S,
+    ) -> PreviewAnswer:
+        """Preview a `push` or `rollout` request: return its diff, the affected workers and the equivalent CLI command.
+
+        Nothing is pushed, and values are not validated. If the application does not reveal secrets, every secret in the
+        request counts as changed. The format of the response is not stable across versions.
+        """
+        snapshot = self._fleet.snapshot(scope)
+        try:
+            if not self._reveal_secrets:
+                values, texts = randomize_secrets(snapshot, scope, values, texts)
+            changes = replace(parse_changes(self._fleet, snapshot, scope, values, texts, unset), for_s=for_s)
+            if canary:
+                require_no_unset(changes)
+            answer = describe_preview(snapshot, draft_push(snapshot, scope, changes, None))
+            answer = replace(answer, caveats=[*answer.caveats, *describe_exemptions(snapshot, scope, canary)])
+        except (ConfigurationError, PushError) as error:  # An unfinished edit does not belong in the audit log.
+            return PreviewAnswer(error=error.message)
+        if canary and (refusal := describe_refusal(self._fleet, scope, changes, canary, bake_s)):
+            return replace(answer, refusal=refusal)
+        command = write_command(
+            snapshot, scope, replace(changes, reason=reason), canary, bake_s, expect_epoch, force=force
+        )
+        return replace(answer, command=command)
+
+    def check(
+        self, scope: ScopeName, key: Key, text: Annotated[str | None, Meta(description="The input string, or null")]
+    ) -> dict[str, str | bool | None]:
+        """Validate an input string, and return its normalised form or the reason why it cannot be pushed."""
+        return check_text(self._fleet, scope, key, text)
+
+    def reveal(self, scope: ScopeName, key: Key) -> str | None:
+        """Return the unmasked value of a setting. This is the only endpoint that returns secrets."""
+        if not self._reveal_secrets:
+            raise HTTPException(403, "this application does not show secrets")
+        snapshot = self._fleet.snapshot(scope)
+        for setting in snapshot.settings(scope):
+            if setting.info.key == key:
+                return write_text(snapshot.schema(scope), key, setting.value)
+        raise PushError(f"{scope} has no setting {key}")
+
+    # Endpoints that push. `options` are passed on to `Fleet.push`.
+
+    def push(
+        self,
+        scope: ScopeName,
+        values: Annotated[Mapping[str, Any], VALUES] = {},
+        texts: Annotated[Mapping[str, str | None], TEXTS] = {},
+        unset: Unset = (),
+        reason: Annotated[str, Meta(description="Shown in the history")] = "",
+        for_s: Annotated[Count, Meta(description="The TTL in seconds. 0 makes the change permanent")] = 0,
+        expect_epoch: Annotated[Count | None, Meta(description="Fail unless this is the latest revision")] = None,
+        seen_epoch: SeenEpoch = None,
+        force: Annotated[bool, Meta(description="Push even if validation fails")] = False,
+        **options: Any,
+    ) -> PushAnswer:
+        """Push a change and return the workers' acknowledgements."""
+        changes = parse_changes(self._fleet, self._fleet.snapshot(scope), scope, values, texts, unset)
+        options |= {"unset": changes.unset, "reason": as_free_text(reason), "for_s": for_s, "force": force}
+        options |= {"expect_epoch": expect_epoch, "seen_epoch": seen_epoch}
+        result = self._fleet.push(scope, changes.values, **options)
+        return describe_result(self._fleet.snapshot(), result)
+
+    def undo(self, scope: ScopeName, epoch: UndoneEpoch, seen_epoch: SeenEpoch = None, **options: Any) -> PushAnswer:
+        """Roll back a push and return the workers' acknowledgements."""
+        result = self._fleet.roll_back(scope, epoch, seen_epoch=seen_epoch, **options)
+        return describe_result(self._fleet.snapshot(), result)
+
+    def rollout(
+        self,
+        scope: Annotated[str, Meta(description="The service to change")],
+        canary: Annotated[Sequence[str], Meta(description="The groups that receive the values first, in order")],
+        values: Annotated[Mapping[str, Any], VALUES] = {},
+        texts: Annotated[Mapping[str, str | None], TEXTS] = {},
+        bake_s: Annotated[Count, Meta(description="How long to monitor each group, in seconds")] = DEFAULT_BAKE_S,
+        reason: Annotated[str, Meta(description="Shown in the history")] = "",
+        seen_epoch: SeenEpoch = None,
+        force: Annotated[bool, Meta(description="Roll out even if validation fails")] = False,
+        **options: Any,
+    ) -> Rollout:
+        """Start a canary rollout, which the server then runs. Repeating the request returns the running rollout."""
+        changes = parse_changes(self._fleet, self._fleet.snapshot(scope), scope, values, texts)
+        require_no_unset(changes)
+        options |= {"canary": canary, "bake_s": bake_s, "reason": as_free_text(reason), "force": force}
+        rollout = self._rollouts.start(self._fleet, scope, changes.values, seen_epoch=seen_epoch, **options)
+        return mask_rollout(self._fleet.snapshot(scope), rollout)
+
+    def abort(
+        self,
+        scope: Annotated[str, Meta(description="The service of the rollout")],
+        rollout_id: Annotated[str, Meta(description="Defaults to the service's only active rollout")] = "",
+        reason: Annotated[str, Meta(description="Shown in the history")] = "",
+        **options: Any,
+    ) -> Rollout:
+        """Stop a rollout, wherever it was started, and roll back its stages."""
+        rollout = self._fleet.abort_rollout(scope, rollout_id, reason=reason, **options)
+        return mask_rollout(self._fleet.snapshot(scope), rollout)
+
+
+class Operation:
+    """An endpoint: a method of `Routes` with its HTTP method, path, and request and response types."""
+
+    def __init__(self, function: Callable[..., Any], method: str = "GET", *, reveals: bool = False) -> None:
+        signature = inspect.signature(function)
+        arguments = [p for p in signature.parameters.values() if p.name not in ("self", "options")]
+        fields: list[Any] = [(p.name, p.annotation, *([] if p.default is p.empty else [p.default])) for p in arguments]
+        self.function = function
+        self.method = method
+        self.reveals = reveals
+        """Whether the response is a secret, in which case the request is written to the audit log."""
+        self.path = f"/api/{function.__name__}"
+        """The path, relative to the application's mount point."""
+        self.request_type = defstruct(f"{function.__name__.title()}Request", fields, forbid_unknown_fields=bool(fields))
+        """The type of the query or request body, with one field per parameter of the function."""
+        self.response_type = signature.return_annotation
+        self.has_options = "options" in signature.parameters
+        """Whether the function takes extra keyword arguments, such as `by`, the authenticated user."""
+
+
+OPERATIONS = (
+    Operation(Routes.services),
+    Operation(Routes.settings),
+    Operation(Routes.explain),
+    Operation(Routes.workers),
+    Operation(Routes.history),
+    Operation(Routes.events),
+    Operation(Routes.state),
+    Operation(Routes.plan),
+    Operation(Routes.push, "POST"),
+    Operation(Routes.undo, "POST"),
+    Operation(Routes.rollout, "POST"),
+    Operation(Routes.abort, "POST"),
+    Operation(Routes.preview, "POST"),
+    Operation(Routes.check, "POST"),
+    Operation(Routes.reveal, "POST", reveals=True),
+)

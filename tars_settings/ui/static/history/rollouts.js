@@ -1,0 +1,158 @@
+/** Changes that are under way: canary rollouts, and temporary overrides. */
+
+import { diff } from "../common/diff.js";
+import { button, focusAfter, h, quote, time } from "../common/dom.js";
+import { linkTo } from "../common/links.js";
+import { clockTime, count, digits, lasting, listNames, shortName, toLabel } from "../common/text.js";
+import { isHealthKnown } from "../overview/workers.js";
+import { model, undo } from "../state/model.js";
+import { request } from "../state/server.js";
+
+const STYLES = { running: "active", completed: "ok", stalled: "warning", expired: "warning", aborted: "error" };
+const MARKS = { done: "✓", stalled: "!" };
+
+/** This tab's requests to stop a rollout, by rollout ID: true while it runs, then the error message, if any. */
+const stops = new Map();
+
+/**
+ * Render a chip with the state of a rollout.
+ * @param {RolloutSummary} rollout
+ */
+export function rolloutState({ state, stages }) {
+  const step = `stage ${stages.findIndex((stage) => stage.state === "running") + 1} of ${stages.length}`;
+  return h("span", { class: `chip ${STYLES[state]}` }, state === "running" ? `Rollout · ${step}` : `Rollout ${state}`);
+}
+
+/**
+ * Render a card for each active rollout, and a line for one that has failed.
+ * @param {PageState} state
+ */
+export function rolloutCards(state) {
+  return state.rollouts.map((entry) => (isActive(entry.rollout) ? rolloutCard(entry, !isHealthKnown(state)) : failureLine(entry)));
+}
+
+/** @param {RolloutSummary} rollout */
+const isActive = ({ state }) => state === "running" || state === "stalled";
+
+const serviceName = (scope) => h("strong", {}, model.state.scope === scope ? scope : linkTo(scope, "", scope));
+
+/** @param {HistoryEntry} entry */
+function failureLine({ scope, at, keys, rollout }) {
+  return h("p", { key: `failure ${scope}`, class: "rollout-failure" },
+    rolloutState(rollout), " ", serviceName(scope), " ", h("bdi", { class: "mono", translate: "no" }, listNames(keys)),
+    ` at ${clockTime(at)}`, rollout.outcome && [": ", quote(rollout.outcome)]);
+}
+
+/** @param {HistoryEntry} entry */
+function rolloutCard(entry, isCutOff) {
+  const { scope, reason, rollout } = entry;
+  const { id, state, outcome, stages } = rollout;
+  const stopping = stops.get(id);
+  return h("section", { key: `rollout ${scope} ${id}`, class: `rollout card ${state}`, "aria-label": `Rollout ${id} of ${scope}` },
+    h("div", { class: "rollout-title" },
+      rolloutState(rollout), serviceName(scope),
+      h("span", { class: "soft" }, quote(entry.author), reason && [": ", quote(reason)])),
+    model.state.can_write && stopButton(entry, "rollout-stop"),
+    diff(entry.diff),
+    h("ol", { class: "stages" }, stages.map((stage) => stageItem(stage, entry, isCutOff))),
+    h("div", { class: "rollout-outcome", "aria-live": "polite" },
+      state === "stalled" && h("p", {},
+        h("strong", {}, "Stalled"), outcome && [": ", quote(outcome)],
+        `. Nothing is promoted unless it resumes. The canary values expire at ${clockTime(rollout.expires_at)}.`),
+      typeof stopping === "string" && h("p", { class: "error" }, `Could not stop the rollout: ${stopping}`)));
+}
+
+/**
+ * Return the entry of the active rollout that a push is a canary stage of, if there is one.
+ * @param {HistoryEntry} push
+ */
+export const rolloutOfStage = ({ scope, epoch }) => model.state.rollouts.find(({ scope: service, rollout }) =>
+  scope !== service && isActive(rollout) && rollout.stages.some((stage) => stage.scope === scope && stage.epoch === epoch));
+
+/**
+ * Render the button that stops a rollout. The rollout's card shows any error.
+ * @param {HistoryEntry} entry
+ */
+export function stopButton({ scope, rollout: { id } }, class_ = null) {
+  const onclick = () => focusAfter("main", () => stop(scope, id));
+  return h("button", { type: "button", class: class_, onclick }, stops.get(id) === true ? "Stopping…" : "Stop and roll back");
+}
+
+async function stop(scope, id) {
+  if (stops.get(id) === true) return;
+  stops.set(id, true);
+  model.update();
+  try {
+    await request("api/abort", { body: { scope, rollout_id: id } });
+    stops.delete(id);
+  } catch (error) {
+    stops.set(id, error.message);
+  }
+  model.update();
+  dispatchEvent(new Event("refresh"));
+}
+
+/**
+ * @param {Stage} stage
+ * @param {HistoryEntry} entry
+ */
+function stageItem({ scope, state, started_at: start, bake_ends_at: end, applied, total }, { scope: service, rollout }, isCutOff) {
+  const isFinal = scope === service;
+  const isBaking = state === "running" && end > 0;
+  const workers = !isCutOff && (applied === null ? count(total, "worker") : `${digits(applied)} of ${count(total, "worker")}`);
+  const status = {
+    pending: isFinal ? "if the canaries stay healthy" : `next, for ${lasting(rollout.bake_s)}`,
+    running: isBaking ? h("span", { role: "timer", "data-end": end }, timeLeft(end)) : "running",
+    done: isFinal ? "pushed" : "passed",
+    skipped: "not reached",
+  }[state] ?? state;
+  if (isBaking) timer ??= setInterval(tick, 1000);
+  return h("li", { key: scope, class: state },
+    h("progress", {
+      "aria-hidden": "true", "data-start": isBaking && start, max: isBaking ? Math.max(1, end - start) : 1,
+      value: isBaking ? elapsed(start) : Number(!["pending", "skipped"].includes(state)),
+    }),
+    h("strong", {}, MARKS[state] && h("span", { "aria-hidden": "true" }, `${MARKS[state]} `), isFinal ? "All workers" : shortName(scope, service)),
+    " ", h("span", { class: "soft" }, workers && `${workers}, `, status));
+}
+
+const elapsed = (start) => Math.max(0, Date.now() / 1000 - start);
+
+/** Format the rest of a bake time: `3:48 left`. */
+function timeLeft(end) {
+  const seconds = Math.ceil(end - Date.now() / 1000);
+  if (seconds <= 0) return "finishing";
+  const parts = [Math.floor(seconds / 3600), Math.floor(seconds / 60) % 60, seconds % 60].slice(seconds < 3600 ? 1 : 0);
+  return `${parts.map((part, i) => String(part).padStart(i ? 2 : 1, "0")).join(":")} left`;
+}
+
+/** The interval that runs `tick`, or null while no stage is baking. */
+let timer = null;
+
+/** Advance the countdowns and bars in place, which is much cheaper than rendering the page. */
+function tick() {
+  const countdowns = document.querySelectorAll(".stages [data-end]");
+  for (const node of countdowns) node.firstChild.nodeValue = timeLeft(Number(node.getAttribute("data-end")));
+  for (const bar of document.querySelectorAll(".stages [data-start]")) bar.setAttribute("value", String(elapsed(bar.getAttribute("data-start"))));
+  if (countdowns.length) return;
+  clearInterval(timer);
+  timer = null;
+}
+
+/**
+ * Render the temporary overrides of groups and workers, except those that a rollout's card shows.
+ * @param {PageState} state
+ */
+export function temporaryOverrides({ scope: shown, temporary, settings }) {
+  return temporary.filter((value) => !value.is_canary).map((value) => {
+    const { scope, key, text, epoch, at, for_s: forS } = value;
+    const info = settings.find((setting) => setting.info.key === key)?.info ?? {};
+    return h("p", { key: `trial ${scope}/${key}` },
+      quote(value.author),
+      scope === shown
+        ? [" temporarily reset ", linkTo(scope, key), ". The previous value is restored "]
+        : [" temporarily set ", linkTo(scope, key), " = ", quote(toLabel(info, text)), ` in ${scope}. Expires `],
+      time(at + forS), ". ",
+      model.state.can_write && button("Stop", () => focusAfter("result", () => undo(scope, epoch)), `Stop ${key} of ${scope}`));
+  });
+}

@@ -1,0 +1,76 @@
+/** The result of this tab's last push or rollout start, and the confirmation of a rollback. */
+
+import { diff } from "../common/diff.js";
+import { button, focusAfter, h, paragraphs, quietButton } from "../common/dom.js";
+import { here, model, planUndo, rolloutOf, undo } from "../state/model.js";
+import { impactItem, previewDiff, previewImpact } from "./preview.js";
+
+const UNANSWERED = "The server may not have received this change. If it does not appear in the history shortly, try again.";
+const FOUND = "The server's response was lost, but the history shows that the change was pushed.";
+
+/** Close the result of the last push and the rollback confirmation. */
+export function closePanels() {
+  const own = here();
+  own.plan = null;
+  if (!own.push?.isRunning) own.push = null;
+  model.update();
+}
+
+/**
+ * Return a short summary of a push's result.
+ * @param {import("../state/model.js").Push} push
+ */
+export function resultTitle({ scope, epoch, error, isUnanswered, is_stored: isStored, summary, canary, isDismissed, undone }) {
+  if (isDismissed) return "";
+  const title = () => {
+    if (isUnanswered && !isStored) return "No response";
+    if (error) return epoch ? `Revision ${epoch} has a problem` : "Nothing was changed"; // It may still be in effect.
+    if (canary) return isStored ? `Rollout started on ${canary[0]}` : "Starting the rollout…";
+    return isStored ? summary ?? `Revision ${epoch} pushed` : "Pushing…";
+  };
+  if (undone) return `Rollback of revision ${undone} of ${scope}: ${title()}`;
+  return scope === model.state.scope ? title() : `In ${scope}: ${title()}`;
+}
+
+/**
+ * Render the result of this tab's last push: the changes, and the workers that did not apply them.
+ * @param {import("../state/model.js").Push} push
+ */
+export function pushResult(push) {
+  if (push.isDismissed) return null;
+  const { scope, epoch, error, isUnanswered, is_stored: isStored, isRunning, applied = [], waiting = [], impact = [], warnings = [] } = push;
+  const entry = push.canary ? rolloutOf(push) : model.state.history.find((other) => other.scope === scope && other.epoch === epoch);
+  // Once a push has a revision, an error's hint is the command for what the Roll back button does.
+  const failure = (epoch && push.message) || error;
+  const isSettled = !isRunning && !error;
+  const lines = [...impact.filter((line) => line.is_problem), ...impact.filter((line) => isSettled && !line.is_problem)];
+  return h("section", { key: "result", id: "result", class: "panel", tabindex: -1, "aria-label": "Last push" },
+    h("h2", {}, resultTitle(push)),
+    isRunning && waiting.length > 0
+      && h("progress", { max: applied.length + waiting.length, value: applied.length, "aria-label": "Acknowledgements" }),
+    !error && entry && diff(entry.diff),
+    paragraphs([isUnanswered && (isStored ? FOUND : UNANSWERED), failure], "error"),
+    lines.length > 0 && h("ul", { class: "impact" }, lines.map((line) => impactItem(line, scope))),
+    isSettled && paragraphs(warnings),
+    !isRunning && h("div", { class: "actions" },
+      !push.canary && !push.undone && entry?.is_in_force && button("Roll back", () => planUndo(entry)),
+      quietButton("Close", () => focusAfter("main", closePanels))));
+}
+
+/**
+ * Render the preview and confirmation of a rollback.
+ * @param {{scope: string, epoch: number, plan: RollbackPlan}} push
+ */
+export function undoForm({ scope, epoch, plan }) {
+  const confirm = () => focusAfter("result", () => {
+    closePanels();
+    undo(scope, epoch, plan.seen_epoch);
+  });
+  return h("section", { key: "undo", class: "panel", "aria-label": "Rollback" },
+    h("h2", {}, `Roll back revision ${epoch} of ${scope}?`),
+    previewDiff(plan.preview),
+    previewImpact(plan.preview, scope),
+    h("div", { class: "actions" },
+      h("button", { id: "undo", type: "button", class: "primary", onclick: confirm }, "Roll back"),
+      quietButton("Cancel", () => focusAfter("main", closePanels))));
+}

@@ -1,0 +1,146 @@
+/** The review panel: the pending edits of a scope, what they would do, and the form that pushes them. */
+
+import { button, focusAfter, h, paragraphs, quietButton, quote } from "../common/dom.js";
+import { linkTo } from "../common/links.js";
+import { count, overlap, shortName } from "../common/text.js";
+import { describeTarget } from "../settings/scope.js";
+import { discard, here, isConflict, isPushed, isPushStored, model, pushEdits, startRollout } from "../state/model.js";
+import { editedPlaces } from "../state/places.js";
+import { getPreview, previewDiff, previewImpact } from "./preview.js";
+import { strategyFields, strategyOf } from "./strategy.js";
+
+/**
+ * Render the pending edits and the form that pushes them.
+ * @param {PageState} state
+ */
+export function pushForm(state) {
+  const { edits, intent, push: last } = here();
+  const edited = state.settings.filter(({ info }) => edits[info.key] && !isPushed(info.key));
+  if (!edited.length || (last?.isRunning && !isPushStored(last))) return null;
+  const body = toBody(state, edited);
+  const preview = state.can_write ? getPreview(body) : null;
+  const problems = edited.filter((setting) => problemOf(setting, edits[setting.info.key]));
+  const refusal = preview?.isLoaded && preview.answer.refusal;
+  const isBlocked = !preview?.isLoaded || (Boolean(body.canary) && Boolean(!body.canary.length || refusal || preview.answer.error));
+  const push = (force) => focusAfter("result", () => (body.canary ? startRollout : pushEdits)({ ...body, force }));
+  const onsubmit = (event) => {
+    event.preventDefault();
+    push(false);
+  };
+  // Worker reports are unsigned, so any fleet member can forge an error. The user must be able to override it.
+  const canForce = problems.length
+    ? problems.every((setting) => !isConflict(setting) && edits[setting.info.key].can_force)
+    : last?.can_force;
+  const oninput = ({ target }) => {
+    intent.reason = target.value;
+    model.update();
+  };
+  const reason = { id: "reason", placeholder: "Reason", "aria-label": "Reason", "aria-keyshortcuts": "Control+S" };
+  return h("form", { key: "form", class: "panel review", "aria-label": "Your changes", onsubmit },
+    h("div", { key: "changes" },
+      h("h2", {}, count(edited.length, "change"), " to ", quote(state.scope === "_all" ? "all services" : state.scope)),
+      preview ? plan(preview, state.scope) : h("p", { class: "mono" }, edited.map(({ info }) => info.key).join(", "))),
+    problems.map((setting) => h("p", { key: setting.info.key, class: "error" },
+      linkTo(state.scope, setting.info.key), problemOf(setting, edits[setting.info.key]))),
+    state.temporary.filter(({ key }) => edited.some(({ info }) => overlap(key, info.key))).map((override) =>
+      h("p", { key: `trial ${override.scope}/${override.key}`, class: "warning" },
+        quote(override.author), ` has a ${override.is_canary ? "canary" : "temporary override"} of `,
+        linkTo(override.scope, override.key), ` in ${override.scope}. Your push may cancel it.`)),
+    !state.can_write && h("p", { key: "read-only", class: "error" }, "You have read-only access, so you cannot push."),
+    strategyFields(state),
+    refusal && !problems.length && h("p", { key: "refusal", class: "error", role: "alert" }, "Cannot start: ", quote(refusal)),
+    h("input", { key: "reason", ...reason, value: intent.reason, oninput, maxlength: 1000, autocomplete: "off" }),
+    h("div", { key: "actions", class: "actions" },
+      h("button", { id: "push", class: "primary", disabled: isBlocked || problems.length > 0 }, actionLabel(state, body)),
+      canForce && !isBlocked && quietButton(body.canary ? "Force rollout" : "Force push", () => push(true)),
+      quietButton("Discard", () => focusAfter("main", () => discardAll(edited)))),
+    preview && !refusal && command(preview));
+}
+
+/**
+ * Return the request for the edits. The preview and the push both send it, so they cannot differ.
+ * @param {PageState} state
+ * @param {SettingAnswer[]} edited
+ */
+function toBody(state, edited) {
+  const { edits, intent } = here();
+  const keys = edited.map(({ info }) => info.key);
+  const isCanary = strategyOf(state) === "canary";
+  return {
+    scope: state.scope,
+    texts: Object.fromEntries(keys.filter((key) => !edits[key].isReset).map((key) => [key, edits[key].text])),
+    unset: keys.filter((key) => edits[key].isReset),
+    reason: intent.reason,
+    seen_epoch: state.epoch,
+    for_s: isCanary ? undefined : Number(intent.duration),
+    canary: isCanary ? intent.canary.map((group) => shortName(group, state.scope)) : undefined,
+    bake_s: isCanary ? Number(intent.bake) : undefined,
+  };
+}
+
+/** @param {PageState} state */
+function actionLabel(state, { canary }) {
+  if (!canary) return `Push to ${describeTarget(state)}`;
+  return canary.length ? `Start rollout on ${canary[0]}` : "Start rollout";
+}
+
+/**
+ * Render the preview. An outdated one is invisible but keeps its space, so that the button does not move.
+ * @param {ReturnType<typeof getPreview>} preview
+ */
+const plan = ({ answer, isCurrent }, scope) => h("div", { class: "plan", "aria-busy": String(!isCurrent) },
+  !isCurrent && h("p", { key: "busy", class: "soft" }, "Updating the preview…"),
+  answer && h("div", { key: "answer" }, previewDiff(answer), previewImpact(answer, scope)));
+
+/** @param {ReturnType<typeof getPreview>} preview */
+const command = ({ answer, isCommandCurrent }) => h("details", { key: "command", class: "soft command" },
+  h("summary", {}, "CLI command"),
+  !isCommandCurrent && h("p", {}, "Updating…"),
+  isCommandCurrent && answer.command
+    && [h("code", { class: "mono", translate: "no" }, answer.command.text), paragraphs(answer.command.notes)]);
+
+/** Return why an edit cannot be pushed. */
+function problemOf(setting, { error }) {
+  return isConflict(setting) ? " was changed by another operator" : error && `: ${error}`;
+}
+
+/** @param {SettingAnswer[]} edited */
+function discardAll(edited) {
+  const own = here();
+  own.discarded = Object.fromEntries(edited.map(({ info }) => [info.key, own.edits[info.key]]));
+  edited.forEach(discard);
+}
+
+/** Render the offer to restore discarded edits. */
+export function discardedEdits(edits) {
+  const restore = () => {
+    Object.assign(here().edits, edits);
+    here().discarded = null;
+    model.update();
+  };
+  return h("p", { key: "discarded", class: "panel" },
+    `${count(Object.keys(edits).length, "change")} discarded.`, button("Restore", () => focusAfter("reason", restore)));
+}
+
+/**
+ * Render the edits of settings that the scope no longer has. They have no row in which to discard them.
+ * @param {PageState} state
+ */
+export function orphanedEdits({ scope, settings }) {
+  const keys = Object.keys(here().edits).filter((key) => !isPushed(key) && !settings.some(({ info }) => info.key === key));
+  return keys.length > 0 && h("section", { key: "orphans", class: "panel", "aria-label": "Changes to removed settings" },
+    h("p", {}, quote(scope), ` no longer has ${keys.length === 1 ? "this setting" : "these settings"}, so your changes are not pushed:`),
+    h("ul", {}, keys.map((key) => h("li", { key, class: "line" },
+      h("strong", { class: "mono", translate: "no" }, key),
+      button("Discard", () => focusAfter("main", () => discard({ info: { key } })), `Discard the change to ${key}`)))));
+}
+
+/** Render links to the other scopes that have pending edits. */
+export function otherEdits(scope) {
+  const others = editedPlaces().filter(([name]) => name !== scope);
+  if (!others.length) return null;
+  return h("section", { key: "others", class: "panel", "aria-label": "Other changes" },
+    h("h2", {}, "Pending changes"),
+    h("ul", {}, others.map(([other, edits]) => h("li", { key: other },
+      h("a", { href: `#${other}` }, other), `: ${count(Object.keys(edits).length, "change")}`))));
+}

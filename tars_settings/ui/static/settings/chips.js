@@ -1,0 +1,103 @@
+/** The chips beside a setting: where its value comes from, and who uses another one. */
+
+import { h, quote, time } from "../common/dom.js";
+import { linkTo } from "../common/links.js";
+import { count, digits, shortName, toLabel } from "../common/text.js";
+
+/** The number of chips from the server that a closed row shows. */
+const MAX_CHIPS = 3;
+/** The number of names that a chip in a closed row shows. More are only counted. */
+const MAX_NAMES = 3;
+const TONES = { rejected: "error", problem: "error", local: "warning", restart: "warning" };
+
+/** @param {Chip} chip */
+export const isProblem = ({ kind }) => TONES[kind] === "error";
+
+const chip = (tone, ...content) => h("span", { class: `chip ${tone}` }, content);
+
+/**
+ * Render a setting's chips. `open` expands the row, which then lists every chip and name that the server has sent.
+ * @param {SettingAnswer} setting
+ * @param {Row} row
+ */
+export function settingChips(setting, { chips = [], omitted = 0, source }, scope, isOpen, open) {
+  const shown = isOpen ? chips : chips.slice(0, MAX_CHIPS);
+  const hidden = chips.slice(shown.length).reduce((total, other) => total + other.count, omitted);
+  const more = `+${digits(hidden)} more`;
+  return [
+    ownChips(setting, source, scope, shown.some(({ kind }) => kind === "restart")),
+    shown.map((other) => (other.kind === "override" ? overrideChip : workerChip)(setting.info, other, scope, isOpen, open)),
+    hidden > 0 && chip("", isOpen ? more : h("button", { type: "button", onclick: open }, more)),
+  ];
+}
+
+/**
+ * Render the chips about the value in the field.
+ * @param {SettingAnswer} setting
+ */
+function ownChips({ info, assignment, required }, source, scope, isRestartPending) {
+  const pushed = !source && assignment;
+  return [
+    source && chip("warning", "from ", quote(source)),
+    pushed && pushed.scope !== scope && chip("",
+      linkTo(pushed.scope, info.key, `from ${pushed.scope === "_all" ? "all services" : shortName(pushed.scope, scope)}`)),
+    pushed && pushed.for_s > 0 && chip("active", "expires ", time(pushed.at + pushed.for_s)),
+    required && !assignment && !source && chip("", "required"),
+    info.restart && !isRestartPending && chip("", "restart"),
+    info.local && chip("", "local only"),
+  ].filter(Boolean);
+}
+
+/**
+ * Render links to the setting on a chip's scopes or workers.
+ * @param {Chip} fact
+ */
+const links = ({ key, names, count: total }, scope) => [
+  names.map((name, i) => [i > 0 && ", ", linkTo(name.split("~")[0], key, shortName(name, scope))]),
+  total > names.length && ` and ${digits(total - names.length)} more`,
+];
+
+/**
+ * Render a chip about scopes that have a value of their own. Only a value that some worker uses is "kept".
+ * @param {SettingInfo} info
+ * @param {Chip} fact
+ */
+function overrideChip(info, fact, scope, isOpen, open) {
+  const { count: total, noun, holders, detail } = fact;
+  const who = isOpen || total <= MAX_NAMES ? links(fact, scope) : h("button", { type: "button", onclick: open }, count(total, noun));
+  const isCounted = holders > 0 && (noun !== "worker" || holders !== total);
+  return chip("", who, holders > 0 ? " keep" : " set", total === 1 ? "s " : " ", valueOf(info, fact),
+    isCounted && ` (${count(holders, "worker")})`, detail && [" · ", quote(detail)]);
+}
+
+/**
+ * Render a chip about what workers report.
+ * @param {SettingInfo} info
+ * @param {Chip} fact
+ */
+function workerChip(info, fact, scope, isOpen, open) {
+  const { kind, count: total, detail, subject, predicate, aside, is_plural: isPlural } = fact;
+  const several = isOpen ? subject : h("button", { type: "button", onclick: open }, subject);
+  const value = fact.has_value && [" ", valueOf(info, fact)];
+  const ending = isPlural ? "" : "s";
+  const what = {
+    rejected: [` reject${ending} it`, value && [` and keep${ending}`, value]],
+    problem: [isPlural ? " have" : " has", " a problem"],
+    default: [value, fact.has_value ? " · default" : " · another default"],
+    undefined: detail ? [" · named ", quote(detail)] : " · not defined",
+  }[kind] ?? [" ", predicate, value && [fact.is_merged ? ", resulting in" : ":", value]];
+  const isCountEnough = isPlural && total <= MAX_NAMES; // A click shows the names.
+  const which = total > 1 && (isOpen ? links(fact, scope) : !isCountEnough && aside);
+  return chip(TONES[kind] ?? "", total === 1 ? links(fact, scope) : several, what, which && [" (", which, ")"],
+    // The reason is among the problems at the top of the page, so a closed row does not repeat it.
+    isOpen && isProblem(fact) && [": ", quote(detail)]);
+}
+
+/**
+ * @param {SettingInfo} info
+ * @param {Chip} fact
+ */
+function valueOf(info, { entry, text }) {
+  const label = toLabel(entry ? {} : info, text);
+  return h("bdi", { class: "mono", translate: "no" }, entry ? `${entry}=${label}` : label);
+}

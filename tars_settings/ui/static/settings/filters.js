@@ -1,0 +1,122 @@
+/** Searching, filtering and grouping of the settings list. */
+
+import { h } from "../common/dom.js";
+import { linkTo } from "../common/links.js";
+import { digits } from "../common/text.js";
+import { ask, here, model } from "../state/model.js";
+import { at } from "../state/places.js";
+
+const LONG_LIST = 15;
+const MIN_SECTION = 3;
+const SHOW = { all: "All settings", changed: "Changed", problems: "With problems" };
+/** The settings of all services, fetched when a search starts. */
+let everything = [];
+
+function change(values) {
+  Object.assign(here().filter, values);
+  model.update();
+}
+
+/** Reset a scope's filters so that a linked setting is visible. */
+export function showSetting(scope, key) {
+  const { filter } = at(scope);
+  Object.assign(filter, { query: "", show: "all", linked: key });
+}
+
+async function searchSettings({ target }) {
+  const isFirst = !here().filter.query;
+  change({ query: target.value });
+  if (!isFirst) return;
+  everything = (await ask("api/settings"))?.settings ?? [];
+  model.update();
+}
+
+/**
+ * Return whether the user has navigated to a setting, or to the model that contains it.
+ * @param {SettingAnswer} setting
+ */
+const isLinked = ({ info }) => `${info.key}.`.startsWith(`${here().filter.linked}.`);
+
+/**
+ * Return the settings that a scope lists. "All services" omits those of a single service, unless they are in use here.
+ * @param {PageState} state
+ */
+export const listedSettings = ({ scope, settings }) => settings.filter((setting) =>
+  scope !== "_all" || setting.services.length !== 1 || setting.assignment || here().edits[setting.info.key] || isLinked(setting));
+
+/**
+ * Render links to the matching settings of other services.
+ * @param {PageState} state
+ */
+export function otherMatches(state) {
+  const { scope } = state;
+  if (!here().filter.query) return null;
+  const listed = new Set(scope === "_all" ? listedSettings(state).map(({ info }) => info.key) : []);
+  const links = everything.filter((setting) => isMatch(setting) && !listed.has(setting.info.key)).flatMap(({ info, services }) =>
+    services.filter((service) => service !== scope.split("@")[0])
+      .map((service) => h("li", { key: `${service}/${info.key}` }, linkTo(service, info.key, `${service}/${info.key}`))));
+  return links.length > 0 && h("section", { key: "others", class: "soft", "aria-label": "Other services" },
+    scope === "_all" ? "In one service only:" : "In other services:", h("ul", {}, links.slice(0, LONG_LIST)));
+}
+
+/**
+ * Render the search and filter controls.
+ * @param {PageState} state
+ */
+export function filterFields(state) {
+  const { filter } = here();
+  const advanced = listedSettings(state).filter(({ info }) => info.advanced).length;
+  return h("div", { key: "tools", class: "tools" },
+    h("input", {
+      type: "search", placeholder: "Search", "aria-label": "Search", value: filter.query,
+      oninput: searchSettings, "aria-keyshortcuts": "/",
+    }),
+    h("select", { "aria-label": "Show", value: filter.show, oninput: ({ target }) => change({ show: target.value }) },
+      Object.entries(SHOW).map(([value, label]) => h("option", { value, selected: value === filter.show }, label))),
+    advanced > 0 && h("label", {},
+      h("input", {
+        type: "checkbox", role: "switch", checked: filter.advanced,
+        oninput: ({ target }) => change({ advanced: target.checked }),
+      }),
+      `Advanced (${advanced})`));
+}
+
+/**
+ * Return the settings that pass the search and filters.
+ * @param {PageState} state
+ */
+export function selectSettings(state, hasProblem) {
+  const { edits, filter: { query, show, advanced } } = here();
+  const isWanted = (setting) => ({
+    all: () => advanced || query || !setting.info.advanced || edits[setting.info.key] || isLinked(setting),
+    changed: () => setting.assignment?.scope === state.scope || edits[setting.info.key],
+    problems: () => hasProblem(setting),
+  })[show]();
+  return listedSettings(state).filter((setting) => isMatch(setting) && isWanted(setting));
+}
+
+/**
+ * Return whether a setting contains every search term.
+ * @param {SettingAnswer} setting
+ */
+function isMatch({ info }) {
+  const text = `${info.key} ${info.description ?? ""} ${info.help ?? ""}`.toLowerCase();
+  return here().filter.query.toLowerCase().split(/\s+/).every((word) => text.includes(word));
+}
+
+/**
+ * Group a long list into [title, settings] pairs by key prefix.
+ *
+ * For example, `mqtt_host` goes with `mqtt_port`, and `audio.gain` with `audio.device`.
+ */
+export function toSections(all, shown = all) {
+  if (all.length <= LONG_LIST) return [["", shown]];
+  const nameOf = ({ info }) => info.key.split(/[._]/)[0];
+  const sizes = Map.groupBy(all, nameOf); // Count hidden settings too, so that filtering keeps the sections stable.
+  const sections = Map.groupBy(shown, (setting) => (sizes.get(nameOf(setting)).length < MIN_SECTION ? "" : nameOf(setting)));
+  return [...sections].sort(([name], [other]) => Number(name !== "") - Number(other !== ""));
+}
+
+/** Render links to the sections of a long list. */
+export const sectionLinks = ({ scope, settings }) => toSections(settings).filter(([title]) => title).map(([title, group]) =>
+  h("a", { key: `section ${title}`, class: "section", href: `#${scope}/${title}` }, title, h("span", {}, digits(group.length))));

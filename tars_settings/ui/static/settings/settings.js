@@ -1,0 +1,211 @@
+/** The settings list of the current scope. */
+
+import { button, focusAfter, h, paragraphs, quote, time } from "../common/dom.js";
+import { isOpen } from "../common/lists.js";
+import { isProblem, settingChips } from "./chips.js";
+import { control } from "./controls.js";
+import { structuredEditor } from "./editors.js";
+import {
+  currentText, discard, edit, here, isConflict, keepEdit, model, reset, reveal, revealed,
+} from "../state/model.js";
+import { linkTo } from "../common/links.js";
+import { count, listNames, toLabel } from "../common/text.js";
+import { filterFields, listedSettings, otherMatches, selectSettings, toSections } from "./filters.js";
+
+const LONG_LINE = 45;
+
+/**
+ * Render the filter controls and the matching settings.
+ * @param {PageState} state
+ */
+export function settingList(state) {
+  const settings = selectSettings(state, (setting) => rowOf(setting, state).chips?.some(isProblem));
+  const listed = listedSettings(state);
+  const none = state.scope === "_all" ? "The services have no settings in common." : "This service has not reported any settings.";
+  return [
+    filterFields(state),
+    state.unconfirmed && h("p", { key: "unconfirmed", class: "warning unconfirmed", role: "note" }, quote(state.unconfirmed)),
+    toSections(listed, settings).map(([title, group]) => h("section", { key: `section ${title}` },
+      title && h("h2", { id: `section-${title}`, tabindex: -1 }, title),
+      h("ul", { class: "card" }, group.map((setting) => settingRow(setting, state))))),
+    !settings.length && h("p", { key: "none", class: "empty" }, listed.length ? "No matching settings." : none),
+    otherMatches(state),
+  ];
+}
+
+/**
+ * @param {SettingAnswer} setting
+ * @param {PageState} state
+ */
+const rowOf = ({ info }, { rows }) => (Object.hasOwn(rows, info.key) ? rows[info.key] : /** @type {Row} */ ({}));
+
+const idOf = ({ info }) => `setting-${info.key}`;
+
+/** Return a click handler that runs an action on a setting and then focuses its field. */
+const stay = (setting, action) => () => focusAfter(idOf(setting), () => action(setting));
+
+/**
+ * Return whether a value needs the full width. Edits do not count, so that a field stays in place while the user types.
+ * @param {SettingAnswer} setting
+ */
+const isLong = ({ text }) => (text ?? "").split("\n").some((line) => line.length > LONG_LINE);
+
+/** Return the text in a setting's field. */
+const textOf = (setting) => (here().edits[setting.info.key] ?? { text: currentText(setting) }).text;
+
+/**
+ * @param {SettingAnswer} setting
+ * @param {PageState} state
+ */
+function settingRow(setting, state) {
+  const { key } = setting.info;
+  const row = rowOf(setting, state);
+  const isSetHere = setting.assignment?.scope === state.scope;
+  const { beside, below, link, isGroup } = fields(setting, row);
+  const name = `details ${key}`;
+  const toggle = () => focusAfter(`more-${key}`, () => {
+    if (!here().openLists.delete(name)) here().openLists.add(name);
+    model.update();
+  });
+  const classes = [here().edits[key] ? "edited" : isSetHere && "set", isOpen(name) && "open", isLong(setting) && "long"];
+  return h("li", { key, class: classes.filter(Boolean).join(" ") },
+    h("button", {
+      type: "button", id: `more-${key}`, class: "more", onclick: toggle, title: "Details",
+      "aria-label": `Details of ${key}`, "aria-expanded": String(isOpen(name)),
+    }),
+    h("div", { key: "head", class: "head" },
+      h("div", { class: "about" },
+        heading(setting.info, isGroup),
+        h("span", { key: "chips", id: `chips-${key}`, class: "chips" }, settingChips(setting, row, state.scope, isOpen(name), toggle))),
+      h("span", { key: "links", class: "links" }, link, actions(setting, isSetHere))),
+    beside && h("div", { key: "control", class: "control" }, beside),
+    below,
+    h("div", { key: "notes", id: `notes-${key}`, class: "notes" }, editMessages(setting, row)),
+    h("div", { key: "details", class: "notes", hidden: !isOpen(name) }, details(setting, row, state.scope)));
+}
+
+/**
+ * Render a setting's key and description. A group of fields cannot have a `label` element.
+ * @param {SettingInfo} info
+ */
+function heading({ key, description }, isGroup) {
+  const names = key.split(".");
+  return [
+    h(isGroup ? "span" : "label", { key: "name", for: !isGroup && `setting-${key}`, class: "name mono", translate: "no" },
+      names.slice(0, -1).map((name) => h("span", { class: "soft" }, `${name}.`)), names.at(-1)),
+    description && h("span", { key: "description", id: `about-${key}`, class: "description", title: description }, description),
+  ];
+}
+
+/**
+ * Render a setting's field or editor. See `structuredEditor` for the result.
+ * @param {SettingAnswer} setting
+ * @param {Row} row
+ */
+function fields(setting, { editor }) {
+  const { info } = setting;
+  const text = textOf(setting);
+  const props = {
+    id: idOf(setting), translate: "no", placeholder: placeholder(setting, text), disabled: info.local, "aria-label": info.key,
+    "aria-describedby": [info.description && "about", "chips", "notes"].filter(Boolean).map((part) => `${part}-${info.key}`).join(" "),
+    "aria-invalid": here().edits[info.key]?.error ? "true" : null,
+  };
+  const onEdit = (newText) => {
+    edit(setting, newText);
+    document.activeElement.scrollIntoView({ block: "nearest" }); // On a phone, the pending edits can cover the field.
+  };
+  const plainProps = { ...props, class: info.secret && revealed(setting) === undefined && "hidden" };
+  return structuredEditor(setting, editor, text, onEdit, props) ?? { beside: control(info, text, onEdit, plainProps) };
+}
+
+/** @param {SettingAnswer} setting */
+function placeholder({ info, assignment, set_locally: local, workers }, text) {
+  if (text == null) return toLabel(info, text);
+  if (!info.secret || here().edits[info.key]) return null;
+  return assignment || (local > 0 && local >= workers) ? "••••••••" : "default";
+}
+
+/**
+ * Render the buttons that act on one setting.
+ * @param {SettingAnswer} setting
+ */
+function actions(setting, isSetHere) {
+  const { info, inherited, assignment } = setting;
+  // Omit the "No value" button if a reset or `Discard` already results in null.
+  const canClear = info.nullable && textOf(setting) != null && inherited !== null && !["choice", "boolean"].includes(info.type);
+  const verb = revealed(setting) === undefined ? "Show" : "Hide";
+  return [
+    info.secret && assignment && model.state.can_reveal && button(verb, () => reveal(setting), `${verb} ${info.key}`),
+    canClear && button("No value", stay(setting, () => edit(setting, null)), `Set ${info.key} to no value`),
+    here().edits[info.key]
+      ? button("Discard", stay(setting, discard), `Discard the change to ${info.key}`)
+      : isSetHere && resetButton(setting),
+  ].filter(Boolean);
+}
+
+/**
+ * Render the reset button. Its accessible name starts with its visible text, for voice control.
+ * @param {SettingAnswer} setting
+ */
+function resetButton(setting) {
+  const { info, inherited } = setting;
+  const label = toLabel(info, inherited);
+  return info.secret || info.differs || !/^.{1,10}$/.test(label)
+    ? button("Reset", stay(setting, reset), `Reset ${info.key}`)
+    : button(["Reset to ", quote(label)], stay(setting, reset), `Reset to ${label}, ${info.key}`);
+}
+
+/**
+ * Render the errors and warnings about a setting's pending edit.
+ * @param {SettingAnswer} setting
+ * @param {Row} row
+ */
+function editMessages(setting, { author }) {
+  const { info, text } = setting;
+  const edited = here().edits[info.key];
+  return [
+    paragraphs([edited?.error], "error"),
+    paragraphs([info.secret && /^\s|\s$/.test(edited?.text ?? "") && "This value has leading or trailing whitespace"], "warning"),
+    isConflict(setting) && h("p", { key: "conflict", class: "error", role: "alert" },
+      author ? quote(author) : "Another operator", " changed this",
+      !info.secret && [" to ", quote(toLabel(info, text))], " while you were editing. ",
+      button("Use theirs", stay(setting, discard)), " ", button("Keep mine", stay(setting, keepEdit))),
+  ];
+}
+
+/**
+ * Render what an expanded row adds.
+ * @param {SettingAnswer} setting
+ * @param {Row} row
+ */
+function details(setting, row, scope) {
+  const { info, assignment, services, source, required, workers, set_locally: local } = setting;
+  return paragraphs([
+    info.help,
+    [describeType(info), info.variable && [". Environment variable: ", h("span", { class: "mono" }, info.variable)]],
+    info.examples && `For example: ${listNames(info.examples)}`,
+    info.pattern && ["Pattern: ", quote(info.pattern)],
+    scope === "_all" && services.length > 0 && ["In ", services.map((service, i) => [i > 0 && ", ", linkTo(service, info.key, service)])],
+    info.restart && "Takes effect after a restart",
+    info.local && "Can be set only in the worker's environment",
+    !source && (assignment ? describePush(assignment, row, scope) : required && "Required: has no default"),
+    !source && local > 0 && `Set locally on ${local.toLocaleString("en")} of ${count(workers, "worker")}`,
+    h("a", { href: `#${scope}/${info.key}`, "aria-label": `Link to this setting, ${info.key}` }, "Link to this setting"),
+  ]);
+}
+
+/** @param {SettingInfo} info */
+const describeType = ({ type, minimum, maximum, excludes_minimum: isAbove, excludes_maximum: isBelow }) => [
+  `Type: ${type}`,
+  minimum != null && `${isAbove ? "greater than" : "at least"} ${minimum}`,
+  maximum != null && `${isBelow ? "less than" : "at most"} ${maximum}`,
+].filter(Boolean).join(", ");
+
+/**
+ * @param {Assignment} assignment
+ * @param {Row} row
+ */
+function describePush({ scope, at }, { author, reason }, currentScope) {
+  const place = { [currentScope]: "Set", _all: "Set for all services" }[scope] ?? `Set for ${scope}`;
+  return [`${place} by `, quote(author), " ", time(at), reason && [": ", quote(reason)]];
+}

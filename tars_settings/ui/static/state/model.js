@@ -1,0 +1,391 @@
+/** The client-side state, and the actions that change it. */
+
+import { rebaseDict } from "../common/json.js";
+import { LOG, place, scopeOfPlace } from "../common/links.js";
+import { overlap } from "../common/text.js";
+import { loadDrafts } from "./drafts.js";
+import { at, everywhere } from "./places.js";
+import { Disconnected, LoggedOut, receive, request, Unanswered } from "./server.js";
+
+/**
+ * A push of this tab: the request, and as much of the server's response as has arrived.
+ * @typedef {Partial<PushAnswer> & {
+ *   seenEpoch: number, edits: object, sent: object, isRunning: boolean, isUnanswered?: boolean, error?: string,
+ *   can_force?: boolean, canary?: string[], rolloutId?: string, isDismissed?: boolean, message?: string,
+ *   undone?: number,
+ * }} Push
+ */
+
+export const model = {
+  /** @type {PageState} The latest state from the server, or null before the first one. */
+  state: null,
+  /** The current connection or request error, or an empty string. */
+  problem: "",
+  /** Whether `problem` is an expired login. */
+  isLoggedOut: false,
+  /** Whether `state` may be out of date, because the server is unreachable or cannot read the fleet. */
+  isStale: false,
+  /** The revealed secrets, by `versionOf`. */
+  secrets: {},
+  /** Called after each change. */
+  update() {},
+};
+
+/** Return the UI state of the current route. */
+export const here = () => at(place()[0] === LOG ? LOG : model.state.scope);
+
+function setProblem(message, error = null) {
+  model.problem = message;
+  model.isLoggedOut = error instanceof LoggedOut;
+  model.isStale = error instanceof Disconnected;
+}
+
+const RECONNECT_MS = 2000;
+/** How long to wait for further input before sending a request. */
+export const PAUSE_MS = 150;
+/** The timeout of the state stream. The server sends a heartbeat twice a second. */
+const MAX_SILENCE_MS = 10_000;
+
+export const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+
+/** Stream the state of the current route's scope, reconnecting as needed. Never returns. */
+export async function follow() {
+  for (;;) {
+    // A hidden tab stays disconnected, because browsers allow only six connections per server.
+    if (document.hidden) await new Promise((show) => addEventListener("visibilitychange", show, { once: true }));
+    const name = place()[0];
+    const { selection, push } = at(name);
+    const query = new URLSearchParams({ scope: scopeOfPlace(), ...selection });
+    // Keep collecting late acknowledgements. While the push is running, `send` receives them.
+    if (push?.is_stored && push.epoch && !push.isRunning && !push.isDismissed && push.scope === name) query.set("push", push.epoch);
+    const controller = new AbortController();
+    for (const name of ["hashchange", "refresh", "visibilitychange"]) {
+      addEventListener(name, () => controller.abort(), { signal: controller.signal });
+    }
+    try {
+      const options = { signal: controller.signal, silenceMs: MAX_SILENCE_MS };
+      for await (const state of receive(`api/state?${query}`, options)) take(state);
+      // The server closes each stream after a while, and the next one starts with the full state. That refreshes
+      // relative times such as "5 minutes ago". If the server has stopped, the next request fails.
+      controller.abort();
+      await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+    } catch (error) {
+      if (controller.signal.aborted) continue;
+      controller.abort();
+      setProblem(error.message, error);
+      model.update();
+      await new Promise((resolve) => setTimeout(resolve, RECONNECT_MS));
+    }
+  }
+}
+
+/**
+ * Apply a state from the server, and drop the edits and errors that it makes obsolete.
+ * @param {PageState & {error?: string}} state
+ */
+function take(state) {
+  const { state: former } = model;
+  setProblem(state.error ?? "");
+  model.isStale = Boolean(state.error);
+  if (!state.error) {
+    if (!former) loadDrafts(state.fleet);
+    model.state = state;
+    const { push } = here();
+    const isBrokerBack = former?.problems.length && !state.problems.length;
+    if (isBrokerBack && push?.error && !push.epoch) here().push = null;
+    if (push?.isUnanswered && !push.is_stored && !push.canary) findUnansweredPush(state, push);
+    if (push && isLaterResult(state, push)) Object.assign(push, state.push);
+    if (push?.rolloutId && !rolloutOf(push)) here().push = null;
+    everywhere().forEach(forgetPushedEdits); // The user may have navigated away before the push arrived.
+    forgetEqualEdits();
+  }
+  model.update();
+}
+
+/**
+ * Return whether the state has news of a push. Losing the broker or a worker does not make a finished push pending.
+ * @param {PageState} state
+ * @param {Push} push
+ */
+function isLaterResult({ push: result, disconnected_at: cutOffAt }, push) {
+  if (!result || result.epoch !== push.epoch || !result.is_stored || cutOffAt > 0) return false;
+  const isFinished = push.waiting?.length === 0;
+  return !isFinished || result.waiting.length === 0;
+}
+
+/**
+ * Return the history entry of the rollout that a push has started, as long as that rollout is running.
+ * @param {Push} push
+ */
+export const rolloutOf = ({ rolloutId }) =>
+  model.state.rollouts.find(({ rollout }) => rollout.id === rolloutId && rollout.state === "running");
+
+/**
+ * Search the history for a push whose response was lost, since it may have succeeded.
+ * @param {PageState} state
+ */
+function findUnansweredPush(state, push) {
+  const keys = Object.keys(push.sent);
+  const found = state.history.find(({ scope, epoch, by, keys: pushed, rollout }) => scope === push.scope && epoch > push.seenEpoch
+    && by === state.by && !rollout && keys.every((key) => pushed.some((other) => overlap(key, other))));
+  if (!found) return;
+  Object.assign(push, { epoch: found.epoch, is_stored: true, edits: push.sent });
+  refresh(); // The next state includes the workers' acknowledgements.
+}
+
+/** Reconnect to get the current state immediately. For thousands of workers, updates come only every few seconds. */
+const refresh = () => dispatchEvent(new Event("refresh"));
+
+/** Set a server-side filter, such as the search terms for workers or pushes. Debounced. */
+export async function search(name, value) {
+  const { selection } = here();
+  selection[name] = value;
+  model.update();
+  await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+  if (selection[name] === value) refresh();
+}
+
+/** Return a token that changes with the setting's value. A secret is masked, so its revision counts too. */
+const versionOf = ({ info, text, value, assignment }) =>
+  JSON.stringify([info.key, info.secret ? [assignment?.scope, assignment?.epoch, value] : text]);
+
+/**
+ * Return a dict as JSON with its secrets masked, or null if the setting has no such text.
+ * @param {SettingAnswer} setting
+ */
+export function dictText({ info, text, value }) {
+  if (!value || typeof value !== "object" || Array.isArray(value)) return null;
+  return (info.secret ? model.state.rows[info.key]?.masked_text : text) || null;
+}
+
+/** Return the properties that tie an edit to the setting's current value. */
+const originOf = (setting) => ({ version: versionOf(setting), base: dictText(setting), revealedBase: undefined });
+
+/**
+ * Return whether another operator has changed a setting since the user started editing it.
+ * @param {SettingAnswer} setting
+ */
+export function isConflict(setting) {
+  const { edits, push } = here();
+  const edit = edits[setting.info.key];
+  return Boolean(edit) && edit.version !== versionOf(setting) && !push?.edits[setting.info.key];
+}
+
+/** Return whether a setting's edit has been pushed, even if the state does not reflect it yet. */
+export function isPushed(key) {
+  const { edits, push } = here();
+  return Boolean(edits[key]) && push?.edits[key] === edits[key];
+}
+
+/** Clear the side panel of what earlier edits have left there. A running push stays in view. */
+function beginEdit() {
+  const own = here();
+  own.discarded = null;
+  // The push is only hidden, because its edits may still await the state that reflects them.
+  if (own.push && !own.push.isRunning) Object.assign(own.push, { isDismissed: true, can_force: false });
+}
+
+/**
+ * Record an edit. `text` is the new input, or null to set the value to null.
+ * @param {SettingAnswer} setting
+ */
+export function edit(setting, text) {
+  const { edits } = here();
+  const { key } = setting.info;
+  const { error, version = versionOf(setting), base = dictText(setting) } = edits[key] ?? {};
+  const revealedBase = edits[key]?.revealedBase ?? model.secrets[version];
+  const isSecret = setting.info.secret || revealedBase !== undefined;
+  beginEdit();
+  if (text === currentText(setting)) delete edits[key];
+  else check(key, (edits[key] = { text, meaning: text, error, version, base, revealedBase, isSecret }));
+  model.update();
+}
+
+/** Validate an edit on the server once the user pauses typing. Skipped if a newer edit has replaced it. */
+async function check(key, edit) {
+  const { edits } = here();
+  const { scope, can_write: canWrite } = model.state;
+  if (!canWrite) return;
+  await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+  Object.assign(edit, await persist("api/check", { scope, key, text: edit.text }, () => edits[key] === edit));
+  model.update();
+}
+
+/**
+ * Send a request that changes nothing, and repeat it until the server responds or `isWanted` returns false.
+ * Returns the JSON response, `{error}` if the server denies the request, or undefined if it is no longer wanted.
+ */
+export async function persist(path, body, isWanted) {
+  while (isWanted()) {
+    try {
+      return await (await request(path, { body, signal: AbortSignal.timeout(MAX_SILENCE_MS) })).json();
+    } catch (error) {
+      if (error.status < 500) return { error: error.message };
+      if (error instanceof Disconnected && !model.problem) {
+        setProblem(error.message, error);
+        model.update();
+        refresh(); // The next state clears the message.
+      }
+      // The audit log records each request without a login, so wait until the state stream has one again.
+      do await pause(RECONNECT_MS); while (model.isLoggedOut && isWanted());
+    }
+  }
+}
+
+/** Send a request and return its JSON response. On failure, show the error until a later request succeeds. */
+export async function ask(path, body) {
+  try {
+    const response = await request(path, { body });
+    setProblem("");
+    return await response.json();
+  } catch (error) {
+    setProblem(error.message, error);
+    if (error instanceof Disconnected) refresh(); // The state stream retries until the server responds.
+  }
+}
+
+/**
+ * Record an edit that unsets the value in this scope, so that the inherited value applies.
+ * @param {SettingAnswer} setting
+ */
+export function reset(setting) {
+  const text = setting.info.differs ? undefined : setting.inherited;
+  beginEdit();
+  here().edits[setting.info.key] = { text, isReset: true, ...originOf(setting) };
+  model.update();
+}
+
+/** Discard a setting's pending edit. */
+export function discard({ info }) {
+  delete here().edits[info.key];
+  model.update();
+}
+
+/**
+ * Resolve a conflict in favour of the user's edit. In a dict, only the entries that the user changed are kept.
+ * @param {SettingAnswer} setting
+ */
+export function keepEdit(setting) {
+  const { edits } = here();
+  const { key } = setting.info;
+  const mine = edits[key];
+  const theirs = dictText(setting);
+  // Mask the revealed secrets that the user did not change, or they would overwrite the other operator's.
+  const text = rebaseDict(mine.revealedBase, mine.text, mine.base) ?? mine.text;
+  const merged = mine.isReset ? null : rebaseDict(mine.base, text, theirs);
+  Object.assign(edits[key], originOf(setting));
+  if (merged === null) model.update();
+  else if (merged === theirs) discard(setting);
+  else edit(setting, merged);
+}
+
+/** Push the pending edits of the current scope. `body` is their request. */
+export const pushEdits = (body) => send("api/push", body, editsIn(body));
+
+/** Return the pending edits that a request contains. */
+const editsIn = ({ texts, unset }) =>
+  ({ __proto__: null, ...Object.fromEntries([...Object.keys(texts), ...unset].map((key) => [key, here().edits[key]])) });
+
+/** Start a canary rollout of the pending edits, and drop them once it runs. Repeating the request is harmless. */
+export async function startRollout(body) {
+  const own = here();
+  const edits = editsIn(body);
+  /** @type {Push} */
+  const push = (own.push = { scope: body.scope, canary: body.canary, seenEpoch: body.seen_epoch, edits, sent: edits, isRunning: true });
+  model.update();
+  try {
+    const response = await request("api/rollout", { body: { ...body, unset: undefined } });
+    const { id } = await response.json().catch(() => Promise.reject(new Unanswered()));
+    Object.assign(push, { is_stored: true, rolloutId: id });
+    for (const [key, edit] of Object.entries(edits)) if (own.edits[key] === edit) delete own.edits[key];
+    Object.assign(own.intent, { reason: "", isCanary: false });
+  } catch (error) {
+    Object.assign(push, error instanceof Unanswered ? { isUnanswered: true } : { error: error.message, can_force: error.canForce });
+  }
+  Object.assign(push, { isRunning: false, edits: {} });
+  model.update();
+  refresh();
+}
+
+/** Fetch and show the preview of a rollback. */
+export async function planUndo(push) {
+  const own = here();
+  const plan = await ask(`api/plan?${new URLSearchParams({ scope: push.scope, epoch: push.epoch })}`);
+  own.plan = plan && { ...push, plan };
+  model.update();
+  document.getElementById("undo")?.focus();
+}
+
+/** Roll back a push. `seenEpoch` is the latest revision of the scope that the user has seen. */
+export const undo = (scope, epoch, seenEpoch) => send("api/undo", { scope, epoch, seen_epoch: seenEpoch }, {});
+
+async function send(path, body, edits) {
+  const { history } = model.state;
+  const known = history.filter(({ scope }) => scope === body.scope).map(({ epoch }) => epoch);
+  const seenEpoch = body.seen_epoch ?? Math.max(0, ...known);
+  const own = here();
+  /** @type {Push} */
+  const push = (own.push = { scope: body.scope, undone: body.epoch, seenEpoch, edits, sent: edits, isRunning: true });
+  model.update();
+  try {
+    for await (const result of receive(path, { body })) {
+      Object.assign(push, result);
+      forgetPushedEdits(own);
+      model.update();
+    }
+  } catch (error) {
+    if (!(error instanceof Unanswered)) push.error = error.message;
+  }
+  push.isRunning = false;
+  push.isUnanswered = !push.error && !push.is_stored;
+  if (push.error || push.isUnanswered) Object.assign(push, { edits: {}, applied: [], waiting: [] });
+  model.update();
+  refresh();
+}
+
+/** Return whether the broker has stored a push and the state reflects it. */
+export function isPushStored(push) {
+  const { state } = model;
+  return Boolean(push?.is_stored) && (state.scope !== push.scope || state.epoch >= push.epoch);
+}
+
+/** Drop pushed edits once the state reflects them. */
+function forgetPushedEdits({ push, edits, intent }) {
+  const { state } = model;
+  if (!isPushStored(push)) return;
+  if (Object.keys(push.edits).length) Object.assign(intent, { reason: "", duration: "0" });
+  for (const [key, edit] of Object.entries(push.edits)) {
+    const setting = state.scope === push.scope && state.settings.find(({ info }) => info.key === key);
+    if (edits[key] === edit) delete edits[key];
+    // The user has edited the setting again. Their own push is not a conflict.
+    else if (edits[key] && setting) Object.assign(edits[key], originOf(setting));
+  }
+  push.edits = {};
+}
+
+/** Drop edits that are already in effect, pushed by another operator or by this tab before a reload. */
+function forgetEqualEdits() {
+  const { edits } = here();
+  for (const setting of model.state.settings) {
+    const edit = edits[setting.info.key];
+    if (edit && isConflict(setting) && !setting.info.secret && edit.meaning === setting.text) delete edits[setting.info.key];
+  }
+}
+
+/** Return a secret's value if the user has revealed it. */
+export const revealed = (setting) => model.secrets[versionOf(setting)];
+
+/** Return the effective value as a string: empty for a masked secret, undefined if it differs between services. */
+export const currentText = (setting) =>
+  revealed(setting) ?? (setting.info.differs && !setting.assignment ? undefined : setting.text);
+
+/**
+ * Toggle between revealing and masking a secret.
+ * @param {SettingAnswer} setting
+ */
+export async function reveal(setting) {
+  const version = versionOf(setting);
+  if (revealed(setting) !== undefined) delete model.secrets[version];
+  else model.secrets[version] = await ask("api/reveal", { scope: model.state.scope, key: setting.info.key });
+  model.update();
+}

@@ -1,0 +1,127 @@
+"""The pushes that are listed with a problem, so that an operator can roll one back.
+
+Workers do not report when a problem began, so a cause cannot be told from an attempted fix. No push is singled out.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from tars_settings.fleet.display import Timeline
+from tars_settings.fleet.history import PastPush, find_restored
+from tars_settings.fleet.snapshot import FleetSnapshot, Note, WorkerView
+from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.reasons import rollback_of
+from tars_settings.ui.views.history import HistoryEntry, describe_push
+from tars_settings.ui.views.overview.cohorts import Cohort, count_workers
+
+MAX_CHANGES = 3
+MAX_OWN_SCOPES = 4
+"""The number of groups and workers whose latest own push is listed, even beyond `MAX_CHANGES`."""
+RECENT_S = 7 * 86_400
+"""The age up to which a push is listed."""
+MIN_OVERLAP = 0.5
+"""The Jaccard index above which a push has gone to about the same workers as have a problem."""
+
+
+class _Push(NamedTuple):
+    """A push. Later ones sort after earlier ones, and rollbacks before all others."""
+
+    is_forward: bool
+    """False for a rollback, which is more likely an attempted fix than a cause."""
+    at: int
+    order: int
+    epoch: int
+    scope: str
+
+
+class RecentChanges:
+    """Lists the pushes to some workers. *everyone* is the whole fleet."""
+
+    def __init__(self, snapshot: FleetSnapshot, timeline: Timeline, everyone: Sequence[Cohort]) -> None:
+        self._snapshot = snapshot
+        self._timeline = timeline
+        self._everyone = everyone
+        self._pushes: dict[WorkerView, set[_Push]] = {}
+        self._reach: dict[str, Counter[_Push]] = {}
+        self._restored: dict[str, dict[str, PastPush]] = {}
+        self._entries: dict[tuple[str, int], HistoryEntry | None] = {}
+
+    def list_in_effect(self, affected: Sequence[Cohort]) -> list[HistoryEntry]:
+        """Return the latest pushes to some workers of one service.
+
+        The latest push to each of their groups, or to one of them, comes first. The others follow, newest first.
+        Except for the very latest of those, the ones that went to about the same workers are preferred.
+        """
+        counts = self._count_workers(affected)
+        if not counts:
+            return []
+        reach = self._count_reach(affected[0].first.service)
+        total = count_workers(affected)
+        own = _choose_own_pushes(counts)
+        others = sorted(counts.keys() - own, reverse=True)
+        latest, earlier = others[:1], others[1:]
+        earlier.sort(key=lambda push: jaccard_index(counts[push], reach[push], total) <= MIN_OVERLAP)
+        room = max(0, MAX_CHANGES - len(own) - len(latest))
+        chosen = [*own, *sorted([*latest, *earlier[:room]], reverse=True)]
+        return self._describe((push.scope, push.epoch) for push in chosen)
+
+    def list_rejected(self, rejections: Iterable[Note]) -> list[HistoryEntry]:
+        """Return the latest of the pushes that some notes reject."""
+        entries = self._describe({(note.scope, note.epoch) for note in rejections})
+        entries.sort(key=lambda entry: (entry.at, entry.epoch, entry.scope), reverse=True)
+        return entries[:MAX_CHANGES]
+
+    def _describe(self, revisions: Iterable[tuple[str, int]]) -> list[HistoryEntry]:
+        entries = []
+        for scope, epoch in dict.fromkeys(revisions):
+            if (scope, epoch) not in self._entries:
+                self._entries[scope, epoch] = describe_push(self._snapshot, self._timeline, scope, epoch)
+            if entry := self._entries[scope, epoch]:
+                entries.append(entry)
+        return entries
+
+    def _count_reach(self, service: str) -> Counter[_Push]:
+        if service not in self._reach:
+            self._reach[service] = self._count_workers(it for it in self._everyone if it.first.service == service)
+        return self._reach[service]
+
+    def _count_workers(self, cohorts: Iterable[Cohort]) -> Counter[_Push]:
+        """Return the number of workers that each recent push is in effect for."""
+        counts = Counter[_Push]()
+        for cohort in cohorts:
+            if cohort.view not in self._pushes:
+                self._pushes[cohort.view] = self._find_pushes(cohort.view)
+            for push in self._pushes[cohort.view]:
+                counts[push] += len(cohort.workers)
+        return counts
+
+    def _find_pushes(self, view: WorkerView) -> set[_Push]:
+        since = self._snapshot.pushes.now() - RECENT_S
+        recent = [value for value in view.find_changes_in_effect() if value.at >= since]
+        return set(map(self._identify_push, recent))
+
+    def _identify_push(self, value: Assignment) -> _Push:
+        """Return the push that a value comes from. For a restored value, that is not the rollback but the original."""
+        if rollback_of(value) is None:
+            return _Push(True, value.at, value.order, value.epoch, value.scope)
+        if value.scope not in self._restored:
+            history, current = self._snapshot.history(value.scope), self._snapshot.assignments(value.scope)
+            self._restored[value.scope] = find_restored(history, current)
+        original = self._restored[value.scope].get(value.key)
+        if original is None:
+            return _Push(False, value.at, value.order, value.epoch, value.scope)
+        # The original counts as made when it came back into effect.
+        return _Push(True, value.at, value.order, original.epoch, value.scope)
+
+
+def _choose_own_pushes(counts: Counter[_Push]) -> list[_Push]:
+    """Return the latest push to each group or worker, newest first. Those that reach more workers are preferred."""
+    latest = {push.scope: push for push in sorted(counts) if "@" in push.scope and push.is_forward}
+    ranked = sorted(latest.values(), key=lambda push: (counts[push], push), reverse=True)
+    return sorted(ranked[:MAX_OWN_SCOPES], reverse=True)
+
+
+def jaccard_index(both: int, one: int, other: int) -> float:
+    """Return how alike two sets are, from 0 to 1, given the sizes of their intersection and of each."""
+    return both / (one + other - both)

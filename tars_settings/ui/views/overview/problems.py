@@ -1,0 +1,126 @@
+"""The workers' problems, grouped by message, each with its remedy, its location and the recent changes there."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
+
+from msgspec import Struct
+
+from tars_settings.fleet.display import Timeline
+from tars_settings.fleet.snapshot import ADVICE, Advice, FleetSnapshot
+from tars_settings.protocol.status import is_frozen
+from tars_settings.ui.answers import MAX_NAMES
+from tars_settings.ui.views.history import HistoryEntry
+from tars_settings.ui.views.overview.changes import RecentChanges, jaccard_index
+from tars_settings.ui.views.overview.cohorts import Cohort, count_workers
+
+MAX_PROBLEMS = 100
+
+
+class GroupShare(Struct, frozen=True):
+    """The workers of one group that have a problem."""
+
+    scope: str
+    affected: int
+    workers: int
+
+
+class Problem(Struct, frozen=True):
+    """A problem that one or more workers of a service have."""
+
+    service: str
+    text: str
+    remedy: str
+    """Empty if there is none, or if the text contains it."""
+    key: str
+    """The key of the affected setting, if any."""
+    scope: str
+    """The scope of the rejected push, if any."""
+    count: int
+    workers: list[str]
+    """The first few names."""
+    group: GroupShare | None
+    """The group that contains most of the affected workers, if there is one."""
+    changes: list[HistoryEntry]
+    """The rejected pushes, or some recent pushes to the workers, which need not be the cause."""
+
+
+class Problems(Struct, frozen=True):
+    """The problems of some workers, most widespread first."""
+
+    listed: list[Problem]
+    omitted: int
+    """The number of further problems."""
+    affected: int
+    """The number of workers that have any problem."""
+    online: int
+    stopped: int
+    """The number of workers that have shut down gracefully."""
+
+
+def list_problems(
+    snapshot: FleetSnapshot, timeline: Timeline, cohorts: Sequence[Cohort], everyone: Sequence[Cohort]
+) -> Problems:
+    """Return the problems of *cohorts*. *everyone* is the whole fleet."""
+    found = _by_problem(cohorts)
+    largest = sorted(found.items(), key=lambda item: (-count_workers(item[1]), item[0]))[:MAX_PROBLEMS]
+    recent = RecentChanges(snapshot, timeline, everyone)
+    listed = [_describe_problem(snapshot, text, affected, recent) for (_, text), affected in largest]
+    return Problems(
+        listed,
+        omitted=len(found) - len(listed),
+        affected=count_workers(cohort for cohort in cohorts if cohort.problems),
+        online=count_workers(cohort for cohort in cohorts if cohort.first.is_online),
+        stopped=count_workers(cohort for cohort in cohorts if cohort.health == "stopped"),
+    )
+
+
+def _describe_problem(snapshot: FleetSnapshot, text: str, affected: Sequence[Cohort], recent: RecentChanges) -> Problem:
+    example = min(affected, key=lambda cohort: cohort.problems[text].note.scope)
+    advice = example.problems[text]
+    names = sorted(worker.name for cohort in affected for worker in cohort.workers)
+    return Problem(
+        service=example.first.service,
+        text=text,
+        remedy=_describe_remedy(example, advice),
+        key=advice.note.key,
+        scope=advice.note.scope,
+        count=len(names),
+        workers=names[:MAX_NAMES],
+        group=_find_group(snapshot, affected) if len(names) > MAX_NAMES else None,
+        changes=_list_changes(example, text, affected, recent),
+    )
+
+
+def _describe_remedy(cohort: Cohort, advice: Advice) -> str:
+    if advice.note.kind == "refused" and cohort.first.is_online:
+        # Without the command for a rollback, because the rejected push has a button.
+        return ADVICE["refused"].format(scope=advice.note.scope)
+    return advice.text
+
+
+def _list_changes(example: Cohort, text: str, affected: Sequence[Cohort], recent: RecentChanges) -> list[HistoryEntry]:
+    if example.health == "lost" or is_frozen(example.first.status):
+        return []
+    kind = example.problems[text].note.kind
+    if kind == "refused":
+        return recent.list_rejected(cohort.problems[text].note for cohort in affected)
+    if kind == "reported":
+        return recent.list_in_effect(affected)
+    return []  # The other kinds have a known cause, which their text or remedy gives.
+
+
+def _by_problem(cohorts: Iterable[Cohort]) -> dict[tuple[str, str], list[Cohort]]:
+    found = defaultdict[tuple[str, str], list[Cohort]](list)
+    for cohort in cohorts:
+        for text in cohort.problems:
+            found[cohort.first.service, text].append(cohort)
+    return found
+
+
+def _find_group(snapshot: FleetSnapshot, affected: Sequence[Cohort]) -> GroupShare | None:
+    counts = Counter[str]()
+    for cohort in affected:
+        counts.update(dict.fromkeys(cohort.first.group_scopes, len(cohort.workers)))
+    total = count_workers(affected)
+    shares = (GroupShare(scope, n, len(snapshot.workers(scope))) for scope, n in counts.items() if 2 * n > total)
+    return max(shares, key=lambda share: jaccard_index(share.affected, share.workers, total), default=None)

@@ -1,0 +1,193 @@
+"""A table for each service: a row per group or worker, with its health and the settings that differ."""
+
+import math
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import takewhile
+from typing import Literal, get_args
+
+from msgspec import Struct
+
+from tars_settings.fleet.snapshot import FleetSnapshot, Obstacle, Worker, WorkerView
+from tars_settings.protocol.names import is_name
+from tars_settings.ui.views.overview.cohorts import Cohort, Health, count_workers
+from tars_settings.ui.views.overview.values import Column, Held, Source, find_differing
+
+MAX_WORKER_ROWS = 8
+"""A service with more workers gets a row per group."""
+MAX_ROWS = 100
+MAX_COLUMNS = 6
+MAX_MARKS = 300
+"""Beyond this number of marks in a table, one mark stands for several workers."""
+MAX_VARIANTS = 3
+"""The maximum number of values in a cell. The rest are counted."""
+CONTEXT_LENGTH = 8
+"""How much of a common prefix is kept, at most, before the first difference. A shorter prefix is not elided."""
+HEALTH_ORDER: tuple[Health, ...] = get_args(Health)
+
+
+class Share(Struct, frozen=True):
+    """Those workers of a row that hold the same value, or whose value is unknown for the same reason."""
+
+    kind: Source | Obstacle
+    text: str
+    workers: int
+
+
+class Cell(Struct, frozen=True):
+    """What the workers of a row hold for one setting, most common first. Offline workers count only if all are."""
+
+    shares: list[Share]
+    others: int
+    """The number of workers that hold further values."""
+
+
+class Marks(Struct, frozen=True):
+    """The workers of a row that have the same health."""
+
+    health: Health
+    workers: int
+    names: list[str]
+    """The worker that each mark stands for. The names are empty if the table is condensed."""
+
+
+class TableRow(Struct, frozen=True):
+    """A worker, a group, or the workers that are in no group."""
+
+    kind: Literal["worker", "group", "ungrouped"]
+    name: str
+    scope: str
+    """The scope that covers exactly this row, or else the service."""
+    workers: int
+    marks: list[Marks]
+    offline: int
+    """The number of workers that are not connected, so that their values are unknown."""
+    cells: list[Cell]
+
+
+class Table(Struct, frozen=True):
+    """The workers of a service. Rows with problems come first, then rows with values of their own."""
+
+    service: str
+    workers: int
+    in_several_groups: int
+    """The number of workers that appear in more than one row."""
+    workers_per_mark: int
+    keys: list[str]
+    """The settings that have a column. A dict has one for each entry that differs."""
+    entries: list[tuple[str, ...]]
+    """For each column, the names that lead from the setting to the entry. Empty for a whole setting."""
+    prefixes: list[str]
+    """For each column, a start that all its values share and that can be elided, so that the difference is in view."""
+    other_keys: list[str]
+    """Further settings and entries that differ."""
+    rows: list[TableRow]
+    other_rows: int
+
+
+_Members = list[tuple[Cohort, Sequence[Worker]]]
+_Label = tuple[Literal["worker", "group", "ungrouped"], str, str]
+
+
+def build_table(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]) -> Table:
+    """Return the table of a service, given all of its cohorts."""
+    total, differing = count_workers(cohorts), find_differing(snapshot, service, cohorts)
+    is_small = total <= MAX_WORKER_ROWS
+    members = _by_worker(cohorts) if is_small else _by_group(service, cohorts)
+    per_mark = math.ceil(sum(len(workers) for row in members.values() for _, workers in row) / MAX_MARKS) or 1
+    unhealthy = [cohort for cohort in cohorts if cohort.problems]
+    shown, others = _choose_columns(differing, unhealthy)
+    columns = [column.held for column in shown]
+    rows = [_build_row(label, row, columns, per_mark) for label, row in members.items()]
+    rows.sort(key=lambda row: (-_count_unhealthy(row), not (is_small or _is_special(row)), not row.name, row.name))
+    several = 0 if is_small else count_workers(cohort for cohort in cohorts if len(cohort.first.group_scopes) > 1)
+    return Table(
+        service,
+        workers=total,
+        in_several_groups=several,
+        workers_per_mark=per_mark,
+        keys=[column.key for column in shown],
+        entries=[column.entry for column in shown],
+        prefixes=list(map(_find_prefix, columns)),
+        other_keys=[".".join((column.key, *column.entry)) for column in others],
+        rows=rows[:MAX_ROWS],
+        other_rows=len(rows[MAX_ROWS:]),
+    )
+
+
+def _choose_columns(differing: Sequence[Column], unhealthy: Sequence[Cohort]) -> tuple[list[Column], list[Column]]:
+    """Return the columns to show, and the others.
+
+    Those that set unhealthy workers apart come first. A dict gets a second column only if every setting has one.
+    """
+    firsts, further = dict[str, Column](), list[Column]()
+    for column in sorted(differing, key=lambda column: -_count_special(unhealthy, column.held)):
+        if column.key in firsts:
+            further.append(column)
+        else:
+            firsts[column.key] = column
+    ranked, keys = [*firsts.values(), *further], list(firsts)
+    return sorted(ranked[:MAX_COLUMNS], key=lambda column: keys.index(column.key)), ranked[MAX_COLUMNS:]
+
+
+def _find_prefix(column: Mapping[WorkerView, Held]) -> str:
+    texts = {held.text for held in column.values() if held.text}
+    shared = takewhile(lambda chars: len(set(chars)) == 1, zip(*texts, strict=False))
+    common = "".join(chars[0] for chars in shared)
+    last_separator = max(map(common.rfind, "/.,: "))
+    prefix = common[: max(0, last_separator, len(common) - CONTEXT_LENGTH)]
+    return prefix if len(texts) > 1 and len(prefix) >= CONTEXT_LENGTH else ""
+
+
+def _count_special(cohorts: Iterable[Cohort], column: Mapping[WorkerView, Held]) -> int:
+    return count_workers(cohort for cohort in cohorts if column[cohort.view].kind != "shared")
+
+
+def _count_unhealthy(row: TableRow) -> int:
+    return sum(marks.workers for marks in row.marks if marks.health in ("problem", "lost"))
+
+
+def _is_special(row: TableRow) -> bool:
+    return any(share.kind not in ("shared", "offline", "pending") for cell in row.cells for share in cell.shares)
+
+
+def _by_worker(cohorts: Iterable[Cohort]) -> dict[_Label, _Members]:
+    return {("worker", it.process, it.scopes[-1]): [(cohort, [it])] for cohort in cohorts for it in cohort.workers}
+
+
+def _by_group(service: str, cohorts: Iterable[Cohort]) -> dict[_Label, _Members]:
+    rows = defaultdict[_Label, _Members](list)
+    for cohort in cohorts:
+        # Not `group_scopes`, which omits a group that has the worker's own name.
+        for name in dict.fromkeys(filter(is_name, cohort.first.status.groups)) or [""]:
+            label: _Label = ("group", name, f"{service}@{name}") if name else ("ungrouped", "", service)
+            rows[label].append((cohort, cohort.workers))
+    return rows
+
+
+def _build_row(
+    label: _Label, members: _Members, columns: Sequence[Mapping[WorkerView, Held]], per_mark: int
+) -> TableRow:
+    by_health = defaultdict[Health, list[Worker]](list)
+    for cohort, workers in members:
+        by_health[cohort.health] += workers
+    marks = [_build_marks(health, by_health[health], per_mark) for health in HEALTH_ORDER if health in by_health]
+    online = [(cohort, workers) for cohort, workers in members if cohort.first.is_online]
+    total = sum(it.workers for it in marks)
+    offline = total - sum(len(workers) for _, workers in online)
+    cells = [_build_cell(online or members, column) for column in columns]
+    return TableRow(*label, workers=total, marks=marks, offline=offline, cells=cells)
+
+
+def _build_marks(health: Health, workers: Sequence[Worker], per_mark: int) -> Marks:
+    # Rounded up, so that one unhealthy worker among thousands still has a mark.
+    names = sorted(it.name for it in workers) if per_mark == 1 else [""] * math.ceil(len(workers) / per_mark)
+    return Marks(health, len(workers), names)
+
+
+def _build_cell(members: _Members, column: Mapping[WorkerView, Held]) -> Cell:
+    counts = Counter[Held]()
+    for cohort, workers in members:
+        counts[column[cohort.view]] += len(workers)
+    shares = [Share(held.kind, held.text, workers) for held, workers in counts.most_common(MAX_VARIANTS)]
+    return Cell(shares, counts.total() - sum(share.workers for share in shares))

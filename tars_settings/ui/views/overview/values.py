@@ -1,0 +1,153 @@
+"""The settings that differ between the workers of a service, and the value that each cohort holds.
+
+A value is shown only for workers whose own status confirms it. For the others, the reason takes its place.
+"""
+
+from collections.abc import Iterator, Sequence
+from itertools import chain
+from typing import Any, Literal, NamedTuple
+
+from msgspec import UNSET, Struct
+
+from tars_settings.fleet.snapshot import FleetSnapshot, Holding, Obstacle, WorkerView, format_line, mask_secrets
+from tars_settings.protocol.merge import look_up
+from tars_settings.protocol.names import ALL, join_names
+from tars_settings.ui.views.overview.cohorts import Cohort
+
+Source = Literal["shared", "override", "temporary"]
+
+
+class Held(Struct, frozen=True):
+    """What a worker holds for a setting."""
+
+    kind: Source | Obstacle
+    """Where the value comes from, or else why the worker's value is unknown."""
+    text: str = ""
+    """The masked value. Empty if it is unknown."""
+
+
+class Column(NamedTuple):
+    """A setting, or an entry of a dict, with what each kind of worker holds."""
+
+    key: str
+    entry: tuple[str, ...]
+    """The names that lead from the setting to the entry. Empty for the whole setting."""
+    held: dict[WorkerView, Held]
+
+
+def format_masked(snapshot: FleetSnapshot, service: str, key: str, value: Any, *, is_secret: bool) -> str:
+    """Return a value as one short line, with its secrets masked."""
+    return format_line(snapshot, service, key, mask_secrets(snapshot, service, key, value, is_secret=is_secret))
+
+
+def find_differing(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]) -> list[Column]:
+    """Return the settings that differ or that a cohort has not applied. A dict gives the entries that differ."""
+    views = list(dict.fromkeys(cohort.view for cohort in cohorts))
+    candidates = set(_find_candidates(snapshot, service, views))
+    columns = []
+    for key in filter(candidates.__contains__, snapshot.report(service).settings):
+        holdings = [view.holding(view.own_name(key)) for view in views]
+        held, variants = {}, set[object]()
+        for holding in holdings:
+            obstacle, configured = holding.obstacle, _describe(snapshot, holding.view, holding)
+            held[holding.view] = Held(obstacle) if obstacle else configured
+            # Workers that are offline or syncing add no column, so that columns do not come and go with each push.
+            variants.add("local" if obstacle == "local" else _identify(configured, holding))
+            if obstacle in ("rejected", "restart", "old version"):
+                variants.add(obstacle)
+        if len(variants) > 1:
+            whole = Column(key, (), held)
+            columns += _split_by_entry(snapshot, whole, holdings) or [whole]
+    return columns
+
+
+def _split_by_entry(snapshot: FleetSnapshot, whole: Column, holdings: Sequence[Holding]) -> list[Column]:
+    """Return a column for each entry that differs, or none unless every worker with the setting has a known dict."""
+    dicts = {}
+    for holding in holdings:
+        if holding.key not in holding.view.application.classes.settings:
+            continue
+        is_secret = any(origin.is_secret for origin in holding.origins)
+        masked = mask_secrets(snapshot, holding.view.service, holding.key, holding.setting.value, is_secret=is_secret)
+        if not isinstance(masked, dict) or holding.is_default_unknown:
+            return []
+        dicts[holding] = masked
+    columns = []
+    for entry in _list_entries(list(dicts.values())):
+        if len({_identify_entry(holding, masked, entry) for holding, masked in dicts.items()}) == 1:
+            continue
+        held = dict(whole.held)
+        for holding, masked in dicts.items():
+            if not holding.obstacle:
+                held[holding.view] = _describe_entry(snapshot, holding, masked, entry)
+        columns.append(Column(whole.key, entry, held))
+    return columns
+
+
+def _list_entries(dicts: Sequence[dict[str, Any]]) -> Iterator[tuple[str, ...]]:
+    """Yield the path of each entry of any of the dicts. An entry that is a dict in all of them gives its own."""
+    names = dict.fromkeys(chain.from_iterable(dicts))
+    for name in names:
+        values: list[Any] = [it.get(name) for it in dicts]
+        if all(isinstance(value, dict) for value in values):
+            yield from ((name, *rest) for rest in _list_entries(values))
+        else:
+            yield (name,)
+
+
+def _identify_entry(holding: Holding, masked: dict[str, Any], entry: tuple[str, ...]) -> object:
+    """Return what tells two values of an entry apart. Masked values look equal, so their overrides count."""
+    value = look_up(masked, join_names(entry))
+    if value == look_up(holding.setting.value, join_names(entry)):
+        return repr(value), frozenset()
+    origins = holding.view.origins(f"{holding.key}.{join_names(entry)}")
+    return repr(value), frozenset(origin.scope for origin in origins if "@" in origin.scope)
+
+
+def _describe_entry(snapshot: FleetSnapshot, holding: Holding, masked: dict[str, Any], entry: tuple[str, ...]) -> Held:
+    value = look_up(masked, join_names(entry))
+    if value is UNSET:
+        return Held("shared", "not set")
+    key = f"{holding.key}.{join_names(entry)}"
+    text = format_line(snapshot, holding.view.service, key, value)
+    origins = holding.view.origins(key)
+    if any(origin.for_s for origin in origins):
+        return Held("temporary", text)
+    return Held("override" if any("@" in origin.scope for origin in origins) else "shared", text)
+
+
+def _find_candidates(snapshot: FleetSnapshot, service: str, views: Sequence[WorkerView]) -> Iterator[str]:
+    """Yield the keys that can differ, so that the hundreds of others need not be computed for each kind of worker."""
+    for view in views:
+        yield from view.find_overridden_settings((ALL, service))
+    samples = {view.report_id: view for view in views if view.is_online}.values()
+    for key in set().union(*(view.find_reported_settings() for view in samples)):
+        if not all(view.holding(key).local_source is not None for view in samples):
+            yield key
+    if len({view.application for view in views if view.application.is_known}) > 1:
+        for setting in snapshot.settings(service):
+            # A setting that some workers have renamed can have a value that only they read.
+            if any(it.reason == "default" or (it.reason == "undefined" and it.sources) for it in setting.outliers):
+                yield setting.info.key
+
+
+def _describe(snapshot: FleetSnapshot, view: WorkerView, holding: Holding) -> Held:
+    """Return the value that the pushes and its defaults give to a worker."""
+    key, classes = holding.key, view.application.classes
+    if key not in classes.settings:
+        return Held("undefined")
+    value = holding.setting.assignment
+    if not value and classes.is_required(key):
+        return Held("shared", "not set")
+    if not value and holding.is_default_unknown:
+        return Held("shared", "default")
+    is_secret = any(origin.is_secret for origin in holding.origins)
+    text = format_masked(snapshot, view.service, key, holding.setting.value, is_secret=is_secret)
+    if value and value.for_s:
+        return Held("temporary", text)
+    return Held("override" if any("@" in origin.scope for origin in holding.origins) else "shared", text)
+
+
+def _identify(configured: Held, holding: Holding) -> object:
+    """Return what tells two values apart. Masked or truncated texts can be equal, so an override always differs."""
+    return configured.text, frozenset(origin.scope for origin in holding.origins if "@" in origin.scope)

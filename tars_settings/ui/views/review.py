@@ -1,0 +1,166 @@
+"""The contents of the review panel: the preview of a push or rollback, and the parsing that it shares with the push."""
+
+import secrets
+from collections.abc import Mapping, Sequence
+from operator import attrgetter
+from typing import Any
+
+from msgspec import Struct
+
+from tars_settings.errors import PushError, TarsSettingsError
+from tars_settings.fleet.display import WorkerNames, format_key
+from tars_settings.fleet.fleet import Fleet, ask_worker
+from tars_settings.fleet.preview import describe_caveats, preview_plan, summarize_impact, with_plan
+from tars_settings.fleet.push import Changes, PlannedPush, draft_push, parse_edits
+from tars_settings.fleet.rollout import Exemptions, parse_groups
+from tars_settings.fleet.snapshot import FleetSnapshot, Worker, masked_settings
+from tars_settings.mask import MASK
+from tars_settings.protocol.names import service_of
+from tars_settings.protocol.status import is_frozen
+from tars_settings.schema.parsing import write_text
+from tars_settings.text import to_text
+from tars_settings.ui.answers import MAX_NAMES, ImpactAnswer, describe_impact
+from tars_settings.ui.views.command import Command
+from tars_settings.ui.views.differences import DiffLine, describe_differences
+
+_PREDICTIVE_FIELDS = attrgetter("groups", "schemas", "refused", "hidden", "assigned", "restart", "local", "entries")
+"""The parts of a worker's status that a preview depends on."""
+
+
+class PreviewAnswer(Struct, frozen=True):
+    """What a push would change, and for which workers. Secrets are masked."""
+
+    diff: Sequence[DiffLine] = ()
+    unchanged: Sequence[str] = ()
+    """The keys of the push that have no difference."""
+    summary: str = ""
+    """How many workers would get the full change."""
+    is_complete: bool = False
+    """Whether the scope has workers, and all of them would get the full change."""
+    caveats: Sequence[ImpactAnswer] = ()
+    command: Command | None = None
+    refusal: str = ""
+    """Why the rollout would not start, even with `force`. If set, there is no command."""
+    error: str = ""
+    """Why the push cannot be made. If set, the other fields are empty."""
+
+
+class RollbackPlan(Struct, frozen=True):
+    """The push that a rollback would make. Secrets are masked."""
+
+    values: dict[str, str | None]
+    unset: Sequence[str]
+    reason: str
+    for_s: int
+    seen_epoch: int
+    preview: PreviewAnswer
+
+
+def parse_changes(
+    fleet: Fleet,
+    snapshot: FleetSnapshot,
+    scope: str,
+    values: Mapping[str, Any],
+    texts: Mapping[str, str | None],
+    unset: Sequence[str] = (),
+) -> Changes:
+    """Return the values to push and the keys to unset for the body of a request."""
+    settings = masked_settings(snapshot, scope, *texts, in_use=ask_worker(fleet, scope, texts)) if texts else []
+    edited, removed = parse_edits(snapshot, scope, texts, {setting.info.key: setting.value for setting in settings})
+    return Changes({**values, **edited}, [*unset, *removed])
+
+
+def require_no_unset(changes: Changes) -> None:
+    """Raise PushError if the changes of a rollout unset a key."""
+    if changes.unset:
+        raise PushError(f"a rollout cannot remove {', '.join(changes.unset)}", "push that change without a canary")
+
+
+def describe_preview(snapshot: FleetSnapshot, plan: PlannedPush) -> PreviewAnswer:
+    """Return the preview of a push, without its command."""
+    scope, preview = plan.scope, preview_plan(snapshot, plan)
+    impact = preview.impact
+    caveats = [describe_impact(line) for line in describe_caveats(snapshot, preview)]
+    diff = describe_differences(snapshot, scope, preview.differences)
+    is_complete = 0 < impact.workers == impact.online + impact.offline
+    unchanged = [format_key(snapshot, scope, key) for key in preview.unchanged]
+    return PreviewAnswer(diff, unchanged, summarize_impact(impact), is_complete, caveats)
+
+
+def describe_exemptions(snapshot: FleetSnapshot, service: str, canary: Sequence[str]) -> list[ImpactAnswer]:
+    """Return the problems that a rollout to these groups would excuse, and the canaries that it could not query."""
+    workers = set[Worker]()
+    for group in parse_groups(service, canary):
+        workers.update(snapshot.workers(f"{service}@{group}"))
+    answers = []
+    for exemption in Exemptions().grant(sorted(workers)):
+        subject = WorkerNames(snapshot.workers(service)).describe(exemption.workers)
+        answer = ImpactAnswer(
+            subject=str(subject),
+            text=f": {exemption.text}",
+            is_problem=False,
+            keeps_value=False,
+            count=len(exemption.workers),
+            workers=exemption.workers[:MAX_NAMES],
+        )
+        answers.append(answer)
+    return answers
+
+
+def describe_refusal(fleet: Fleet, service: str, changes: Changes, canary: Sequence[str], bake_s: int) -> str:
+    """Return why a rollout would not start, or an empty string. Invalid values do not count: they can be forced."""
+    try:
+        fleet.check_rollout(service, changes.values, canary=canary, bake_s=bake_s, force=True)
+    except TarsSettingsError as error:
+        return error.message  # The hints are commands for what the page has buttons for.
+    return ""
+
+
+def describe_rollback(snapshot: FleetSnapshot, scope: str, epoch: int) -> RollbackPlan:
+    """Return the plan for rolling back a push. Raises PushError if there is nothing to roll back."""
+    changes = snapshot.plan_rollback(scope, epoch)
+    schema = snapshot.schema(service_of(scope))
+    plan = draft_push(snapshot, scope, changes, None)
+    masked = with_plan(snapshot, plan).mask(scope, changes.values)
+    texts = {key: write_text(schema, key, value) for key, value in masked.items()}
+    preview = describe_preview(snapshot, plan)
+    return RollbackPlan(texts, changes.unset, changes.reason, changes.for_s, snapshot.last_epoch(scope), preview)
+
+
+def randomize_secrets(
+    snapshot: FleetSnapshot, scope: str, values: Mapping[str, Any], texts: Mapping[str, str | None]
+) -> tuple[dict[str, Any], dict[str, str | None]]:
+    """Return the values and strings of a request, with each secret replaced by a random one.
+
+    Their preview is the same whether or not the request contains the current secret, so it cannot confirm a guess.
+    """
+
+    def randomize(real: Mapping[str, Any]) -> dict[str, Any]:
+        return {key: _randomize(real[key], it) for key, it in snapshot.mask(scope, real).items() if it != real[key]}
+
+    in_texts = {key: to_text(value) for key, value in randomize(snapshot.parse(scope, texts)).items()}
+    return {**values, **randomize(values)}, {**texts, **in_texts}
+
+
+def _randomize(real: Any, masked: Any) -> Any:
+    if real == masked:
+        return real
+    if isinstance(masked, dict):
+        return {name: _randomize(real[name], inner) for name, inner in masked.items()}
+    if isinstance(masked, list | tuple):
+        return [_randomize(*pair) for pair in zip(real, masked, strict=True)]
+    random = masked.replace(MASK, f"x{secrets.token_hex(16)}")
+    return [random] if isinstance(real, list | dict) else random  # A setting that requires JSON still gets JSON.
+
+
+def fingerprint(snapshot: FleetSnapshot, scope: str) -> str:
+    """Return a token that changes with the pushes and worker reports that a preview for *scope* depends on."""
+    pushes = tuple(
+        (other, snapshot.last_epoch(other), *((it.key, it.epoch, it.writer) for it in snapshot.assignments(other)))
+        for other in snapshot.scopes(scope)
+    )
+    workers = tuple(
+        (worker.name, worker.is_online, is_frozen(worker.status), _PREDICTIVE_FIELDS(worker.status))
+        for worker in snapshot.workers(scope)
+    )
+    return f"{hash((pushes, workers, len(snapshot.report(scope).schemas))):x}"

@@ -1,0 +1,68 @@
+"""A push whose value a rollback has restored can itself be rolled back."""
+
+import pytest
+from starlette.testclient import TestClient
+
+from tars_settings import Live, Settings
+from tars_settings.testing import InMemoryFleet
+from tars_settings.ui import create_app
+from tars_settings.ui.views.page_state import describe_page
+from tests.support.waiting import wait_until
+
+
+class App(Settings, service="app"):
+    label: str = "default"
+    size: int = 0
+    rate: int = 0
+    limits: dict[str, int] = {}
+
+
+@pytest.fixture
+def live(tars_fleet: InMemoryFleet) -> Live[App]:
+    return tars_fleet.join(App)
+
+
+def undo(fleet: InMemoryFleet, epoch: int) -> str:
+    """Roll back a revision, and return the error, if any."""
+    response = TestClient(create_app(fleet, lambda _: "ann")).post("/api/undo", json={"scope": "app", "epoch": epoch})
+    return response.json().get("error", "")
+
+
+def test_only_the_keys_of_the_restored_push_are_rolled_back(tars_fleet: InMemoryFleet, live: Live[App]) -> None:
+    tars_fleet.push("app", {"label": "good"})
+    epoch = tars_fleet.push("app", {"label": "bad1", "size": 1}).epoch
+    tars_fleet.push("app", {"rate": 7})
+    tars_fleet.push("app", {"label": "bad2"})
+    tars_fleet.roll_back("app")
+    for _ in range(2):
+        assert undo(tars_fleet, epoch) == ""
+        wait_until(lambda: (live.current.label, live.current.size, live.current.rate) == ("good", 0, 7))
+    assert describe_page(tars_fleet, "app").history[-1].is_in_force
+
+
+def test_a_replaced_push_with_the_same_value_is_not_restored(tars_fleet: InMemoryFleet, live: Live[App]) -> None:
+    epoch = tars_fleet.push("app", {"label": "one"}).epoch
+    for label in "two", "one", "three":
+        tars_fleet.push("app", {"label": label})
+    tars_fleet.roll_back("app")
+    assert "later pushes have replaced" in undo(tars_fleet, epoch)
+    assert live.current.label == "one"
+
+
+def test_other_entries_of_a_restored_dict_are_not_lost(tars_fleet: InMemoryFleet, live: Live[App]) -> None:
+    epoch = tars_fleet.push("app", {"limits.a": 1}).epoch
+    tars_fleet.push("app", {"limits.b": 2})
+    tars_fleet.push("app", {"limits": {"c": 3}})
+    tars_fleet.roll_back("app")
+    assert "later pushes have replaced" in undo(tars_fleet, epoch)
+    assert live.current.limits == {"a": 1, "b": 2}
+
+
+def test_the_first_writer_key_is_not_named(
+    tars_fleet: InMemoryFleet, live: Live[App], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    tars_fleet.push("app", {"size": 1}, by="kim")
+    writer = tars_fleet.history("app")[0].writer
+    monkeypatch.setattr("tars_settings.fleet.display.users.FIRST_WRITER", writer)
+    state = describe_page(tars_fleet, "app")
+    assert (state.history[0].author, state.rows["size"].author) == ("kim", "kim")
