@@ -32,7 +32,7 @@ def serve(fleet: Fleet, port: int = 0, open_browser: bool = True) -> None:
 
     Rollouts that were started in the web UI are then rolled back. Raises TarsSettingsError if the port is unavailable.
     """
-    page = Page(fleet)
+    local = LocalApp(fleet)
     with socket.socket() as listener:
         if os.name != "nt":  # On Windows, this option would let two servers bind the same port.
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -41,15 +41,15 @@ def serve(fleet: Fleet, port: int = 0, open_browser: bool = True) -> None:
             listener.listen()  # Lets the browser connect before the server has started.
         except OSError as error:
             raise TarsSettingsError(f"port {port} cannot be used: {error.strerror}. Choose another one") from None
-        config = Config(page.app, log_level="warning", lifespan="off", ws="none", timeout_graceful_shutdown=3)
-        server = _Server(config, page.rollouts)
+        config = Config(local.app, log_level="warning", lifespan="off", ws="none", timeout_graceful_shutdown=3)
+        server = _Server(config, local.rollouts)
         # Install uvicorn's handler early: a KeyboardInterrupt could get lost while asyncio starts.
         previous = signal.signal(signal.SIGINT, server.handle_exit)
         address = f"http://127.0.0.1:{listener.getsockname()[1]}"
-        print(f"{address}/#token={page.token}\nPress Ctrl-C to stop.", flush=True)  # noqa: T201
+        print(f"{address}/#token={local.token}\nPress Ctrl-C to stop.", flush=True)  # noqa: T201
         # Without a display, `webbrowser` would start a text browser in this terminal.
         if open_browser and (sys.platform != "linux" or {"DISPLAY", "WAYLAND_DISPLAY"} & os.environ.keys()):
-            webbrowser.open(f"{address}/open/{page.single_use_code}")
+            webbrowser.open(f"{address}/open/{local.single_use_code}")
         server.run([listener])
         signal.signal(signal.SIGINT, previous)
 
@@ -65,7 +65,7 @@ class _Server(Server):
         await asyncio.gather(super().shutdown(sockets), asyncio.to_thread(self._rollouts.close))
 
 
-class Page:
+class LocalApp:
     """The web UI, restricted to browsers on this host that present a token."""
 
     def __init__(self, fleet: Fleet) -> None:

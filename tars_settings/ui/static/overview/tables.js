@@ -11,20 +11,20 @@ const MAX_VALUE_LENGTH = 24;
 const SHORT_VALUE_LENGTH = 8;
 /** @type {Record<Marks["health"], string>} */
 const HEALTH = { healthy: "healthy", problem: "problem", lost: "connection lost", stopped: "stopped" };
-/** @type {Partial<Record<Share["kind"], string>>} The reasons why the value that a worker holds is unknown. */
+/** @type {Partial<Record<CellShare["kind"], string>>} The reasons why the value that a worker holds is unknown. */
 const OBSTACLES = {
   offline: "offline", pending: "syncing", rejected: "rejected", local: "set locally", restart: "needs restart",
   "old version": "old version", undefined: "not defined", unreported: "not reported",
 };
-/** @type {Partial<Record<Share["kind"], string>>} */
+/** @type {Partial<Record<CellShare["kind"], string>>} */
 const TONES = { override: "warning", temporary: "active", rejected: "error", "old version": "error" };
 
 /**
  * Render all services. Those that have only one row and no differing settings share a table.
- * @param {Table[]} tables
+ * @param {ServiceTable[]} tables
  */
 export function serviceTables(tables) {
-  const isBrief = (/** @type {Table} */ { rows, keys, workers }) => rows.length <= 1 && !keys.length && workers <= 1;
+  const isBrief = (/** @type {ServiceTable} */ { rows, keys, workers }) => rows.length <= 1 && !keys.length && workers <= 1;
   const brief = tables.filter(isBrief);
   return h("div", { key: "tables", class: "tables", "data-columns": Math.max(0, ...tables.map(({ keys }) => keys.length)) },
     tables.filter((table) => !isBrief(table)).map(serviceTable),
@@ -32,7 +32,7 @@ export function serviceTables(tables) {
     legend(tables));
 }
 
-/** @param {Table} table */
+/** @param {ServiceTable} table */
 function serviceTable(table) {
   const { service, workers, keys, rows } = table;
   const name = `groups of ${service}`;
@@ -57,7 +57,7 @@ function serviceTable(table) {
       h("span", { class: "soft" }, notes.join(" ")), rows.length > SHORT_TABLE && toggle(name, rows.length)));
 }
 
-/** @param {Table} table */
+/** @param {ServiceTable} table */
 const columnName = ({ keys, entries }, index) => [keys[index], ...entries[index]].join(".");
 
 /** Let a key wrap between its words. */
@@ -67,7 +67,7 @@ const isUnhealthy = (/** @type {{health: Marks["health"]}} */ { health }) => hea
 
 /**
  * @param {TableRow} row
- * @param {Table} table
+ * @param {ServiceTable} table
  */
 function tableRow(row, table) {
   const { keys, prefixes, rows } = table;
@@ -80,7 +80,7 @@ function tableRow(row, table) {
       : row.cells.map((cell, i) => h("td", { "data-key": columnName(table, i) }, values(cell, row, keys[i], prefixes[i]))));
 }
 
-/** @param {Table[]} tables */
+/** @param {ServiceTable[]} tables */
 function briefTable(tables, title) {
   return h("section", { key: "_brief", class: "card", "aria-label": title },
     h("header", {}, h("h2", {}, title)),
@@ -133,7 +133,7 @@ function values({ shares, others }, { scope }, key, prefix) {
 
 /**
  * Explain the marks and chips that occur in the tables.
- * @param {Table[]} tables
+ * @param {ServiceTable[]} tables
  */
 function legend(tables) {
   const rows = tables.flatMap(({ rows }) => rows);

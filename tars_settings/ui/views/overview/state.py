@@ -5,7 +5,7 @@ from msgspec import Struct
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.ui.views.overview.cohorts import Cohort
 from tars_settings.ui.views.overview.search import Matches, search_fleet
-from tars_settings.ui.views.overview.tables import Table, build_table
+from tars_settings.ui.views.overview.tables import ServiceTable, build_table
 
 OVERVIEW = "_overview"
 """The name of the overview in place of a scope. It is not a valid service name."""
@@ -15,7 +15,7 @@ MAX_RECENT_CHANGES = 5
 class Overview(Struct, frozen=True):
     """The tables of all services, or the results of a search."""
 
-    tables: list[Table]
+    tables: list[ServiceTable]
     search: str
     """The search terms that `results` belong to."""
     results: list[Matches]

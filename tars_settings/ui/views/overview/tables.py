@@ -11,7 +11,7 @@ from msgspec import Struct
 from tars_settings.fleet.snapshot import FleetSnapshot, Obstacle, Worker, WorkerView
 from tars_settings.protocol.names import is_name
 from tars_settings.ui.views.overview.cohorts import Cohort, Health, count_workers
-from tars_settings.ui.views.overview.values import Column, Held, Source, find_differing
+from tars_settings.ui.views.overview.values import Held, SettingColumn, Source, find_differing
 
 MAX_WORKER_ROWS = 8
 """A service with more workers gets a row per group."""
@@ -26,7 +26,7 @@ CONTEXT_LENGTH = 8
 HEALTH_ORDER: tuple[Health, ...] = get_args(Health)
 
 
-class Share(Struct, frozen=True):
+class CellShare(Struct, frozen=True):
     """Those workers of a row that hold the same value, or whose value is unknown for the same reason."""
 
     kind: Source | Obstacle
@@ -37,7 +37,7 @@ class Share(Struct, frozen=True):
 class Cell(Struct, frozen=True):
     """What the workers of a row hold for one setting, most common first. Offline workers count only if all are."""
 
-    shares: list[Share]
+    shares: list[CellShare]
     others: int
     """The number of workers that hold further values."""
 
@@ -65,7 +65,7 @@ class TableRow(Struct, frozen=True):
     cells: list[Cell]
 
 
-class Table(Struct, frozen=True):
+class ServiceTable(Struct, frozen=True):
     """The workers of a service. Rows with problems come first, then rows with values of their own."""
 
     service: str
@@ -89,7 +89,7 @@ _Members = list[tuple[Cohort, Sequence[Worker]]]
 _Label = tuple[Literal["worker", "group", "ungrouped"], str, str]
 
 
-def build_table(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]) -> Table:
+def build_table(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]) -> ServiceTable:
     """Return the table of a service, given all of its cohorts."""
     total, differing = count_workers(cohorts), find_differing(snapshot, service, cohorts)
     is_small = total <= MAX_WORKER_ROWS
@@ -101,7 +101,7 @@ def build_table(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]
     rows = [_build_row(label, row, columns, per_mark) for label, row in members.items()]
     rows.sort(key=lambda row: (-_count_unhealthy(row), not (is_small or _is_special(row)), not row.name, row.name))
     several = 0 if is_small else count_workers(cohort for cohort in cohorts if len(cohort.first.group_scopes) > 1)
-    return Table(
+    return ServiceTable(
         service,
         workers=total,
         in_several_groups=several,
@@ -115,12 +115,14 @@ def build_table(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]
     )
 
 
-def _choose_columns(differing: Sequence[Column], unhealthy: Sequence[Cohort]) -> tuple[list[Column], list[Column]]:
+def _choose_columns(
+    differing: Sequence[SettingColumn], unhealthy: Sequence[Cohort]
+) -> tuple[list[SettingColumn], list[SettingColumn]]:
     """Return the columns to show, and the others.
 
     Those that set unhealthy workers apart come first. A dict gets a second column only if every setting has one.
     """
-    firsts, further = dict[str, Column](), list[Column]()
+    firsts, further = dict[str, SettingColumn](), list[SettingColumn]()
     for column in sorted(differing, key=lambda column: -_count_special(unhealthy, column.held)):
         if column.key in firsts:
             further.append(column)
@@ -189,5 +191,5 @@ def _build_cell(members: _Members, column: Mapping[WorkerView, Held]) -> Cell:
     counts = Counter[Held]()
     for cohort, workers in members:
         counts[column[cohort.view]] += len(workers)
-    shares = [Share(held.kind, held.text, workers) for held, workers in counts.most_common(MAX_VARIANTS)]
+    shares = [CellShare(held.kind, held.text, workers) for held, workers in counts.most_common(MAX_VARIANTS)]
     return Cell(shares, counts.total() - sum(share.workers for share in shares))

@@ -26,7 +26,7 @@ class Held(Struct, frozen=True):
     """The masked value. Empty if it is unknown."""
 
 
-class Column(NamedTuple):
+class SettingColumn(NamedTuple):
     """A setting, or an entry of a dict, with what each kind of worker holds."""
 
     key: str
@@ -40,7 +40,7 @@ def format_masked(snapshot: FleetSnapshot, service: str, key: str, value: Any, *
     return format_line(snapshot, service, key, mask_secrets(snapshot, service, key, value, is_secret=is_secret))
 
 
-def find_differing(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]) -> list[Column]:
+def find_differing(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]) -> list[SettingColumn]:
     """Return the settings that differ or that a cohort has not applied. A dict gives the entries that differ."""
     views = list(dict.fromkeys(cohort.view for cohort in cohorts))
     candidates = set(_find_candidates(snapshot, service, views))
@@ -56,12 +56,12 @@ def find_differing(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Coho
             if obstacle in ("rejected", "restart", "old version"):
                 variants.add(obstacle)
         if len(variants) > 1:
-            whole = Column(key, (), held)
+            whole = SettingColumn(key, (), held)
             columns += _split_by_entry(snapshot, whole, holdings) or [whole]
     return columns
 
 
-def _split_by_entry(snapshot: FleetSnapshot, whole: Column, holdings: Sequence[Holding]) -> list[Column]:
+def _split_by_entry(snapshot: FleetSnapshot, whole: SettingColumn, holdings: Sequence[Holding]) -> list[SettingColumn]:
     """Return a column for each entry that differs, or none unless every worker with the setting has a known dict."""
     dicts = {}
     for holding in holdings:
@@ -80,7 +80,7 @@ def _split_by_entry(snapshot: FleetSnapshot, whole: Column, holdings: Sequence[H
         for holding, masked in dicts.items():
             if not holding.obstacle:
                 held[holding.view] = _describe_entry(snapshot, holding, masked, entry)
-        columns.append(Column(whole.key, entry, held))
+        columns.append(SettingColumn(whole.key, entry, held))
     return columns
 
 
