@@ -103,16 +103,17 @@ class RecentChanges:
 
     def _identify_push(self, value: Assignment) -> _Push:
         """Return the push that a value comes from. For a restored value, that is not the rollback but the original."""
+        push = _Push(is_forward=True, at=value.at, order=value.order, epoch=value.epoch, scope=value.scope)
         if rollback_of(value) is None:
-            return _Push(True, value.at, value.order, value.epoch, value.scope)
+            return push
         if value.scope not in self._restored:
             history, current = self._snapshot.history(value.scope), self._snapshot.assignments(value.scope)
             self._restored[value.scope] = find_restored(history, current)
         original = self._restored[value.scope].get(value.key)
         if original is None:
-            return _Push(False, value.at, value.order, value.epoch, value.scope)
+            return push._replace(is_forward=False)
         # The original counts as made when it came back into effect.
-        return _Push(True, value.at, value.order, original.epoch, value.scope)
+        return push._replace(epoch=original.epoch)
 
 
 def _choose_own_pushes(counts: Counter[_Push]) -> list[_Push]:

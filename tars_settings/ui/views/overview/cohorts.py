@@ -71,8 +71,12 @@ def find_cohorts(snapshot: FleetSnapshot) -> list[Cohort]:
 
 def select(cohorts: Iterable[Cohort], scope: str) -> list[Cohort]:
     """Return the cohorts reduced to the workers of a scope."""
-    parts = ((cohort, [worker for worker in cohort.workers if worker.belongs_to(scope)]) for cohort in cohorts)
-    return [Cohort(workers, it.view, it.advice) for it, workers in parts if workers]
+    selected = []
+    for cohort in cohorts:
+        workers = [worker for worker in cohort.workers if worker.belongs_to(scope)]
+        if workers:
+            selected.append(Cohort(workers, cohort.view, cohort.advice))
+    return selected
 
 
 def count_workers(cohorts: Iterable[Cohort]) -> int:

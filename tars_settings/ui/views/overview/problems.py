@@ -62,9 +62,11 @@ def list_problems(
 ) -> Problems:
     """Return the problems of *cohorts*. *everyone* is the whole fleet."""
     found = _by_problem(cohorts)
-    largest = sorted(found.items(), key=lambda item: (-count_workers(item[1]), item[0]))[:MAX_PROBLEMS]
+    largest_first = sorted(found, key=lambda problem: (-count_workers(found[problem]), problem))
     recent = RecentChanges(snapshot, timeline, everyone)
-    listed = [_describe_problem(snapshot, text, affected, recent) for (_, text), affected in largest]
+    listed = []
+    for service, text in largest_first[:MAX_PROBLEMS]:
+        listed.append(_describe_problem(snapshot, text, found[service, text], recent))
     return Problems(
         listed,
         omitted=len(found) - len(listed),
@@ -122,5 +124,8 @@ def _find_group(snapshot: FleetSnapshot, affected: Sequence[Cohort]) -> GroupSha
     for cohort in affected:
         counts.update(dict.fromkeys(cohort.first.group_scopes, len(cohort.workers)))
     total = count_workers(affected)
-    shares = (GroupShare(scope, n, len(snapshot.workers(scope))) for scope, n in counts.items() if 2 * n > total)
+    shares = []
+    for scope, count in counts.items():
+        if 2 * count > total:
+            shares.append(GroupShare(scope, affected=count, workers=len(snapshot.workers(scope))))
     return max(shares, key=lambda share: jaccard_index(share.affected, share.workers, total), default=None)

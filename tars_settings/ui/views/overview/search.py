@@ -38,40 +38,49 @@ class Matches(Struct, frozen=True):
 
 def search_fleet(snapshot: FleetSnapshot, cohorts: Sequence[Cohort], words: str) -> list[Matches]:
     """Return the results that contain every search term. Exact names come first, then unhealthy workers."""
-    terms = set(words.lower().split())
-
-    def select(kind: Literal["Settings", "Overrides", "Workers"], candidates: Iterable[Match]) -> Matches:
-        found = [it for it in candidates if has_words((it.scope, it.name, it.value, it.details, it.health), words)]
-        found.sort(key=lambda it: (not is_exact(it), not it.is_problem))
-        return Matches(kind, len(found), found[:MAX_MATCHES])
-
-    def is_exact(match: Match) -> bool:
-        return not terms.isdisjoint((match.name.lower(), match.name.lower().partition("@")[2]))
-
     results = [
-        select("Settings", _list_settings(snapshot)),
-        select("Overrides", _list_overrides(snapshot)),
-        select("Workers", _list_workers(cohorts)),
+        _select("Settings", _list_settings(snapshot), words),
+        _select("Overrides", _list_overrides(snapshot), words),
+        _select("Workers", _list_workers(cohorts), words),
     ]
-    return sorted((it for it in results if it.total), key=lambda it: not is_exact(it.matches[0]))
+    found = [result for result in results if result.total]
+    return sorted(found, key=lambda result: not _is_exact(result.matches[0], words))
+
+
+def _select(kind: Literal["Settings", "Overrides", "Workers"], candidates: Iterable[Match], words: str) -> Matches:
+    found = []
+    for match in candidates:
+        if has_words((match.scope, match.name, match.value, match.details, match.health), words):
+            found.append(match)
+    found.sort(key=lambda match: (not _is_exact(match, words), not match.is_problem))
+    return Matches(kind, total=len(found), matches=found[:MAX_MATCHES])
+
+
+def _is_exact(match: Match, words: str) -> bool:
+    """Return whether a search term is the whole name, or a worker's name without its service."""
+    terms = words.lower().split()
+    name = match.name.lower()
+    _, _, without_service = name.partition("@")
+    return name in terms or without_service in terms
 
 
 def _list_settings(snapshot: FleetSnapshot) -> Iterator[Match]:
     for service in snapshot.services():
         report = snapshot.report(service)
         for setting in snapshot.settings(service):
-            key, pushed = setting.info.key, setting.assignment
+            key = setting.info.key
+            pushed = setting.assignment
             has_value = pushed or not (setting.required or report.omits_default(key))
             is_secret = bool(pushed and pushed.is_secret)
             text = format_masked(snapshot, service, key, setting.value, is_secret=is_secret) if has_value else ""
-            yield Match(service, key, key, text, setting.info.description)
+            yield Match(scope=service, key=key, name=key, value=text, details=setting.info.description)
 
 
 def _list_overrides(snapshot: FleetSnapshot) -> Iterator[Match]:
     for value in snapshot.overrides(ALL):
         if "@" in value.scope:
             text = format_masked(snapshot, service_of(value.scope), value.key, value.value, is_secret=value.is_secret)
-            yield Match(value.scope, value.key, value.key, text, "")
+            yield Match(scope=value.scope, key=value.key, name=value.key, value=text, details="")
 
 
 def _list_workers(cohorts: Iterable[Cohort]) -> list[Match]:
@@ -81,5 +90,14 @@ def _list_workers(cohorts: Iterable[Cohort]) -> list[Match]:
         remarks = [str(note) for note, _ in cohort.advice if not note.is_problem and cohort.first.is_online]
         details = " · ".join(filter(None, (*status.groups, status.state, status.release, *cohort.problems, *remarks)))
         for worker in cohort.workers:
-            matches.append(Match(worker.scopes[-1], "", worker.name, "", details, bool(cohort.problems), cohort.health))
+            match = Match(
+                scope=worker.scopes[-1],
+                key="",
+                name=worker.name,
+                value="",
+                details=details,
+                is_problem=bool(cohort.problems),
+                health=cohort.health,
+            )
+            matches.append(match)
     return sorted(matches, key=lambda match: match.name)

@@ -1,5 +1,7 @@
 """The part of the web UI's state that only the overview needs."""
 
+from itertools import chain
+
 from msgspec import Struct
 
 from tars_settings.fleet.snapshot import FleetSnapshot
@@ -24,6 +26,8 @@ class Overview(Struct, frozen=True):
 def describe_overview(snapshot: FleetSnapshot, services: dict[str, list[Cohort]], search: str) -> Overview:
     """Return the search results if there are search terms, and otherwise the tables, unhealthy services first."""
     if search.strip():
-        return Overview([], search, search_fleet(snapshot, [it for some in services.values() for it in some], search))
+        cohorts = list(chain.from_iterable(services.values()))
+        return Overview(tables=[], search=search, results=search_fleet(snapshot, cohorts, search))
     names = sorted(services, key=lambda name: not any(cohort.problems for cohort in services[name]))
-    return Overview([build_table(snapshot, name, services[name]) for name in names], "", [])
+    tables = [build_table(snapshot, name, services[name]) for name in names]
+    return Overview(tables=tables, search="", results=[])

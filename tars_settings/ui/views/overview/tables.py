@@ -3,8 +3,8 @@
 import math
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from itertools import takewhile
-from typing import Literal, get_args
+from itertools import chain, takewhile
+from typing import Literal, NamedTuple, get_args
 
 from msgspec import Struct
 
@@ -85,26 +85,40 @@ class ServiceTable(Struct, frozen=True):
     other_rows: int
 
 
+class _Label(NamedTuple):
+    """The fields of a `TableRow` that identify it."""
+
+    kind: Literal["worker", "group", "ungrouped"]
+    name: str
+    scope: str
+
+
 _Members = list[tuple[Cohort, Sequence[Worker]]]
-_Label = tuple[Literal["worker", "group", "ungrouped"], str, str]
+"""The cohorts in a row, each with those of its workers that belong to the row."""
 
 
 def build_table(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Cohort]) -> ServiceTable:
     """Return the table of a service, given all of its cohorts."""
-    total, differing = count_workers(cohorts), find_differing(snapshot, service, cohorts)
-    is_small = total <= MAX_WORKER_ROWS
-    members = _by_worker(cohorts) if is_small else _by_group(service, cohorts)
-    per_mark = math.ceil(sum(len(workers) for row in members.values() for _, workers in row) / MAX_MARKS) or 1
+    total = count_workers(cohorts)
+    if total <= MAX_WORKER_ROWS:
+        members_by_row = _by_worker(cohorts)
+        in_several_groups = 0
+    else:
+        members_by_row = _by_group(service, cohorts)
+        in_several_groups = count_workers(cohort for cohort in cohorts if len(cohort.first.group_scopes) > 1)
+
     unhealthy = [cohort for cohort in cohorts if cohort.problems]
-    shown, others = _choose_columns(differing, unhealthy)
+    shown, others = _choose_columns(find_differing(snapshot, service, cohorts), unhealthy)
     columns = [column.held for column in shown]
-    rows = [_build_row(label, row, columns, per_mark) for label, row in members.items()]
-    rows.sort(key=lambda row: (-_count_unhealthy(row), not (is_small or _is_special(row)), not row.name, row.name))
-    several = 0 if is_small else count_workers(cohort for cohort in cohorts if len(cohort.first.group_scopes) > 1)
+
+    appearances = sum(map(_count_members, members_by_row.values()))  # A worker counts in each of its groups.
+    per_mark = max(1, math.ceil(appearances / MAX_MARKS))
+    rows = [_build_row(label, members, columns, per_mark) for label, members in members_by_row.items()]
+    rows.sort(key=_rank_row)
     return ServiceTable(
         service,
         workers=total,
-        in_several_groups=several,
+        in_several_groups=in_several_groups,
         workers_per_mark=per_mark,
         keys=[column.key for column in shown],
         entries=[column.entry for column in shown],
@@ -122,14 +136,17 @@ def _choose_columns(
 
     Those that set unhealthy workers apart come first. A dict gets a second column only if every setting has one.
     """
-    firsts, further = dict[str, SettingColumn](), list[SettingColumn]()
+    firsts: dict[str, SettingColumn] = {}
+    further: list[SettingColumn] = []
     for column in sorted(differing, key=lambda column: -_count_special(unhealthy, column.held)):
         if column.key in firsts:
             further.append(column)
         else:
             firsts[column.key] = column
-    ranked, keys = [*firsts.values(), *further], list(firsts)
-    return sorted(ranked[:MAX_COLUMNS], key=lambda column: keys.index(column.key)), ranked[MAX_COLUMNS:]
+    ranked = [*firsts.values(), *further]
+    key_order = list(firsts)
+    shown = sorted(ranked[:MAX_COLUMNS], key=lambda column: key_order.index(column.key))
+    return shown, ranked[MAX_COLUMNS:]
 
 
 def _find_prefix(column: Mapping[WorkerView, Held]) -> str:
@@ -145,24 +162,40 @@ def _count_special(cohorts: Iterable[Cohort], column: Mapping[WorkerView, Held])
     return count_workers(cohort for cohort in cohorts if column[cohort.view].kind != "shared")
 
 
-def _count_unhealthy(row: TableRow) -> int:
-    return sum(marks.workers for marks in row.marks if marks.health in ("problem", "lost"))
+def _count_members(members: _Members) -> int:
+    return sum(len(workers) for _, workers in members)
+
+
+def _rank_row(row: TableRow) -> tuple[int, bool, bool, str]:
+    """Return the sort key: the most unhealthy workers first, then groups with values of their own, then by name."""
+    unhealthy = sum(marks.workers for marks in row.marks if marks.health in ("problem", "lost"))
+    is_ordinary_group = row.kind != "worker" and not _is_special(row)
+    is_unnamed = not row.name
+    return -unhealthy, is_ordinary_group, is_unnamed, row.name
 
 
 def _is_special(row: TableRow) -> bool:
-    return any(share.kind not in ("shared", "offline", "pending") for cell in row.cells for share in cell.shares)
+    shares = chain.from_iterable(cell.shares for cell in row.cells)
+    return any(share.kind not in ("shared", "offline", "pending") for share in shares)
 
 
 def _by_worker(cohorts: Iterable[Cohort]) -> dict[_Label, _Members]:
-    return {("worker", it.process, it.scopes[-1]): [(cohort, [it])] for cohort in cohorts for it in cohort.workers}
+    rows: dict[_Label, _Members] = {}
+    for cohort in cohorts:
+        for worker in cohort.workers:
+            rows[_Label("worker", name=worker.process, scope=worker.scopes[-1])] = [(cohort, [worker])]
+    return rows
 
 
 def _by_group(service: str, cohorts: Iterable[Cohort]) -> dict[_Label, _Members]:
     rows = defaultdict[_Label, _Members](list)
     for cohort in cohorts:
         # Not `group_scopes`, which omits a group that has the worker's own name.
-        for name in dict.fromkeys(filter(is_name, cohort.first.status.groups)) or [""]:
-            label: _Label = ("group", name, f"{service}@{name}") if name else ("ungrouped", "", service)
+        names = dict.fromkeys(filter(is_name, cohort.first.status.groups))
+        labels = [_Label("group", name=name, scope=f"{service}@{name}") for name in names]
+        if not labels:
+            labels = [_Label("ungrouped", name="", scope=service)]
+        for label in labels:
             rows[label].append((cohort, cohort.workers))
     return rows
 
@@ -175,10 +208,16 @@ def _build_row(
         by_health[cohort.health] += workers
     marks = [_build_marks(health, by_health[health], per_mark) for health in HEALTH_ORDER if health in by_health]
     online = [(cohort, workers) for cohort, workers in members if cohort.first.is_online]
-    total = sum(it.workers for it in marks)
-    offline = total - sum(len(workers) for _, workers in online)
-    cells = [_build_cell(online or members, column) for column in columns]
-    return TableRow(*label, workers=total, marks=marks, offline=offline, cells=cells)
+    total = _count_members(members)
+    return TableRow(
+        kind=label.kind,
+        name=label.name,
+        scope=label.scope,
+        workers=total,
+        marks=marks,
+        offline=total - _count_members(online),
+        cells=[_build_cell(online or members, column) for column in columns],
+    )
 
 
 def _build_marks(health: Health, workers: Sequence[Worker], per_mark: int) -> Marks:

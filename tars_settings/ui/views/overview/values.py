@@ -45,18 +45,25 @@ def find_differing(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Coho
     views = list(dict.fromkeys(cohort.view for cohort in cohorts))
     candidates = set(_find_candidates(snapshot, service, views))
     columns = []
-    for key in filter(candidates.__contains__, snapshot.report(service).settings):
+    for key in snapshot.report(service).settings:
+        if key not in candidates:
+            continue
         holdings = [view.holding(view.own_name(key)) for view in views]
-        held, variants = {}, set[object]()
+        held = {}
+        variants = set[object]()
         for holding in holdings:
-            obstacle, configured = holding.obstacle, _describe(snapshot, holding.view, holding)
+            obstacle = holding.obstacle
+            configured = _describe(snapshot, holding)
             held[holding.view] = Held(obstacle) if obstacle else configured
             # Workers that are offline or syncing add no column, so that columns do not come and go with each push.
-            variants.add("local" if obstacle == "local" else _identify(configured, holding))
+            if obstacle == "local":
+                variants.add(obstacle)
+            else:
+                variants.add(_identify(configured, holding))
             if obstacle in ("rejected", "restart", "old version"):
                 variants.add(obstacle)
         if len(variants) > 1:
-            whole = SettingColumn(key, (), held)
+            whole = SettingColumn(key, entry=(), held=held)
             columns += _split_by_entry(snapshot, whole, holdings) or [whole]
     return columns
 
@@ -74,7 +81,8 @@ def _split_by_entry(snapshot: FleetSnapshot, whole: SettingColumn, holdings: Seq
         dicts[holding] = masked
     columns = []
     for entry in _list_entries(list(dicts.values())):
-        if len({_identify_entry(holding, masked, entry) for holding, masked in dicts.items()}) == 1:
+        variants = {_identify_entry(holding, masked, entry) for holding, masked in dicts.items()}
+        if len(variants) == 1:
             continue
         held = dict(whole.held)
         for holding, masked in dicts.items():
@@ -120,32 +128,53 @@ def _find_candidates(snapshot: FleetSnapshot, service: str, views: Sequence[Work
     """Yield the keys that can differ, so that the hundreds of others need not be computed for each kind of worker."""
     for view in views:
         yield from view.find_overridden_settings((ALL, service))
-    samples = {view.report_id: view for view in views if view.is_online}.values()
-    for key in set().union(*(view.find_reported_settings() for view in samples)):
-        if not all(view.holding(key).local_source is not None for view in samples):
+    yield from _find_reported_keys(views)
+    applications = {view.application for view in views if view.application.is_known}
+    if len(applications) > 1:
+        yield from _find_version_dependent_keys(snapshot, service)
+
+
+def _find_reported_keys(views: Sequence[WorkerView]) -> Iterator[str]:
+    """Yield the keys that online workers report on, except those that all of them set locally."""
+    one_per_report = {view.report_id: view for view in views if view.is_online}.values()
+    keys = set[str]()
+    for view in one_per_report:
+        keys.update(view.find_reported_settings())
+    for key in keys:
+        if any(view.holding(key).local_source is None for view in one_per_report):
             yield key
-    if len({view.application for view in views if view.application.is_known}) > 1:
-        for setting in snapshot.settings(service):
+
+
+def _find_version_dependent_keys(snapshot: FleetSnapshot, service: str) -> Iterator[str]:
+    """Yield the keys for which some version of the class has another default or another name."""
+    for setting in snapshot.settings(service):
+        for outliers in setting.outliers:
             # A setting that some workers have renamed can have a value that only they read.
-            if any(it.reason == "default" or (it.reason == "undefined" and it.sources) for it in setting.outliers):
+            is_renamed = outliers.reason == "undefined" and bool(outliers.sources)
+            if outliers.reason == "default" or is_renamed:
                 yield setting.info.key
 
 
-def _describe(snapshot: FleetSnapshot, view: WorkerView, holding: Holding) -> Held:
+def _describe(snapshot: FleetSnapshot, holding: Holding) -> Held:
     """Return the value that the pushes and its defaults give to a worker."""
-    key, classes = holding.key, view.application.classes
+    key = holding.key
+    classes = holding.view.application.classes
     if key not in classes.settings:
         return Held("undefined")
-    value = holding.setting.assignment
-    if not value and classes.is_required(key):
-        return Held("shared", "not set")
-    if not value and holding.is_default_unknown:
-        return Held("shared", "default")
+    assignment = holding.setting.assignment
+    if not assignment:
+        if classes.is_required(key):
+            return Held("shared", "not set")
+        if holding.is_default_unknown:
+            return Held("shared", "default")
+
     is_secret = any(origin.is_secret for origin in holding.origins)
-    text = format_masked(snapshot, view.service, key, holding.setting.value, is_secret=is_secret)
-    if value and value.for_s:
+    text = format_masked(snapshot, holding.view.service, key, holding.setting.value, is_secret=is_secret)
+    if assignment and assignment.for_s:
         return Held("temporary", text)
-    return Held("override" if any("@" in origin.scope for origin in holding.origins) else "shared", text)
+    if any("@" in origin.scope for origin in holding.origins):
+        return Held("override", text)
+    return Held("shared", text)
 
 
 def _identify(configured: Held, holding: Holding) -> object:
