@@ -13,6 +13,9 @@ from tars_settings.fleet.queries import MAX_ASKED
 from tars_settings.fleet.snapshot import (
     FleetSnapshot,
     Note,
+    OutlierReason,
+    Setting,
+    Worker,
     format_line,
     list_overrides,
     mask_secrets,
@@ -62,6 +65,16 @@ class Chip(Struct, frozen=True):
     """Whether the local value is a dict, so that `text` can include pushed and default entries."""
 
 
+class _AssignedPart(Struct, frozen=True):
+    """What an assignment gives to one setting."""
+
+    assignment: Assignment
+    setting_key: str
+    key: str
+    """The key of the setting, or of the entry in it that is assigned."""
+    value: Any
+
+
 _Facts = Mapping[Chip, set[str]]
 """The names that each chip applies to. The chips have no `count` or `names` yet."""
 
@@ -87,17 +100,22 @@ def list_chips(
     for fact, names in facts.items():
         if fact.kind == "override":
             key = f"{fact.key}.{fact.entry}" if fact.entry else fact.key
-            workers = set[str]().union(*(holders.get((name, key), ()) for name in names))
-            chip, limit = replace(fact, holders=len(workers)), MAX_SCOPES
+            workers = set[str]()
+            for overriding_scope in names:
+                workers.update(holders.get((overriding_scope, key), ()))
+            chip = replace(fact, holders=len(workers))
+            max_names = MAX_SCOPES
         else:
-            chip, limit = _with_wording(fact, names, roster), MAX_NAMES
-        chips.append(replace(chip, count=len(names), names=tuple(sorted(names)[:limit])))
+            chip = _with_wording(fact, names, roster)
+            max_names = MAX_NAMES
+        chips.append(replace(chip, count=len(names), names=tuple(sorted(names)[:max_names])))
     return sorted(chips, key=lambda chip: (get_args(Kind).index(chip.kind), -chip.count, chip.names))
 
 
 def _with_wording(chip: Chip, names: set[str], roster: WorkerNames) -> Chip:
     """Return a chip about workers with the words that a preview or result has for them."""
-    subject, predicate = roster.describe(names), ""
+    subject = roster.describe(names)
+    predicate = ""
     if chip.kind in ("local", "restart"):
         what = "entries" if chip.is_merged else chip.key
         effect = WorkerEffect("hidden" if chip.kind == "local" else "restart", tuple(names), what, source=chip.detail)
@@ -105,13 +123,26 @@ def _with_wording(chip: Chip, names: set[str], roster: WorkerNames) -> Chip:
     return replace(chip, subject=subject.text, predicate=predicate, aside=subject.detail, is_plural=subject.is_plural)
 
 
+def _select_with_outliers(
+    snapshot: FleetSnapshot, scope: str, settings: Sequence[SettingAnswer], reasons: Sequence[OutlierReason]
+) -> Sequence[Setting]:
+    """Return the unmasked settings for which some workers hold another value, for one of the *reasons*."""
+    keys = []
+    for setting in settings:
+        if any(outliers.reason in reasons for outliers in setting.outliers):
+            keys.append(setting.info.key)
+    if not keys:
+        return []
+    return select_settings(snapshot, scope, keys)
+
+
 def _find_holders(
     snapshot: FleetSnapshot, scope: str, settings: Sequence[SettingAnswer]
 ) -> dict[tuple[str, str], set[str]]:
     """Return the workers that use each override, by its scope and the key of the setting or entry."""
-    keys = [it.info.key for it in settings if any(other.reason == "override" for other in it.outliers)]
-    usage, holders = scope_usage(snapshot, scope), defaultdict[tuple[str, str], set[str]](set)
-    for shown in select_settings(snapshot, scope, keys) if keys else ():
+    usage = scope_usage(snapshot, scope)
+    holders = defaultdict[tuple[str, str], set[str]](set)
+    for shown in _select_with_outliers(snapshot, scope, settings, ["override"]):
         for share in usage.find_shares(shown.info.key):
             cause = usage.compare(share.holding, shown)
             if cause is None or cause.reason != "override" or not share.holding.view.is_synced:
@@ -134,43 +165,47 @@ def _reported_facts(notes: Iterable[Note], keys: Sequence[str]) -> dict[Chip, se
             reports["problem", note.key, str(note)].add(note.worker)
     facts = defaultdict[Chip, set[str]](set)
     for (kind, reported_key, detail), names in reports.items():
-        for key in (key for key in keys if overlap(key, reported_key)):
-            facts[Chip(kind, key, detail)] |= names
+        for key in keys:
+            if overlap(key, reported_key):
+                facts[Chip(kind, key, detail=detail)] |= names
     return facts
 
 
 def _local_facts(snapshot: FleetSnapshot, scope: str, settings: Sequence[SettingAnswer]) -> dict[Chip, set[str]]:
     """Return the workers that set a value themselves. On a worker's own page, the field already shows that value."""
-    usage, facts = scope_usage(snapshot, scope), defaultdict[Chip, set[str]](set)
+    usage = scope_usage(snapshot, scope)
+    facts = defaultdict[Chip, set[str]](set)
     for setting in settings:
         if not setting.set_locally or setting.source:
             continue
-        key, is_merged = setting.info.key, isinstance(setting.value, dict)
+        key = setting.info.key
         for share in usage.find_shares(key):
-            if (source := share.holding.local_source) is not None:
-                chip = Chip("local", key, source, is_merged=is_merged)
+            source = share.holding.local_source
+            if source is not None:
+                chip = Chip("local", key, detail=source, is_merged=isinstance(setting.value, dict))
                 facts[chip].update(it.name for it in usage.workers_of(share))
     return facts
 
 
 def _class_facts(snapshot: FleetSnapshot, scope: str, settings: Sequence[SettingAnswer]) -> dict[Chip, set[str]]:
     """Return the workers whose version of the class has another default for a setting, or lacks the setting."""
-    keys = [it.info.key for it in settings if any(other.reason in ("default", "undefined") for other in it.outliers)]
-    usage, facts = scope_usage(snapshot, scope), defaultdict[Chip, set[str]](set)
-    for shown in select_settings(snapshot, scope, keys) if keys else ():
+    usage = scope_usage(snapshot, scope)
+    facts = defaultdict[Chip, set[str]](set)
+    for shown in _select_with_outliers(snapshot, scope, settings, ["default", "undefined"]):
         key = shown.info.key
         for share in usage.find_shares(key):
-            holding, view = share.holding, share.holding.view
+            holding = share.holding
             cause = usage.compare(holding, shown)
             if cause is None or cause.reason not in ("default", "undefined"):
                 continue
             if cause.reason == "undefined":
-                chip = Chip("undefined", key, ", ".join(cause.sources))
+                chip = Chip("undefined", key, detail=", ".join(cause.sources))
             elif holding.is_default_unknown:
                 chip = Chip("default", key)
             else:
-                masked = mask_secrets(snapshot, view.service, key, holding.setting.value)
-                chip = Chip("default", key, has_value=True, text=_format_text(snapshot, view.service, key, masked))
+                service = holding.view.service
+                masked = mask_secrets(snapshot, service, key, holding.setting.value)
+                chip = Chip("default", key, has_value=True, text=_format_text(snapshot, service, key, masked))
             facts[chip].update(worker.name for worker in usage.workers_of(share))
     return facts
 
@@ -178,65 +213,105 @@ def _class_facts(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting
 def _with_worker_values(fleet: Fleet, snapshot: FleetSnapshot, facts: _Facts) -> dict[Chip, set[str]]:
     """Add local values, and the values that workers keep in place of rejected ones.
 
-    Only chips whose workers all fit into one query get values, so that no count is taken from a sample.
+    Each worker that answers moves to a chip with its value. The others stay in the chip without a value.
     """
-    asked, keys, wanted = set[str](), set[str](), set[Chip]()
-    for chip, names in sorted(facts.items(), key=lambda fact: (fact[0].kind != "rejected", len(fact[1]))):
-        if chip.kind in ("rejected", "local") and len(asked | names) <= MAX_ASKED:
-            asked |= names
-            keys.add(chip.key)
-            wanted.add(chip)
+    chosen = _choose_facts_to_ask(facts)
+    asked = set[str]().union(*chosen.values())
     if not asked or not fleet.config.writer_key or fleet.disconnected_at:
         return dict(facts)
-    answers = fleet.ask([worker for worker in snapshot.workers() if worker.name in asked], keys)
-    values = {(name, used.key): used.value for name, answer in answers.items() for used in answer.settings}
-    result = defaultdict[Chip, set[str]](set, {chip: set(names) for chip, names in facts.items()})
-    for chip in wanted:
-        for name in (name for name in facts[chip] if (name, chip.key) in values):
+
+    values = _ask_for_values(fleet, snapshot, asked, {chip.key for chip in chosen})
+    result = {chip: set(names) for chip, names in facts.items()}
+    for chip, names in chosen.items():
+        for name in names:
+            if (name, chip.key) not in values:
+                continue
             text = _format_text(snapshot, name, chip.key, values[name, chip.key])
+            with_value = replace(chip, has_value=True, text=text)
             result[chip].remove(name)
-            result[replace(chip, has_value=True, text=text)].add(name)
+            result.setdefault(with_value, set()).add(name)
     return {chip: names for chip, names in result.items() if names}
+
+
+def _choose_facts_to_ask(facts: _Facts) -> dict[Chip, set[str]]:
+    """Return the rejections and local values that one query can cover: rejections first, then the fewest workers.
+
+    A chip is chosen only if all of its workers fit, so that no count is taken from a sample.
+    """
+    candidates = [chip for chip in facts if chip.kind in ("rejected", "local")]
+    candidates.sort(key=lambda chip: (chip.kind != "rejected", len(facts[chip])))
+    chosen = {}
+    asked = set[str]()
+    for chip in candidates:
+        if len(asked | facts[chip]) <= MAX_ASKED:
+            chosen[chip] = facts[chip]
+            asked |= facts[chip]
+    return chosen
+
+
+def _ask_for_values(
+    fleet: Fleet, snapshot: FleetSnapshot, names: set[str], keys: set[str]
+) -> dict[tuple[str, str], Any]:
+    """Query some workers, and return the values of those that answer, by worker and key. Blocks."""
+    workers = [worker for worker in snapshot.workers() if worker.name in names]
+    values = {}
+    for name, answer in fleet.ask(workers, keys).items():
+        for in_use in answer.settings:
+            values[name, in_use.key] = in_use.value
+    return values
 
 
 def _override_facts(snapshot: FleetSnapshot, scope: str, keys: Sequence[str]) -> dict[Chip, set[str]]:
     """Return the values that the scope's workers get from other scopes."""
-    values = {}  # By scope and key, because a later assignment can replace one field of a nested model.
-    for assignment in (
-        it.assignment for it in list_overrides(snapshot, scope) if it.is_in_effect or not it.is_rejected
-    ):
-        for setting, key, value in _split_by_setting(assignment, keys):
-            values[assignment.scope, key] = assignment, setting, value
-    workers = snapshot.workers(scope) if values else []
-    nouns: dict[str, Noun] = {worker.scopes[-1]: "worker" for worker in workers}
-    nouns.update((group, "group") for worker in workers for group in worker.group_scopes)
+    parts = {}  # By scope and key, because a later assignment can replace one field of a nested model.
+    for override in list_overrides(snapshot, scope):
+        if override.is_rejected and not override.is_in_effect:
+            continue
+        for part in _split_by_setting(override.assignment, keys):
+            parts[part.assignment.scope, part.key] = part
+    if not parts:
+        return {}
+
+    nouns = _find_nouns(snapshot.workers(scope))
     facts = defaultdict[Chip, set[str]](set)
-    for (name, key), (assignment, setting, value) in values.items():
-        masked = mask_secrets(snapshot, service_of(name), key, value, is_secret=assignment.is_secret)
+    for part in parts.values():
+        assignment = part.assignment
+        name = assignment.scope
+        masked = mask_secrets(snapshot, service_of(name), part.key, part.value, is_secret=assignment.is_secret)
         chip = Chip(
             "override",
-            setting,
+            part.setting_key,
             detail="temporary" if assignment.for_s else "",
-            entry=key[len(setting) + 1 :],
+            entry=part.key[len(part.setting_key) + 1 :],
             has_value=True,
-            text=_format_text(snapshot, name, key, masked),
+            text=_format_text(snapshot, name, part.key, masked),
             noun=nouns.get(name, "scope" if "@" in name else "service"),
         )
         facts[chip].add(name)
     return facts
 
 
-def _split_by_setting(assignment: Assignment, keys: Sequence[str]) -> Iterator[tuple[str, str, Any]]:
-    """Yield the setting, key and value of each part of an assignment, which may set a dict entry or a nested model."""
-    above, prefix = keys_above(assignment.key), f"{assignment.key}."
+def _find_nouns(workers: Sequence[Worker]) -> dict[str, Noun]:
+    """Return whether each scope of the workers is a worker or a group. A scope that is both counts as a group."""
+    nouns: dict[str, Noun] = {worker.scopes[-1]: "worker" for worker in workers}
+    for worker in workers:
+        for group in worker.group_scopes:
+            nouns[group] = "group"
+    return nouns
+
+
+def _split_by_setting(assignment: Assignment, keys: Sequence[str]) -> Iterator[_AssignedPart]:
+    """Yield a part for each setting that an assignment affects. It may set a dict entry or a nested model."""
+    above = keys_above(assignment.key)
+    prefix = f"{assignment.key}."
     for key in keys:
         if key in above:
-            yield key, assignment.key, assignment.value
+            yield _AssignedPart(assignment, setting_key=key, key=assignment.key, value=assignment.value)
         elif key.startswith(prefix):
             is_model = isinstance(assignment.value, dict)
             value = look_up(assignment.value, key.removeprefix(prefix)) if is_model else assignment.value
             if value is not UNSET:
-                yield key, key, value
+                yield _AssignedPart(assignment, setting_key=key, key=key, value=value)
 
 
 def _format_text(snapshot: FleetSnapshot, scope: str, key: str, value: Any) -> str | None:

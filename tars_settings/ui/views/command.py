@@ -3,6 +3,7 @@
 import json
 import shlex
 from collections.abc import Iterator, Sequence
+from itertools import product
 from typing import Any
 
 from msgspec import Struct
@@ -34,33 +35,59 @@ def write_command(
     """Return the command for a push, or for a rollout if there are *canary* groups. It prompts for secrets."""
     values = {key: value for key, value in changes.values.items() if value is not None}
     secret = sorted(masked_keys(snapshot, scope, values))
-    options = ["--for", format_exact_duration(changes.for_s)] if changes.for_s else []
-    if changes.reason:
-        options.append(f"--reason{'=' if changes.reason.startswith('-') else ' '}{shlex.quote(changes.reason)}")
+
+    commands = []
+    if changes.values:
+        push = ["push", shlex.quote(scope), *_format_values(snapshot, scope, changes, secret)]
+        if canary:
+            push += ["--canary", shlex.quote(",".join(canary)), "--bake", format_exact_duration(bake_s)]
+        if expect_epoch is not None:
+            push += ["--expect-revision", str(expect_epoch)]
+        commands.append(push)
+    if changes.unset:
+        unset = ["unset", shlex.quote(scope), *map(shlex.quote, changes.unset)]
+        # Validation can fail, so the push goes first, unless the unset would then remove its values.
+        if any(is_at_or_above(unset_key, key) for unset_key, key in product(changes.unset, changes.values)):
+            commands.insert(0, unset)
+        else:
+            commands.append(unset)
+
+    options = _format_options(changes, force=force)
+    lines = [" ".join(["tars-settings", *command, *options]) for command in commands]
+    return Command(text=" &&\n".join(lines), notes=tuple(_notes(changes, secret)))
+
+
+def _format_values(snapshot: FleetSnapshot, scope: str, changes: Changes, secret: Sequence[str]) -> Iterator[str]:
+    """Yield a quoted argument of `push` for each value. *secret* lists the keys whose values must not appear."""
+    for key, value in changes.values.items():
+        if key in secret:
+            yield _format_secret(key, secret)
+        else:
+            yield shlex.quote(_format_change(snapshot, scope, key, value))
+
+
+def _format_options(changes: Changes, *, force: bool) -> list[str]:
+    """Return the quoted options that both `push` and `unset` take."""
+    options = []
+    if changes.for_s:
+        options += ["--for", format_exact_duration(changes.for_s)]
+    if changes.reason.startswith("-"):  # As a separate word, it would look like an option.
+        options.append(f"--reason={shlex.quote(changes.reason)}")
+    elif changes.reason:
+        options += ["--reason", shlex.quote(changes.reason)]
     if force:
         options.append("--force")
-    push = [
-        _format_secret(key, secret) if key in secret else shlex.quote(_format_change(snapshot, scope, key, value))
-        for key, value in changes.values.items()
-    ]
-    if canary:
-        push += ["--canary", shlex.quote(",".join(canary)), "--bake", format_exact_duration(bake_s)]
-    commands = [["push", shlex.quote(scope), *push]] if changes.values else []
-    if expect_epoch is not None and commands:
-        commands[0] += ["--expect-revision", str(expect_epoch)]
-    if changes.unset:
-        # Validation can fail, so the push goes first, unless the unset would then remove its values.
-        is_first = any(is_at_or_above(key, other) for key in changes.unset for other in changes.values)
-        commands.insert(0 if is_first else len(commands), ["unset", *map(shlex.quote, (scope, *changes.unset))])
-    text = " &&\n".join(" ".join(["tars-settings", *command, *options]) for command in commands)
-    return Command(text, tuple(_notes(changes, secret)))
+    return options
 
 
 def _notes(changes: Changes, secret: Sequence[str]) -> Iterator[str]:
     for key in secret:
-        variable, is_whole = _variable(key, secret), isinstance(changes.values[key], list | dict)
+        variable = _variable(key, secret)
         action = f"Reads {key} from ${variable}" if variable else f"Prompts for {key}"
-        yield f"{action}{', as JSON with all of its entries' if is_whole else ''}."
+        if isinstance(changes.values[key], list | dict):
+            yield f"{action}, as JSON with all of its entries."
+        else:
+            yield f"{action}."
     if changes.values and changes.unset:
         yield "The CLI needs two revisions to set and unset values. The button makes one."
 

@@ -12,9 +12,8 @@ from tars_settings.fleet.display import Timeline, format_user
 from tars_settings.fleet.fleet import Fleet, ask_worker
 from tars_settings.fleet.history import ACTIVE_STATES
 from tars_settings.fleet.push import parse_edits
-from tars_settings.fleet.snapshot import FleetSnapshot, mask_secrets, masked_settings
+from tars_settings.fleet.snapshot import FleetSnapshot, Note, Worker, mask_secrets, masked_settings
 from tars_settings.mask import MASK
-from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.status import is_frozen
 from tars_settings.schema.parsing import write_text
@@ -24,6 +23,7 @@ from tars_settings.ui.answers import (
     PushAnswer,
     ServiceAnswer,
     SettingAnswer,
+    WorkerAnswer,
     WorkersAnswer,
     describe_result,
     describe_workers,
@@ -32,7 +32,7 @@ from tars_settings.ui.answers import (
 )
 from tars_settings.ui.views.chips import list_chips
 from tars_settings.ui.views.history import HistoryEntry, list_history, list_rollouts
-from tars_settings.ui.views.overview.cohorts import by_service, count_by_service, find_cohorts, select
+from tars_settings.ui.views.overview.cohorts import Cohort, by_service, count_by_service, find_cohorts, select
 from tars_settings.ui.views.overview.problems import Problems, list_problems
 from tars_settings.ui.views.overview.state import MAX_RECENT_CHANGES, OVERVIEW, Overview, describe_overview
 from tars_settings.ui.views.review import fingerprint
@@ -130,18 +130,17 @@ def describe_page(
     in_use = ask_worker(fleet, scope)
     settings = list_settings(snapshot, scope, in_use)
     result = fleet.follow_push(scope, push) if push else None
-    cohorts = find_cohorts(snapshot)
-    own = select(cohorts, scope)
-    workers = describe_workers((it, [note for note, _ in cohort.advice]) for cohort in own for it in cohort.workers)
-    frozen = {it.name for cohort in own for it in cohort.workers if is_frozen(it.status)}
-    workers = [replace(it, state="frozen") if it.name in frozen else it for it in workers]
-    own_notes = [replace(n, worker=it.name) for c in own for n, _ in c.advice if n.key for it in c.workers]
-    timelines = {it: Timeline(snapshot, it, count_ended=False) for it in (scope, service_of(scope))}
-    history, older = list_history(snapshot, timelines[scope], words, before, pushes)
-    rollouts = list_rollouts(snapshot, timelines[service_of(scope)])
-    overrides = snapshot.overrides(scope)
-    resets = [value for value in snapshot.assignments(scope) if value.is_unset]
-    chips = list_chips(fleet, snapshot, scope, settings, own_notes)
+
+    all_cohorts = find_cohorts(snapshot)
+    own_cohorts = select(all_cohorts, scope)
+
+    service = service_of(scope)
+    service_timeline = Timeline(snapshot, service, count_ended=False)
+    timeline = service_timeline if scope == service else Timeline(snapshot, scope, count_ended=False)
+    history, older = list_history(snapshot, timeline, words, before, pushes)
+    rollouts = list_rollouts(snapshot, service_timeline)
+
+    chips = list_chips(fleet, snapshot, scope, settings, _list_setting_notes(own_cohorts))
     return PageState(
         by=by,
         can_reveal=can_reveal,
@@ -151,21 +150,51 @@ def describe_page(
         scope=scope,
         epoch=snapshot.last_epoch(scope),
         fingerprint=fingerprint(snapshot, scope),
-        services=count_by_service(by_service(snapshot, cohorts)),
+        services=count_by_service(by_service(snapshot, all_cohorts)),
         targets=_list_targets(snapshot, scope),
-        workers=search_workers(workers, search, MAX_NAMES),
-        worker_problems=list_problems(snapshot, timelines[service_of(scope)], own, cohorts),
+        workers=search_workers(_list_workers(own_cohorts), search, MAX_NAMES),
+        worker_problems=list_problems(snapshot, service_timeline, own_cohorts, all_cohorts),
         settings=settings,
-        rows=describe_rows(snapshot, service_of(scope), settings, chips),
+        rows=describe_rows(snapshot, service, settings, chips),
         history=history,
         older_pushes=older,
         rollouts=rollouts,
         push=describe_result(snapshot, result) if result else None,
-        temporary=[_describe_temporary(snapshot, value, rollouts) for value in (*overrides, *resets) if value.for_s],
+        temporary=_list_temporary(snapshot, scope, rollouts),
         problems=list(fleet.problems),
         disconnected_at=fleet.disconnected_at,
         unconfirmed="" if in_use else _describe_unconfirmed(snapshot, scope),
     )
+
+
+def _list_workers(cohorts: Iterable[Cohort]) -> list[WorkerAnswer]:
+    """Return the workers of the cohorts, unhealthy workers first. A frozen worker has the state `frozen`."""
+    workers_with_notes: list[tuple[Worker, list[Note]]] = []
+    frozen_names = set[str]()
+    for cohort in cohorts:
+        notes = [advice.note for advice in cohort.advice]
+        for worker in cohort.workers:
+            workers_with_notes.append((worker, notes))
+            if is_frozen(worker.status):
+                frozen_names.add(worker.name)
+
+    answers = []
+    for answer in describe_workers(workers_with_notes):
+        if answer.name in frozen_names:
+            answers.append(replace(answer, state="frozen"))
+        else:
+            answers.append(answer)
+    return answers
+
+
+def _list_setting_notes(cohorts: Iterable[Cohort]) -> list[Note]:
+    """Return the notes that concern a setting, with a copy for each worker of the cohort."""
+    notes: list[Note] = []
+    for cohort in cohorts:
+        for advice in cohort.advice:
+            if advice.note.key:
+                notes.extend(replace(advice.note, worker=worker.name) for worker in cohort.workers)
+    return notes
 
 
 def _describe_unconfirmed(snapshot: FleetSnapshot, scope: str) -> str:
@@ -175,8 +204,10 @@ def _describe_unconfirmed(snapshot: FleetSnapshot, scope: str) -> str:
         return ""
     if any(is_frozen(worker.status) for worker in workers):
         cause = "is frozen by TARS_SETTINGS_FOLLOW"
+    elif any(worker.is_online for worker in workers):
+        cause = "has not reported its values"
     else:
-        cause = "has not reported its values" if any(worker.is_online for worker in workers) else "is offline"
+        cause = "is offline"
     return f"Unconfirmed: {scope} {cause}. The fields show the fleet's values, and the worker may hold other values."
 
 
@@ -197,8 +228,8 @@ def _describe_home(fleet: Fleet, search: str, by: str, can_reveal: bool, can_wri
         epoch=0,
         fingerprint="",
         services=count_by_service(services),
-        targets=Targets([], [], [], {}, 0),
-        workers=WorkersAnswer(len(snapshot.workers()), []),
+        targets=Targets(groups=[], instances=[], changed=[], sizes={}, unlisted=0),
+        workers=WorkersAnswer(total=len(snapshot.workers()), workers=[]),
         worker_problems=list_problems(snapshot, timeline, cohorts, cohorts),
         settings=[],
         rows={},
@@ -233,27 +264,47 @@ def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str
     return {"error": "", "meaning": write_text(snapshot.schema(scope), key, values[key]), "can_store": can_store}
 
 
-def _describe_temporary(snapshot: FleetSnapshot, assignment: Assignment, rollouts: Iterable[HistoryEntry]) -> Temporary:
-    scope, key = assignment.scope, assignment.key
-    shown = mask_secrets(snapshot, scope, key, assignment.value, is_secret=assignment.is_secret)
-    text = write_text(snapshot.schema(service_of(scope)), key, shown)
-    origin = assignment.epoch, format_user(snapshot, assignment), assignment.at
-    active = (it.rollout for it in rollouts if it.rollout and it.rollout.state in ACTIVE_STATES)
-    is_canary = any((stage.scope, stage.epoch) == (scope, assignment.epoch) for it in active for stage in it.stages)
-    return Temporary(scope, key, text, *origin, assignment.for_s, is_canary)
+def _list_temporary(snapshot: FleetSnapshot, scope: str, rollouts: Iterable[HistoryEntry]) -> list[Temporary]:
+    """Return the overrides that have a TTL, then the scope's own resets that have one."""
+    canary_revisions = set[tuple[str, int]]()
+    for entry in rollouts:
+        if entry.rollout and entry.rollout.state in ACTIVE_STATES:
+            canary_revisions.update((stage.scope, stage.epoch) for stage in entry.rollout.stages)
+
+    resets = [assignment for assignment in snapshot.assignments(scope) if assignment.is_unset]
+    temporaries = []
+    for assignment in (*snapshot.overrides(scope), *resets):
+        if not assignment.for_s:
+            continue
+        key = assignment.key
+        masked = mask_secrets(snapshot, assignment.scope, key, assignment.value, is_secret=assignment.is_secret)
+        temporary = Temporary(
+            scope=assignment.scope,
+            key=key,
+            text=write_text(snapshot.schema(service_of(assignment.scope)), key, masked),
+            epoch=assignment.epoch,
+            author=format_user(snapshot, assignment),
+            at=assignment.at,
+            for_s=assignment.for_s,
+            is_canary=(assignment.scope, assignment.epoch) in canary_revisions,
+        )
+        temporaries.append(temporary)
+    return temporaries
 
 
 def _list_targets(snapshot: FleetSnapshot, scope: str) -> Targets:
     service = service_of(scope)
     workers = snapshot.workers(service)
-    sizes = Counter(group for worker in workers for group in worker.group_scopes)
-    groups = set(sizes)
-    with_values = {other for other in snapshot.scopes(service) if "@" in other}
-    instances = {scope, *with_values, *(worker.scopes[-1] for worker in workers[:MAX_WORKERS])}
+    group_sizes = Counter[str]()
+    for worker in workers:
+        group_sizes.update(worker.group_scopes)
+    worker_scopes = [worker.scopes[-1] for worker in workers]
+    pushed_scopes = {other for other in snapshot.scopes(service) if "@" in other}
+    listed = {scope, *pushed_scopes, *worker_scopes[:MAX_WORKERS]}
     return Targets(
-        groups=sorted(groups),
-        instances=sorted(instances - groups - {service}),
-        changed=sorted(filter(snapshot.has_values, with_values)),
-        sizes={service: len(workers), **sizes},
-        unlisted=len({worker.scopes[-1] for worker in workers} - instances),
+        groups=sorted(group_sizes),
+        instances=sorted(other for other in listed if other != service and other not in group_sizes),
+        changed=sorted(filter(snapshot.has_values, pushed_scopes)),
+        sizes={service: len(workers), **group_sizes},
+        unlisted=len(set(worker_scopes) - listed),
     )

@@ -84,7 +84,9 @@ def describe_preview(snapshot: FleetSnapshot, plan: PlannedPush) -> PreviewAnswe
     diff = describe_differences(snapshot, scope, preview.differences)
     is_complete = 0 < impact.workers == impact.online + impact.offline
     unchanged = [format_key(snapshot, scope, key) for key in preview.unchanged]
-    return PreviewAnswer(diff, unchanged, summarize_impact(impact), is_complete, caveats)
+    return PreviewAnswer(
+        diff=diff, unchanged=unchanged, summary=summarize_impact(impact), is_complete=is_complete, caveats=caveats
+    )
 
 
 def describe_exemptions(snapshot: FleetSnapshot, service: str, canary: Sequence[str]) -> list[ImpactAnswer]:
@@ -124,7 +126,14 @@ def describe_rollback(snapshot: FleetSnapshot, scope: str, epoch: int) -> Rollba
     masked = with_plan(snapshot, plan).mask(scope, changes.values)
     texts = {key: write_text(schema, key, value) for key, value in masked.items()}
     preview = describe_preview(snapshot, plan)
-    return RollbackPlan(texts, changes.unset, changes.reason, changes.for_s, snapshot.last_epoch(scope), preview)
+    return RollbackPlan(
+        values=texts,
+        unset=changes.unset,
+        reason=changes.reason,
+        for_s=changes.for_s,
+        seen_epoch=snapshot.last_epoch(scope),
+        preview=preview,
+    )
 
 
 def randomize_secrets(

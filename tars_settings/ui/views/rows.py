@@ -57,19 +57,23 @@ def describe_rows(
     by_key = defaultdict[str, list[Chip]](list)
     for chip in chips:
         by_key[chip.key].append(chip)
-    rows = {
-        setting.info.key: Row(
-            _choose_editor(schema.find(setting.info.key), setting),
-            tuple(by_key[setting.info.key][:MAX_CHIPS]),
-            sum(chip.count for chip in by_key[setting.info.key][MAX_CHIPS:]),
-            format_user(snapshot, setting.assignment) if setting.assignment else "",
-            format_reason(setting.assignment.reason) if setting.assignment else "",
-            _describe_source(setting),
-            _to_json(setting.value) if setting.info.secret and isinstance(setting.value, dict) else "",
+    rows = {}
+    for setting in settings:
+        key = setting.info.key
+        assignment = setting.assignment
+        is_secret_dict = setting.info.secret and isinstance(setting.value, dict)
+        row = Row(
+            editor=_choose_editor(schema.find(key), setting),
+            chips=tuple(by_key[key][:MAX_CHIPS]),
+            omitted=sum(chip.count for chip in by_key[key][MAX_CHIPS:]),
+            author=format_user(snapshot, assignment) if assignment else "",
+            reason=format_reason(assignment.reason) if assignment else "",
+            source=_describe_source(setting),
+            masked_text=_to_json(setting.value) if is_secret_dict else "",
         )
-        for setting in settings
-    }
-    return {key: row for key, row in rows.items() if row != Row()}
+        if row != Row():
+            rows[key] = row
+    return rows
 
 
 def _describe_source(setting: SettingAnswer) -> str:
@@ -81,24 +85,48 @@ def _describe_source(setting: SettingAnswer) -> str:
 
 def _choose_editor(parts: Sequence[Schema], setting: SettingAnswer) -> Editor | None:
     """Return the editor for a setting, or None if a plain field suits it."""
-    options, value = non_null_options(parts), setting.value
     if has_text_parser(parts):
         return None
-    if isinstance(value, dict) and len(value) <= MAX_ENTRIES and not _has_containers(value.values()):
-        entries = non_null_options(
-            it.additional_properties for it in options if isinstance(it.additional_properties, Schema)
-        )
-        if not any(entry.type in CONTAINERS for entry in entries):
-            holds_strings = bool(entries) and all(entry.type == "string" for entry in entries)
-            return Editor("entries", (), holds_strings)
+    options = non_null_options(parts)
+    value = setting.value
+
+    if editor := _find_entries_editor(options, value):
+        return editor
     if setting.info.secret:
         return None
-    items = non_null_options([options[0].items]) if len(options) == 1 and options[0].items else []
-    choices = tuple(_to_json(choice) for item in items for choice in item.choices)
-    if items and all(item.choices for item in items) and len(choices) <= MAX_TOGGLES:
-        return Editor("toggles", choices)
-    is_nested = isinstance(value, dict) or (isinstance(value, list) and _has_containers(value))
-    return Editor("json") if is_nested or needs_json(options) else None
+    if editor := _find_toggles_editor(options):
+        return editor
+
+    is_nested_list = isinstance(value, list) and _has_containers(value)
+    if isinstance(value, dict) or is_nested_list or needs_json(options):
+        return Editor("json")
+    return None
+
+
+def _find_entries_editor(options: Sequence[Schema], value: Any) -> Editor | None:
+    """Return an editor with a field per entry, if the value is a short dict whose values and their type are flat."""
+    if not isinstance(value, dict) or len(value) > MAX_ENTRIES or _has_containers(value.values()):
+        return None
+    entry_schemas = [option.additional_properties for option in options]
+    entry_options = non_null_options(schema for schema in entry_schemas if isinstance(schema, Schema))
+    if any(entry.type in CONTAINERS for entry in entry_options):
+        return None
+    holds_strings = bool(entry_options) and all(entry.type == "string" for entry in entry_options)
+    return Editor("entries", holds_strings=holds_strings)
+
+
+def _find_toggles_editor(options: Sequence[Schema]) -> Editor | None:
+    """Return an editor with a toggle per choice, if the only type is a list whose items come from a few choices."""
+    if len(options) != 1 or not options[0].items:
+        return None
+    choices: list[str] = []
+    for item in non_null_options([options[0].items]):
+        if not item.choices:
+            return None
+        choices.extend(_to_json(choice) for choice in item.choices)
+    if not choices or len(choices) > MAX_TOGGLES:
+        return None
+    return Editor("toggles", choices=tuple(choices))
 
 
 def _has_containers(values: Iterable[Any]) -> bool:
