@@ -34,9 +34,6 @@ from tars_settings.text import has_words
 MAX_NAMES = 4
 """The maximum number of workers listed by name in one message. The rest are counted."""
 
-STATUS_FIELDS = ("state", "at", "release", "groups", "refused", "hidden", "restart")
-"""The fields that `WorkerAnswer` copies from the worker's status."""
-
 MAX_PUSHES = 50
 """The default number of history entries in the web UI."""
 
@@ -179,21 +176,40 @@ def list_workers(snapshot: FleetSnapshot, scope: str) -> list[WorkerAnswer]:
 
 def describe_workers(workers: Iterable[tuple[Worker, Iterable[Note]]]) -> list[WorkerAnswer]:
     """Build a response for each pair of a worker and its notes, unhealthy workers first."""
-    answers = [
-        WorkerAnswer(
-            worker.name, problems=describe_problems(notes), **{it: getattr(worker.status, it) for it in STATUS_FIELDS}
+    answers = []
+    for worker, notes in workers:
+        status = worker.status
+        answer = WorkerAnswer(
+            name=worker.name,
+            state=status.state,
+            at=status.at,
+            release=status.release,
+            groups=status.groups,
+            problems=describe_problems(notes),
+            refused=status.refused,
+            hidden=status.hidden,
+            restart=status.restart,
         )
-        for worker, notes in workers
-    ]
+        answers.append(answer)
     return sorted(answers, key=lambda worker: not worker.problems)
 
 
 def search_workers(workers: Iterable[WorkerAnswer], text: str, limit: int) -> WorkersAnswer:
     """Return up to *limit* workers whose name, groups, state, version or problems contain every search term."""
-    found = [w for w in workers if has_words((w.name, *w.groups, w.state, w.release, *w.problems), text)]
-    if text:  # Otherwise `pi-2` could be lost among `pi-20` to `pi-2999`.
-        found.sort(key=lambda worker: worker.name.partition("~")[0].partition("@")[2] != text.strip())
-    return WorkersAnswer(len(found), found[:limit])
+    found = []
+    for worker in workers:
+        if has_words((worker.name, *worker.groups, worker.state, worker.release, *worker.problems), text):
+            found.append(worker)
+    if text:  # An exact name goes first. Otherwise `pi-2` could be lost among `pi-20` to `pi-2999`.
+        found.sort(key=lambda worker: _instance_name(worker) != text.strip())
+    return WorkersAnswer(total=len(found), workers=found[:limit])
+
+
+def _instance_name(worker: WorkerAnswer) -> str:
+    """Return `pi-2` for the worker `stt@pi-2`, and for its process `stt@pi-2~1`."""
+    scope, _, _ = worker.name.partition("~")
+    _, _, instance = scope.partition("@")
+    return instance
 
 
 def group_notes(notes: Iterable[Note]) -> list[NoteGroup]:
@@ -203,9 +219,19 @@ def group_notes(notes: Iterable[Note]) -> list[NoteGroup]:
         groups[service_of(note.worker), str(note)].append(note)
     result = []
     for (service, text), equal in groups.items():
-        first, names = min(equal, key=attrgetter("scope")), sorted({note.worker for note in equal})
-        shown = names[: MAX_NAMES if len(names) <= MAX_NAMES else MAX_NAMES - 1]
-        result.append(NoteGroup(service, text, first.kind, first.is_problem, first.key, first.scope, len(names), shown))
+        first = min(equal, key=attrgetter("scope"))
+        names = sorted({note.worker for note in equal})
+        group = NoteGroup(
+            service=service,
+            text=text,
+            kind=first.kind,
+            is_problem=first.is_problem,
+            key=first.key,
+            scope=first.scope,
+            count=len(names),
+            workers=names if len(names) <= MAX_NAMES else names[: MAX_NAMES - 1],
+        )
+        result.append(group)
     return sorted(result, key=lambda group: -group.count)
 
 

@@ -62,11 +62,11 @@ def create_app(
     # Some Windows applications register `.js` as plain text, which browsers refuse to run.
     mimetypes.add_type("text/javascript", ".js")
     rollouts = RolloutThreads()
-    routes: list[BaseRoute] = [
-        Route(operation.path + end, _endpoint(fleet, reveal_secrets, rollouts, operation), methods=[operation.method])
-        for operation in OPERATIONS
-        for end in ("", "/")  # Litestar appends a trailing slash.
-    ]
+    routes: list[BaseRoute] = []
+    for operation in OPERATIONS:
+        endpoint = _endpoint(fleet, reveal_secrets, rollouts, operation)
+        routes.append(Route(operation.path, endpoint, methods=[operation.method]))
+        routes.append(Route(f"{operation.path}/", endpoint, methods=[operation.method]))  # Litestar appends a slash.
     routes += [
         Route("/api/openapi.json", lambda request: _json(describe_routes(request.scope.get("root_path", "")))),
         Mount("/api", _not_found),
@@ -132,7 +132,12 @@ def _error_response(request: Request, error: Exception) -> Response:
     """Convert an exception to a JSON response with the same message as the CLI."""
     if isinstance(error, HTTPException):
         return _json({"error": error.detail}, error.status_code, error.headers)
-    status = 409 if isinstance(error, ConflictError) else 503 if isinstance(error, BrokerError) else 400
+    if isinstance(error, ConflictError):
+        status = 409
+    elif isinstance(error, BrokerError):
+        status = 503
+    else:
+        status = 400
     return _json(describe_error(error) if request.method == "POST" else {"error": str(error)}, status)
 
 

@@ -178,7 +178,12 @@ def log_refusal(request: Request, reason: str, arguments: Mapping[str, Any]) -> 
 
 
 def _log_event(event: str, text: str, request: Request, arguments: Mapping[str, Any], **more: str) -> None:
-    keys = [key for name in ("values", "texts", "unset") for key in arguments.get(name, ())] + [arguments.get("key")]
+    keys = [
+        *arguments.get("values", ()),
+        *arguments.get("texts", ()),
+        *arguments.get("unset", ()),
+        arguments.get("key"),
+    ]
     fields = {
         "user": getattr(request.state, "user", ""),
         "route": getattr(request.state, "route", request.scope["path"]),

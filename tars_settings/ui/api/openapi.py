@@ -28,12 +28,16 @@ ERROR = {
 def describe_routes(root_path: str = "") -> dict[str, Any]:
     """Return the OpenAPI document for an application mounted at *root_path*."""
     operations = [operation for operation in OPERATIONS if operation.function is not Routes.state]
-    _, components = _describe_types([type_ for o in operations for type_ in (o.response_type, o.request_type)])
+    types = []
+    for operation in operations:
+        types += [operation.response_type, operation.request_type]
+    _, components = _describe_types(types)
+    paths = {operation.path: {operation.method.lower(): _describe(operation, components)} for operation in operations}
     return {
         "openapi": "3.1.0",
         "info": {"title": "tars-settings", "version": VERSION},
         "servers": [{"url": root_path or "/"}],
-        "paths": {o.path: {o.method.lower(): _describe(o, components)} for o in operations},
+        "paths": paths,
         "components": {"schemas": components},
     }
 

@@ -255,8 +255,14 @@ class Operation:
 
     def __init__(self, function: Callable[..., Any], method: str = "GET", *, reveals: bool = False) -> None:
         signature = inspect.signature(function)
-        arguments = [p for p in signature.parameters.values() if p.name not in ("self", "options")]
-        fields: list[Any] = [(p.name, p.annotation, *([] if p.default is p.empty else [p.default])) for p in arguments]
+        fields: list[Any] = []
+        for parameter in signature.parameters.values():
+            if parameter.name in ("self", "options"):
+                continue
+            if parameter.default is parameter.empty:
+                fields.append((parameter.name, parameter.annotation))
+            else:
+                fields.append((parameter.name, parameter.annotation, parameter.default))
         self.function = function
         self.method = method
         self.reveals = reveals

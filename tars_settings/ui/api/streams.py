@@ -66,15 +66,21 @@ async def _watch(
 
     *read* returns the current messages by subject. *heartbeat* is yielded while nothing changes.
     """
-    version, read_s, end_s = None, 0.0, time.monotonic() + max_s
+    version = None
+    read_s = 0.0
+    end_s = time.monotonic() + max_s
     listeners = _listening_sockets()
     # Stop when a listening socket closes: a server that shuts down may wait indefinitely for open responses.
     while time.monotonic() < end_s and all(map(_is_open, listeners)):
-        seen, version = version, await fleet.wait_for_news_async(version, HEARTBEAT_S)
-        start_s, content = time.monotonic(), b""
-        if version != seen or start_s - read_s > MAX_AGE_S:
-            read_s, previous, known = start_s, known, await run_in_threadpool(read)
-            content = b"".join(message for subject, message in known.items() if previous.get(subject) != message)
+        previous_version = version
+        version = await fleet.wait_for_news_async(previous_version, HEARTBEAT_S)
+        start_s = time.monotonic()
+        content = b""
+        if version != previous_version or start_s - read_s > MAX_AGE_S:
+            read_s = start_s
+            current = await run_in_threadpool(read)
+            content = b"".join(message for subject, message in current.items() if known.get(subject) != message)
+            known = current
         pause_s = (time.monotonic() - start_s) / MAX_LOAD
         yield content or heartbeat
         await asyncio.sleep(min(max(MIN_INTERVAL_S, pause_s), MAX_INTERVAL_S))
