@@ -258,8 +258,7 @@ def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str
         fleet.check_grants(scope, [*changed, *removed])
         fleet.check(scope, changed, removed, ask=False)
     except (ConfigurationError, PushError) as error:
-        text = error.message.removeprefix(f"{key} ").removeprefix(f"{key}.").removeprefix(f"{key}: ")
-        return {"error": text, "can_force": isinstance(error, ObjectionError)}
+        return {"error": error.message, "can_force": isinstance(error, ObjectionError)}
     can_store = all(snapshot.mask(scope, it) == it for it in (values, changed))
     return {"error": "", "meaning": write_text(snapshot.schema(scope), key, values[key]), "can_store": can_store}
 

@@ -223,10 +223,10 @@ def test_a_json_syntax_error_has_a_position_and_cannot_be_forced(page: Page) -> 
 @pytest.mark.parametrize(
     ("key", "text", "error"),
     [
-        ("tools", '[{"name": "a}]', "invalid JSON at line 1, column 11: unterminated string"),
-        ("tools", "weather", "invalid JSON at line 1, column 1: expecting value"),
-        ("traits", '"a": 1}', "invalid JSON at line 1, column 4: extra data"),
-        ("extra", '{"a": [1}', "invalid JSON at line 1, column 9: expecting ',' delimiter"),
+        ("tools", '[{"name": "a}]', "tools: invalid JSON at line 1, column 11: unterminated string"),
+        ("tools", "weather", "tools: invalid JSON at line 1, column 1: expecting value"),
+        ("traits", '"a": 1}', "traits: invalid JSON at line 1, column 4: extra data"),
+        ("extra", '{"a": [1}', "extra: invalid JSON at line 1, column 9: expecting ',' delimiter"),
         ("headers", '{"token": "**********"}', "the value of headers.token is masked: enter the real value"),
         ("extra", "plain", ""),
         ("log_level", "[INFO", ""),

@@ -105,7 +105,8 @@ def test_a_refusal_shows_an_accepted_spelling_before_anything_is_pushed(page: Pa
     for key, (text, error) in errors.items():
         type_(page, key, text)
         expect(row(page, key)).to_contain_text(error)
-        expect(page.get_by_role("form")).to_contain_text(f"{key}: {error}")
+        expect(page.get_by_role("form")).to_contain_text(error)
+        expect(page.get_by_role("form")).to_contain_text(f"(see {key})")
         expect(push_button(page)).to_be_disabled()
         page.get_by_role("button", name=f"Discard the change to {key}").click()
 

@@ -19,7 +19,7 @@ export function pushForm(state) {
   if (!edited.length || (last?.isRunning && !isPushStored(last))) return null;
   const body = toBody(state, edited);
   const preview = state.can_write ? getPreview(body) : null;
-  const problems = edited.filter((setting) => problemOf(setting, edits[setting.info.key]));
+  const problems = edited.filter((setting) => isConflict(setting) || edits[setting.info.key].error);
   const refusal = preview?.isLoaded && preview.answer.refusal;
   const isBlocked = !preview?.isLoaded || (Boolean(body.canary) && Boolean(!body.canary.length || refusal || preview.answer.error));
   const push = (force) => focusAfter("result", () => (body.canary ? startRollout : pushEdits)({ ...body, force }));
@@ -41,7 +41,7 @@ export function pushForm(state) {
       h("h2", {}, count(edited.length, "change"), " to ", quote(state.scope === "_all" ? "all services" : state.scope)),
       preview ? plan(preview, state.scope) : h("p", { class: "mono" }, edited.map(({ info }) => info.key).join(", "))),
     problems.map((setting) => h("p", { key: setting.info.key, class: "error" },
-      linkTo(state.scope, setting.info.key), problemOf(setting, edits[setting.info.key]))),
+      problemOf(state.scope, setting, edits[setting.info.key]))),
     state.temporary.filter(({ key }) => edited.some(({ info }) => overlap(key, info.key))).map((override) =>
       h("p", { key: `trial ${override.scope}/${override.key}`, class: "warning" },
         quote(override.author), ` has a ${override.is_canary ? "canary" : "temporary override"} of `,
@@ -99,9 +99,10 @@ const command = ({ answer, isCommandCurrent }) => h("details", { key: "command",
   isCommandCurrent && answer.command
     && [h("code", { class: "mono", translate: "no" }, answer.command.text), paragraphs(answer.command.notes)]);
 
-/** Return why an edit cannot be pushed. */
-function problemOf(setting, { error }) {
-  return isConflict(setting) ? " was changed by another operator" : error && `: ${error}`;
+/** Render why an edit cannot be pushed, with a link to its setting. */
+function problemOf(scope, setting, { error }) {
+  const link = linkTo(scope, setting.info.key);
+  return isConflict(setting) ? [link, " was changed by another operator"] : [error, " (see ", link, ")"];
 }
 
 /** @param {SettingAnswer[]} edited */
