@@ -166,7 +166,7 @@ def test_enter_does_not_lengthen_a_text_of_one_line(page: Page) -> None:
 def test_the_new_value_stands_on_the_right_of_the_old_one(page: Page) -> None:
     type_(page, "greeting", "תודה")
     form = page.get_by_role("form")
-    expect(form.locator("ins")).to_have_text('"תודה"')
+    expect(form.locator("ins")).to_have_text(['"תודה"'])
     old, new = (form.get_by_text(f'"{text}"').bounding_box() for text in ("שלום", "תודה"))
     assert old
     assert new
