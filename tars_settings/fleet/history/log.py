@@ -1,7 +1,7 @@
 """The change history of a scope."""
 
 from bisect import bisect_left
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import groupby
 from operator import attrgetter
 from typing import Any
@@ -10,7 +10,7 @@ from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
 from tars_settings.fleet.history.roster import Removal
-from tars_settings.protocol.journal import Journal, without_repeats
+from tars_settings.protocol.journal import Delta, Journal, without_repeats
 from tars_settings.protocol.merge import (
     Assignment,
     PushId,
@@ -101,46 +101,84 @@ def group_pushes(assignments: Iterable[Assignment], removals: Mapping[str, Remov
 
     The pushes of the writers in *removals* are revoked. They supply the previous values only until the removal.
     """
-    pushes, values, applied, pending = [], dict[str, Any](), list[Assignment](), dict(removals)
+    pushes = []
+    applied: list[Assignment] = []
+    values: dict[str, Any] = {}
+    not_yet_removed = dict(removals)
     for _, group in groupby(assignments, key=attrgetter("push")):
         push = list(group)
         first = push[0]
-        # A revoked push tells nothing about the time, because an attacker may have dated it.
-        for writer_id, removal in list(pending.items()) if first.writer_id not in removals else ():
-            if removal.precedes(first.scope, first.epoch, first.at):
-                del pending[writer_id]
-                applied = [assignment for assignment in applied if assignment.writer_id != writer_id]
-                values = merge(applied)
-        # Copied, because a temporary push leaves the dict in `values`, where later pushes modify it.
-        former = {a.key: copy_dicts(value) for a in push if (value := look_up(values, a.key)) is not UNSET}
-        secret = tuple(assignment.key for assignment in push if assignment.is_secret)
         is_revoked = first.writer_id in removals
-        is_void = is_revoked and first.writer_id not in pending
-        for assignment in () if first.for_s or is_void else push:
-            apply(values, assignment)
-            applied.append(assignment)
-        metadata = first.scope, first.epoch, first.writer, first.at, first.by, first.reason, first.for_s
-        entry = PastPush(*metadata, *split_assignments(push), former=former, secret=secret, signers=first.signers)
-        pushes.append(replace(entry, rollback=rollback_of(first), rollout=first.rollout, is_revoked=is_revoked))
+        if not is_revoked:  # A revoked push tells nothing about the time, because an attacker may have dated it.
+            for writer_id, removal in list(not_yet_removed.items()):
+                if removal.precedes(first.scope, first.epoch, first.at):
+                    del not_yet_removed[writer_id]
+                    applied = [assignment for assignment in applied if assignment.writer_id != writer_id]
+                    values = merge(applied)
+
+        pushes.append(_describe_push(push, values, is_revoked=is_revoked))
+
+        is_after_removal = is_revoked and first.writer_id not in not_yet_removed
+        if not first.for_s and not is_after_removal:
+            for assignment in push:
+                apply(values, assignment)
+                applied.append(assignment)
     return pushes[::-1]
+
+
+def _describe_push(push: Sequence[Assignment], values_before: dict[str, Any], *, is_revoked: bool) -> PastPush:
+    former = {}
+    for assignment in push:
+        value = look_up(values_before, assignment.key)
+        if value is not UNSET:
+            # Copied, because a temporary push leaves the dict in place, where later pushes modify it.
+            former[assignment.key] = copy_dicts(value)
+    first = push[0]
+    values, unset = split_assignments(push)
+    return PastPush(
+        scope=first.scope,
+        epoch=first.epoch,
+        writer=first.writer,
+        at=first.at,
+        by=first.by,
+        reason=first.reason,
+        for_s=first.for_s,
+        values=values,
+        unset=unset,
+        is_revoked=is_revoked,
+        former=former,
+        secret=tuple(assignment.key for assignment in push if assignment.is_secret),
+        signers=first.signers,
+        rollback=rollback_of(first),
+        rollout=first.rollout,
+    )
 
 
 def find_gaps(store: JournalStore, scope: str, past: Iterable[Journal]) -> list[str]:
     """Return the ranges of unknown revisions that compaction may have dropped, such as `stt 3 to 7`."""
     journals = [*store.journals(scope), *past]
     dropped_until = max((journal.complete_since for journal in journals), default=0)
-    deltas = [delta for journal in without_repeats(journals) for delta in journal.deltas]
+    deltas: list[Delta] = []
+    for journal in without_repeats(journals):
+        deltas += journal.deltas
     known = sorted({0, *(delta.epoch for delta in deltas)})
-    gaps = {}
+
+    first_by_last: dict[int, int] = {}
     for delta in deltas:
         if not (delta.keys or delta.at):  # It only reserves a revoked revision, and does not record its predecessor.
             continue
-        last = min(delta.after or delta.epoch, delta.epoch - 1)
-        position = bisect_left(known, last)
-        if last != known[position] and known[position - 1] < dropped_until:
-            gaps[last] = last if delta.after else known[position - 1] + 1  # Revisions are not consecutive.
-    names = (f"{first}" if first == last else f"{first} to {last}" for last, first in sorted(gaps.items()))
-    return [f"{scope} {name}" for name in names]
+        predecessor = min(delta.after or delta.epoch, delta.epoch - 1)
+        position = bisect_left(known, predecessor)
+        known_before = known[position - 1]
+        if predecessor == known[position] or known_before >= dropped_until:
+            continue
+        # Where a push names its predecessor, revisions are not consecutive, so only that one is known to be missing.
+        first_by_last[predecessor] = predecessor if delta.after else known_before + 1
+    return [_format_gap(scope, first, last) for last, first in sorted(first_by_last.items())]
+
+
+def _format_gap(scope: str, first: int, last: int) -> str:
+    return f"{scope} {first}" if first == last else f"{scope} {first} to {last}"
 
 
 def find_revoked(assignments: Iterable[Assignment], with_removed: Iterable[Assignment]) -> list[Assignment]:

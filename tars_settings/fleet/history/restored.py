@@ -9,6 +9,7 @@ from collections.abc import Iterable, Sequence
 from tars_settings.fleet.history.log import PastPush
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import overlap
+from tars_settings.protocol.reasons import Rollback
 
 
 def find_restored(history: Sequence[PastPush], current: Iterable[Assignment]) -> dict[str, PastPush]:
@@ -33,11 +34,25 @@ def _find_original(history: Sequence[PastPush], rollback: PastPush, key: str) ->
     for push in history:
         if current.rollback is None:
             break
-        last_kept = current.rollback.to if current.rollback.undo is None else current.rollback.undo - 1
-        if push.epoch > (last_kept or 0) or not any(overlap(key, other) for other in (*push.values, *push.unset)):
+        if push.epoch > _last_kept_epoch(current.rollback):
             continue
-        is_same_value = key in push.values and key in current.values and push.values[key] == current.values[key]
-        if not is_same_value and not (key in push.unset and key in current.unset):
+        if not any(overlap(key, other) for other in (*push.values, *push.unset)):
+            continue
+        if not _is_same_change(push, current, key):
             return None
         current = push
     return None if current.rollback else current
+
+
+def _last_kept_epoch(rollback: Rollback) -> int:
+    """Return the latest revision whose values a rollback can have put back."""
+    if rollback.undo is not None:
+        return rollback.undo - 1
+    return rollback.to or 0
+
+
+def _is_same_change(push: PastPush, other: PastPush, key: str) -> bool:
+    """Return whether two pushes both unset a key, or both give it the same value."""
+    if key in push.unset and key in other.unset:
+        return True
+    return key in push.values and key in other.values and push.values[key] == other.values[key]

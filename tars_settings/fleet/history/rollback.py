@@ -67,21 +67,26 @@ class RollbackPlanner:
         """Undo the pushes with a revision, or only the last one. Keys that a later push changed keep their value."""
         self._require_listed(epoch)
         renamed = rename(self._without_reverted_changes(epoch), self.aliases)
-        push = [assignment for assignment in renamed if assignment.epoch == epoch]
-        if not push:
+        undone = _select_revision(renamed, epoch, only_last=only_last)
+        if not undone:
             raise PushError(f"revision {epoch} of {self.scope} has no effect, because its operator was removed")
-        undone = {assignment.push for assignment in (push[-1:] if only_last else push)}
-        assignments = list(_without_repetitions(renamed, [a for a in push if a.push in undone]))
-        current = [assignment for assignment in effective(assignments) if assignment.push in undone]
-        if not current:
+
+        undone_pushes = {assignment.push for assignment in undone}
+        assignments = list(_without_repetitions(renamed, undone))
+        in_effect = [assignment for assignment in effective(assignments) if assignment.push in undone_pushes]
+        if not in_effect:
             raise PushError(f"later pushes have replaced all values of revision {epoch} of {self.scope}")
-        if current[0].for_s and ends_at(current[0]) < self.now_unix_s:
-            raise PushError(f"revision {epoch} of {self.scope} has already expired")
-        if current[0].for_s:
-            return self._as_pushed(Changes(*split_assignments(current), undo_marker(epoch), CANCEL_TTL_S), epoch)
-        self._require_complete(epoch - 1, f"before revision {epoch}")
-        others = [assignment for assignment in assignments if assignment.push not in undone]
-        changes = self._changes_to_restore(others, {assignment.key for assignment in current}, undo_marker(epoch))
+
+        if in_effect[0].for_s:  # A temporary push is cancelled, which uncovers the permanent values.
+            if ends_at(in_effect[0]) < self.now_unix_s:
+                raise PushError(f"revision {epoch} of {self.scope} has already expired")
+            values, unset = split_assignments(in_effect)
+            changes = Changes(values, unset, reason=undo_marker(epoch), for_s=CANCEL_TTL_S)
+        else:
+            self._require_complete(epoch - 1, f"before revision {epoch}")
+            others = [assignment for assignment in assignments if assignment.push not in undone_pushes]
+            keys = {assignment.key for assignment in in_effect}
+            changes = self._changes_to_restore(others, keys, undo_marker(epoch))
         return self._as_pushed(changes, epoch)
 
     def _without_reverted_changes(self, epoch: int) -> list[Assignment]:
@@ -131,9 +136,14 @@ class RollbackPlanner:
         for assignment in self.assignments:
             if assignment.epoch >= since:
                 names.setdefault(self.aliases.get(assignment.key, assignment.key), set()).add(assignment.key)
-        values = {name: value for key, value in changes.values.items() for name in sorted(names.get(key, [key]))}
-        unset = tuple(name for key in changes.unset for name in sorted(names.get(key, [key])))
-        return Changes(values, unset, changes.reason, changes.for_s)
+        values = {}
+        for key, value in changes.values.items():
+            for name in sorted(names.get(key, [key])):
+                values[name] = value
+        unset: list[str] = []
+        for key in changes.unset:
+            unset += sorted(names.get(key, [key]))
+        return Changes(values, tuple(unset), reason=changes.reason, for_s=changes.for_s)
 
     def _require_listed(self, epoch: int) -> None:
         if all(push.epoch != epoch for push in self.history):
@@ -153,15 +163,37 @@ class RollbackPlanner:
 
 def changes_to_restore(target: Iterable[Assignment], keys: set[str], reason: str) -> Changes:
     """Return the changes that restore *keys*, and everything below them, to the permanent assignments in *target*."""
-    roots = {key for key in keys if keys.isdisjoint(keys_above(key)[1:])}
-    outer, inner = list[Assignment](), list[Assignment]()
+    roots = {key for key in keys if not _is_below_any(key, keys)}
+    below_roots = []
+    others = []
     for assignment in effective(assignment for assignment in target if not assignment.for_s):
-        (outer if roots.isdisjoint(keys_above(assignment.key)[1:]) else inner).append(assignment)
-    tree = merge(outer)
-    changes = {key: look_up(tree, key) for key in sorted(roots)}
-    changes |= {assignment.key: UNSET if assignment.is_unset else assignment.value for assignment in inner}
-    values = {key: value for key, value in changes.items() if value is not UNSET}
-    return Changes(values, tuple(key for key in changes if key not in values), reason)
+        if _is_below_any(assignment.key, roots):
+            below_roots.append(assignment)
+        else:
+            others.append(assignment)
+
+    # Each root gets the value that it had without its entries. Those are restored at their own keys.
+    tree = merge(others)
+    restored = {key: look_up(tree, key) for key in sorted(roots)}
+    for assignment in below_roots:
+        restored[assignment.key] = UNSET if assignment.is_unset else assignment.value
+    values = {key: value for key, value in restored.items() if value is not UNSET}
+    unset = tuple(key for key in restored if key not in values)
+    return Changes(values, unset, reason)
+
+
+def _is_below_any(key: str, keys: set[str]) -> bool:
+    """Return whether one of *keys* encloses a key. The key itself does not count."""
+    return not keys.isdisjoint(keys_above(key)[1:])
+
+
+def _select_revision(assignments: Iterable[Assignment], epoch: int, *, only_last: bool) -> list[Assignment]:
+    """Return the assignments of the concurrent pushes that share a revision, or only those of the last push."""
+    selected = [assignment for assignment in assignments if assignment.epoch == epoch]
+    if only_last and selected:
+        last_push = selected[-1].push
+        return [assignment for assignment in selected if assignment.push == last_push]
+    return selected
 
 
 def _first_repetition(pushes: Sequence[PastPush]) -> PastPush:

@@ -4,13 +4,13 @@ Nothing stores the state of a rollout. It follows from which pushes exist and fr
 same state, whatever has happened to the process that ran the rollout.
 """
 
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from tars_settings.fleet.history.log import CANARY_MARGIN_S, PastPush
 from tars_settings.protocol.legacy.markers import promotion_note, without_marker
@@ -25,8 +25,6 @@ GRACE_S = 30
 RolloutState = Literal["running", "stalled", "completed", "aborted", "expired"]
 ACTIVE_STATES: tuple[RolloutState, ...] = ("running", "stalled")
 StageState = Literal["pending", "running", "stalled", "done", "aborted", "expired", "skipped"]
-_Verdict = tuple[RolloutState, str]
-"""A state and its outcome."""
 CountWorkers = Callable[[str, PastPush | None], tuple[int | None, int]]
 """Returns `Stage.applied` and `Stage.total` for a scope and the push that started its stage."""
 
@@ -99,6 +97,23 @@ class _Record:
     """The push that started each stage, by the stage's index."""
     pushes: list[PastPush] = field(default_factory=list)
 
+    def find_endings(self, result: Literal["completed", "aborted"]) -> list[RolloutStep]:
+        """Return the steps in which the rollout itself has declared a result, oldest first."""
+        pushes = sorted(self.pushes, key=attrgetter("at"))
+        return [push.rollout for push in pushes if push.rollout and push.rollout.result == result]
+
+
+class _EndedStage(NamedTuple):
+    """A canary stage that a push has rolled back or superseded."""
+
+    start: PastPush
+    end: PastPush
+
+
+class _Verdict(NamedTuple):
+    state: RolloutState
+    outcome: str
+
 
 @dataclass(frozen=True)
 class RolloutReader:
@@ -120,35 +135,55 @@ class RolloutReader:
 
     def _inferred(self, pushes: Iterable[PastPush]) -> Iterator[_Record]:
         """Yield the rollouts that have only markers. Their stages have the same content and decreasing TTLs."""
+        for chain in self._chain_canaries(pushes):
+            first = chain[0]
+            groups = tuple(push.scope.partition("@")[2] for push in chain)
+            # Each stage's TTL is one bake time longer than that of the next. The last stage has only the margin left.
+            ttl_after_bake_s = chain[1].for_s if len(chain) > 1 else CANARY_MARGIN_S
+            plan = RolloutStep(
+                id=f"{groups[0]}-{first.epoch}",
+                groups=groups,
+                stage=0,
+                bake_s=max(0, first.for_s - ttl_after_bake_s),
+                grace_s=GRACE_S,
+            )
+            stages = list(chain)
+            for push in reversed(self.histories.get(self.service, ())):
+                if not push.rollout and not push.for_s and self._continues(chain, push):
+                    stages.append(push)  # The promotion to the whole service.
+                    break
+            yield _Record(plan, starts=dict(enumerate(stages)), pushes=stages)
+
+    def _chain_canaries(self, pushes: Iterable[PastPush]) -> list[list[PastPush]]:
+        """Group the canary pushes that have only markers by rollout. Each joins the newest chain that it continues."""
         starts = [push for push in pushes if push.for_s > CANCEL_TTL_S and not push.rollout and is_canary(push)]
         chains: list[list[PastPush]] = []
         for push in sorted(starts, key=lambda push: (push.at, -push.for_s)):
-            if chain := next((chain for chain in reversed(chains) if self._continues(chain, push)), None):
-                chain.append(push)
+            for chain in reversed(chains):
+                if self._continues(chain, push):
+                    chain.append(push)
+                    break
             else:
                 chains.append([push])
-        for chain in chains:
-            first, groups = chain[0], tuple(push.scope.partition("@")[2] for push in chain)
-            bake_s = max(0, first.for_s - (chain[1].for_s if chain[1:] else CANARY_MARGIN_S))
-            plan = RolloutStep(f"{groups[0]}-{first.epoch}", groups, 0, bake_s, GRACE_S)
-            later = (push for push in reversed(self.histories.get(self.service, ())) if not push.rollout)
-            stages = [*chain, *[push for push in later if not push.for_s and self._continues(chain, push)][:1]]
-            yield _Record(plan, dict(enumerate(stages)), stages)
+        return chains
 
     def _continues(self, chain: Sequence[PastPush], push: PastPush) -> bool:
         """Return whether a push is the next stage of a rollout that has only markers."""
         last = chain[-1]
-        return (
-            last.at <= push.at <= last.at + last.for_s
-            and (push.writer, push.by, push.values) == (last.writer, last.by, last.values)
-            and without_marker(push.reason) == without_marker(last.reason)
-            and push.for_s < last.for_s
-            and all(push.scope != stage.scope for stage in chain)
-            # The push to the service follows the whole bake time. An earlier one is the operator's own.
-            and (push.for_s > 0 or push.at >= last.at + last.for_s - CANARY_MARGIN_S)
-            # Checked last, because it scans the history.
-            and not ((end := self._end_of(last)) and end.at < push.at)
-        )
+        last_expires_at = last.at + last.for_s
+        if not last.at <= push.at <= last_expires_at:
+            return False
+        if (push.writer, push.by, push.values) != (last.writer, last.by, last.values):
+            return False
+        if without_marker(push.reason) != without_marker(last.reason):
+            return False
+        if push.for_s >= last.for_s or any(push.scope == stage.scope for stage in chain):
+            return False
+        # The push to the service follows the whole bake time. An earlier one is the operator's own.
+        if push.for_s <= 0 and push.at < last_expires_at - CANARY_MARGIN_S:
+            return False
+        end = self._end_of(last)  # Checked last, because it scans the history.
+        return end is None or end.at >= push.at
 
     def _end_of(self, start: PastPush) -> PastPush | None:
         """Return the push that rolled back or superseded a canary stage before it expired."""
@@ -160,92 +195,136 @@ class RolloutReader:
         return None
 
     def _describe(self, record: _Record) -> Rollout:
-        plan, first = record.plan, min(record.starts.items(), default=(0, record.pushes[0]))[1]
-        canaries = [start for index, start in sorted(record.starts.items()) if index < len(plan.groups)]
-        ends = [(start, end) for start in canaries if (end := self._end_of(start))]
-        pushes = [*record.pushes, *(end for start, end in ends if _undoes(end, start))]
+        plan = record.plan
+        first = record.starts[min(record.starts)] if record.starts else record.pushes[0]
+        canaries = [record.starts[index] for index in sorted(record.starts) if index < len(plan.groups)]
         expires_at = min((start.at + start.for_s for start in canaries), default=0)
-        state, outcome = self._find_ending(record, ends) or self._judge_by_time(record, expires_at)
+
+        pushes = list(record.pushes)
+        ended = []
+        for start in canaries:
+            end = self._end_of(start)
+            if end is None:
+                continue
+            ended.append(_EndedStage(start, end))
+            if _undoes(end, start):
+                pushes.append(end)
+        pushes.sort(key=attrgetter("at"))
+        secret: set[str] = set()
+        for push in pushes:
+            secret.update(push.secret)
+
+        verdict = self._find_ending(record, ended) or self._judge_by_time(record, expires_at)
         return Rollout(
             id=plan.id,
             service=self.service,
-            state=state,
-            outcome=outcome,
+            state=verdict.state,
+            outcome=verdict.outcome,
             writer=first.writer,
             by=first.by,
             reason=without_marker(first.reason) if record.starts else "",
             values=first.values,
-            secret=tuple(sorted({key for push in pushes for key in push.secret})),
-            stages=tuple(self._stages(record, state)),
+            secret=tuple(sorted(secret)),
+            stages=tuple(self._stages(record, verdict.state)),
             bake_s=plan.bake_s,
             started_at=first.at,
             expires_at=expires_at,
-            pushes=tuple(dict.fromkeys((push.scope, push.epoch) for push in sorted(pushes, key=attrgetter("at")))),
+            pushes=tuple(dict.fromkeys((push.scope, push.epoch) for push in pushes)),
         )
 
-    def _find_ending(self, record: _Record, ends: Sequence[tuple[PastPush, PastPush]]) -> _Verdict | None:
-        """Return how a push ended the rollout, if one did. *ends* pairs a stage's start with the push that ended it."""
-        plan, promoted = record.plan, promotion_note(self.service)
-        final = record.starts.get(len(plan.groups))
-        steps = [push.rollout for push in sorted(record.pushes, key=attrgetter("at")) if push.rollout]
-        aborts = [step for step in steps if step.result == "aborted"]
-        completions = [step for step in steps if step.result == "completed"]
-        if reverted := [step for step in aborts if step.stage == len(plan.groups)]:
-            return "aborted", reverted[0].outcome
-        if completions or (final and not final.is_revoked):  # This also overrules an abort that came too late.
-            return "completed", completions[0].outcome if completions else promoted
-        # A stage that had already ended keeps its own outcome.
-        if any(start.is_revoked for start in record.starts.values()) and (final or not ends):
-            return "aborted", "its operator was removed"
+    def _find_ending(self, record: _Record, ended: Sequence[_EndedStage]) -> _Verdict | None:
+        """Return how a push ended the rollout, if one did. The first case that applies counts."""
+        service_stage = len(record.plan.groups)
+        promotion = record.starts.get(service_stage)
+        aborts = record.find_endings("aborted")
+        completions = record.find_endings("completed")
+
+        for abort in aborts:
+            if abort.stage == service_stage:  # The rollout has reverted its own promotion.
+                return _Verdict("aborted", abort.outcome)
+        # These two also overrule an abort that came too late.
+        if completions:
+            return _Verdict("completed", completions[0].outcome)
+        if promotion and not promotion.is_revoked:
+            return _Verdict("completed", promotion_note(self.service))
+
+        is_revoked = any(start.is_revoked for start in record.starts.values())
+        if is_revoked and (promotion or not ended):  # A stage that had already ended keeps its own outcome.
+            return _Verdict("aborted", "its operator was removed")
         # If another push ended a stage, the rollout's own rollbacks only follow from that.
-        for start, end in sorted(ends, key=lambda pair: pair[1].at):
+        if verdict := self._find_undeclared_ending(ended, has_declared_abort=bool(aborts)):
+            return verdict
+        if aborts:
+            return _Verdict("aborted", aborts[0].outcome)
+        return None
+
+    def _find_undeclared_ending(self, ended: Sequence[_EndedStage], *, has_declared_abort: bool) -> _Verdict | None:
+        """Return the verdict of the earliest push that ended a stage without being a declared step of a rollout."""
+        oldest_first = sorted(ended, key=lambda stage: stage.end.at)
+        for start, end in oldest_first:
             if not _undoes(end, start):
-                return "aborted", f"{author(end)} changed the same settings of {end.scope}"
-            if not end.rollout and (not aborts or end.at <= min(other.at for _, other in ends)):
-                note = without_marker(end.reason)
-                if note == promoted and not start.rollout:  # The push to the service is no longer in the history.
-                    return "completed", promoted
-                return "aborted", note or f"{author(end)} rolled back the canary on {end.scope}"
-        return ("aborted", aborts[0].outcome) if aborts else None
+                return _Verdict("aborted", f"{author(end)} changed the same settings of {end.scope}")
+            if end.rollout:
+                continue
+            if has_declared_abort and end.at > oldest_first[0].end.at:
+                continue  # The rollout was already ending.
+            note = without_marker(end.reason)
+            if note == promotion_note(self.service) and not start.rollout:
+                return _Verdict("completed", note)  # The push to the service is no longer in the history.
+            return _Verdict("aborted", note or f"{author(end)} rolled back the canary on {end.scope}")
+        return None
 
     def _judge_by_time(self, record: _Record, expires_at: int) -> _Verdict:
         """Return the state of a rollout that no push has ended."""
         if self.now_unix_s >= expires_at:
-            return "expired", "its process stopped, and the canary values expired"
-        if self.now_unix_s > self._bake_end(record.plan, record.starts[max(record.starts)]) + record.plan.grace_s:
-            return "stalled", "the next stage is overdue, so its process has probably stopped"
-        return "running", ""
+            return _Verdict("expired", "its process stopped, and the canary values expired")
+        latest_start = record.starts[max(record.starts)]
+        if self.now_unix_s > self._bake_end(record.plan, latest_start) + record.plan.grace_s:
+            return _Verdict("stalled", "the next stage is overdue, so its process has probably stopped")
+        return _Verdict("running", "")
 
     def _bake_end(self, plan: RolloutStep, start: PastPush) -> int:
         return start.at + plan.bake_s if start.for_s else 0
 
     def _stages(self, record: _Record, state: RolloutState) -> Iterator[Stage]:
         plan = record.plan
-        reached = max([*record.starts, *(push.rollout.stage for push in record.pushes if push.rollout)])
-        for index, scope in enumerate([*(f"{self.service}@{group}" for group in plan.groups), self.service]):
-            own: StageState
-            if state == "completed" or index < reached:
-                own = "done"
-            elif index == reached:
-                own = state
-            else:
-                own = "pending" if state == "running" else "skipped"
+        declared_stages = [push.rollout.stage for push in record.pushes if push.rollout]
+        reached = max([*record.starts, *declared_stages])
+        group_scopes = [f"{self.service}@{group}" for group in plan.groups]
+        is_counted = self.count_ended or state in ACTIVE_STATES
+        for index, scope in enumerate([*group_scopes, self.service]):
             start = record.starts.get(index)
-            times = (start.epoch, start.at, self._bake_end(plan, start)) if start else (0, 0, 0)
-            is_counted = self.count_ended or state in ACTIVE_STATES
-            yield Stage(scope, own, *times, *(self.count_workers(scope, start) if is_counted else (None, 0)))
+            stage = Stage(scope, _stage_state(state, index=index, reached=reached))
+            if start:
+                stage = replace(stage, epoch=start.epoch, started_at=start.at, bake_ends_at=self._bake_end(plan, start))
+            if is_counted:
+                applied, total = self.count_workers(scope, start)
+                stage = replace(stage, applied=applied, total=total)
+            yield stage
 
 
-def _declared(pushes: Iterable[PastPush]) -> Iterator[_Record]:
-    """Yield the rollouts whose pushes have a `rollout` field. *pushes* are sorted by epoch."""
-    by_plan = defaultdict[object, list[tuple[RolloutStep, PastPush]]](list)
+def _stage_state(state: RolloutState, *, index: int, reached: int) -> StageState:
+    """Return the state of a stage, given that of its rollout and the index of the last stage that it reached."""
+    if state == "completed" or index < reached:
+        return "done"
+    if index == reached:
+        return state
+    return "pending" if state == "running" else "skipped"
+
+
+def _declared(pushes: Iterable[PastPush]) -> Iterable[_Record]:
+    """Return the rollouts whose pushes have a `rollout` field. *pushes* are sorted by epoch."""
+    records: dict[tuple[str, tuple[str, ...]], _Record] = {}
     for push in pushes:
-        if step := push.rollout:
-            by_plan[step.id, step.groups].append((step, push))
-    for steps in by_plan.values():
-        # A takeover can repeat a push under a new epoch, and then the repetition is the one in effect (X1).
-        starts = {step.stage: push for step, push in steps if not step.result}
-        yield _Record(steps[0][0], starts, [push for _, push in steps])
+        step = push.rollout
+        if step is None:
+            continue
+        record = records.setdefault((step.id, step.groups), _Record(plan=step))
+        record.pushes.append(push)
+        if not step.result:
+            # A takeover can repeat a push under a new epoch, and then the repetition is the one in effect (X1).
+            record.starts[step.stage] = push
+    return records.values()
 
 
 def _undoes(push: PastPush, start: PastPush) -> bool:

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 
 from msgspec import UNSET
 
+from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.legacy.entries import may_predate_entries
 from tars_settings.protocol.legacy.keys import is_entry
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge
@@ -22,31 +23,46 @@ def _lost_entries(store: JournalStore, scope: str) -> Iterator[str]:
     journals = store.journals(scope)
     if not any(journal.has_entries for journal in journals):
         return
-    pushes = {
-        (journal.writer_id, delta.epoch): delta
-        for journal in filter(may_predate_entries, journals)
-        for delta in journal.deltas
-    }
-    permanent = [assignment for assignment in store.assignments([scope]) if not assignment.for_s] if pushes else []
+    old_pushes = {}
+    for journal in filter(may_predate_entries, journals):
+        for delta in journal.deltas:
+            old_pushes[journal.writer_id, delta.epoch] = delta
+    if not old_pushes:
+        return
+
+    permanent = [assignment for assignment in store.assignments([scope]) if not assignment.for_s]
     for blind in effective(permanent):
-        if (delta := pushes.get((blind.writer_id, blind.epoch))) and isinstance(blind.value, dict):
-            position = permanent.index(blind)
-            settled = {*delta.keys, *(assignment.key for assignment in permanent[position + 1 :])} - {blind.key}
-            lost = [key for key in _reverted(blind, permanent[:position]) if settled.isdisjoint(keys_above(key))]
-            if lost:
-                more = f" and {len(lost) - 1:,} more" if len(lost) > 1 else ""
-                yield (
-                    f"{blind.writer} runs an older version that cannot see {lost[0]}{more}, and has overwritten "
-                    f"it with revision {blind.epoch} of {scope}: upgrade that operator, then push {lost[0]} again, or "
-                    f"{blind.key} as a whole"
-                )
+        old_push = old_pushes.get((blind.writer_id, blind.epoch))
+        if old_push is None or not isinstance(blind.value, dict):
+            continue
+        if lost := _find_lost_keys(blind, old_push, permanent):
+            more = f" and {len(lost) - 1:,} more" if len(lost) > 1 else ""
+            yield (
+                f"{blind.writer} runs an older version that cannot see {lost[0]}{more}, and has overwritten "
+                f"it with revision {blind.epoch} of {scope}: upgrade that operator, then push {lost[0]} again, or "
+                f"{blind.key} as a whole"
+            )
+
+
+def _find_lost_keys(blind: Assignment, push: Delta, permanent: list[Assignment]) -> list[str]:
+    """Return the entries that the dict *blind* has reverted, unless its own push or a later one has set them since."""
+    position = permanent.index(blind)
+    earlier = permanent[:position]
+    later = permanent[position + 1 :]
+    settled = {*push.keys, *(assignment.key for assignment in later)}
+    settled.discard(blind.key)
+    return [key for key in _reverted(blind, earlier) if settled.isdisjoint(keys_above(key))]
 
 
 def _reverted(blind: Assignment, earlier: Iterable[Assignment]) -> Iterator[str]:
     """Yield the entries to which a dict gives the value that they had for a reader that ignores entries."""
-    below = [a for a in earlier if overlap(blind.key, a.key)]
-    visible, after = merge(a for a in below if not is_entry(a.key)), merge([blind])
-    for entry in (a for a in effective(below) if is_entry(a.key)):
-        value = look_up(after, entry.key)
-        if value != (UNSET if entry.is_unset else entry.value) and value in (UNSET, look_up(visible, entry.key)):
+    overlapping = [assignment for assignment in earlier if overlap(blind.key, assignment.key)]
+    seen_by_writer = merge(assignment for assignment in overlapping if not is_entry(assignment.key))
+    written = merge([blind])
+    for entry in effective(overlapping):
+        if not is_entry(entry.key):
+            continue
+        before = UNSET if entry.is_unset else entry.value
+        after = look_up(written, entry.key)
+        if after != before and after in (UNSET, look_up(seen_by_writer, entry.key)):
             yield entry.key

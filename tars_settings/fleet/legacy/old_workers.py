@@ -53,10 +53,12 @@ class OldVersions:
 
 
 def _differences(old: dict[str, Any], new: dict[str, Any], prefix: str) -> Iterator[str]:
+    """Yield the keys at which two trees differ. A dict that only one of them has differs in each of its entries."""
     for name in old.keys() | new.keys():
-        key, values = prefix + quote_name(name), (old.get(name, UNSET), new.get(name, UNSET))
-        trees: list[Any] = [{} if value is UNSET else value for value in values]
-        if all(isinstance(tree, dict) for tree in trees) and any(trees):
-            yield from _differences(trees[0], trees[1], f"{key}.")
-        elif values[0] != values[1]:
+        key = prefix + quote_name(name)
+        old_tree = old.get(name, {})
+        new_tree = new.get(name, {})
+        if isinstance(old_tree, dict) and isinstance(new_tree, dict) and (old_tree or new_tree):
+            yield from _differences(old_tree, new_tree, f"{key}.")
+        elif old.get(name, UNSET) != new.get(name, UNSET):
             yield key
