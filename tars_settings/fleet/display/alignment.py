@@ -7,7 +7,7 @@ longer but never incorrect.
 
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from difflib import SequenceMatcher
 
 MAX_COMPARISONS = 2_500
@@ -34,6 +34,7 @@ def gaps(pairs: Sequence[Pair], old: range, new: range) -> Iterator[tuple[range,
 def _align(
     old: Sequence[Hashable], new: Sequence[Hashable], left: range, right: range, lengths: Sequence[int]
 ) -> Iterator[Pair]:
+    """Yield the matches between the indexes *left* of *old* and *right* of *new*, in ascending order."""
     while left and right and old[left[0]] == new[right[0]]:
         yield left[0], right[0]
         left, right = left[1:], right[1:]
@@ -41,16 +42,30 @@ def _align(
     while left and right and old[left[-1]] == new[right[-1]]:
         suffix.append((left[-1], right[-1]))
         left, right = left[:-1], right[:-1]
-    if 0 < len(left) * len(right) <= MAX_COMPARISONS:
-        matcher = SequenceMatcher(None, [old[i] for i in left], [new[j] for j in right], autojunk=False)
-        yield from ((left[i + n], right[j + n]) for i, j, size in matcher.get_matching_blocks() for n in range(size))
-    elif left and right and lengths:
-        before, after = _unique_runs(old, left, lengths[0]), _unique_runs(new, right, lengths[0])
-        anchors = _longest_ascending([(i, after[run]) for run, i in before.items() if run in after])
-        for number, gap in enumerate(gaps(anchors, left, right)):
-            yield from _align(old, new, *gap, lengths[1:])
-            yield from anchors[number : number + 1]
+
+    comparisons = len(left) * len(right)
+    if 0 < comparisons <= MAX_COMPARISONS:
+        yield from _align_with_difflib(old, new, left, right)
+    elif comparisons > MAX_COMPARISONS and lengths:
+        anchors = _find_anchors(_unique_runs(old, left, lengths[0]), _unique_runs(new, right, lengths[0]))
+        for index, (left_gap, right_gap) in enumerate(gaps(anchors, left, right)):
+            yield from _align(old, new, left_gap, right_gap, lengths[1:])
+            if index < len(anchors):
+                yield anchors[index]
     yield from reversed(suffix)
+
+
+def _align_with_difflib(old: Sequence[Hashable], new: Sequence[Hashable], left: range, right: range) -> Iterator[Pair]:
+    matcher = SequenceMatcher(None, [old[i] for i in left], [new[j] for j in right], autojunk=False)
+    for i, j, size in matcher.get_matching_blocks():
+        for offset in range(size):
+            yield left[i + offset], right[j + offset]
+
+
+def _find_anchors(old_runs: Mapping[Hashable, int], new_runs: Mapping[Hashable, int]) -> list[Pair]:
+    """Return the start indexes of as many common runs as are in the same order on both sides."""
+    common = [(start, new_runs[run]) for run, start in old_runs.items() if run in new_runs]
+    return _longest_ascending(common)
 
 
 def _unique_runs(items: Sequence[Hashable], part: range, length: int) -> dict[Hashable, int]:

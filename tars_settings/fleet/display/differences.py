@@ -15,7 +15,7 @@ from typing import Any, Literal, NamedTuple
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
-from tars_settings.fleet.display.alignment import Pair, align, gaps
+from tars_settings.fleet.display.alignment import align, gaps
 from tars_settings.fleet.display.outline import holds_only_secrets, outline
 from tars_settings.fleet.display.words import Passage, diff_words
 from tars_settings.mask import MASK
@@ -122,21 +122,43 @@ def key_of_part(difference: Difference) -> str:
 
 
 def _compare(place: _Place, old: _Value, new: _Value) -> Iterator[Difference]:
-    difference = partial(Difference, place.key, place.label, path=place.path, old=old.shown, new=new.shown)
+    """Yield the differences at a place. A dict or list is compared by its parts, unless it is masked as a whole."""
+    if old.real is UNSET and new.real is UNSET:
+        return
+    versions = (old.real, old.shown, new.real, new.shown)
     if old.real is UNSET or new.real is UNSET:
-        if old.real is not new.real:
-            is_secret = old.real != old.shown or new.real != new.shown
-            yield difference("added" if old.real is UNSET else "removed", is_secret=is_secret)
-    elif all(isinstance(value, dict) for value in (*old, *new)):
+        yield Difference(
+            key=place.key,
+            label=place.label,
+            kind="added" if old.real is UNSET else "removed",
+            path=place.path,
+            old=old.shown,
+            new=new.shown,
+            is_secret=old.real != old.shown or new.real != new.shown,
+        )
+    elif all(isinstance(value, dict) for value in versions):
         for name in {**old.real, **new.real}:
             yield from _compare(place.entry(name), old.at(name), new.at(name))
-    elif all(isinstance(value, list | tuple) for value in (*old, *new)):
+    elif all(isinstance(value, list | tuple) for value in versions):
         yield from _compare_lists(place, old, new)
     elif _encode(old.real) != _encode(new.real):
-        is_same = _encode(old.shown) == _encode(new.shown)
-        has_words = not is_same and all(isinstance(text, str) and text != MASK for text in (old.shown, new.shown))
-        passages = diff_words(old.shown, new.shown) if has_words else ()
-        yield difference("changed", is_secret=is_same or _masked_parts(old) != _masked_parts(new), passages=passages)
+        yield _describe_change(place, old, new)
+
+
+def _describe_change(place: _Place, old: _Value, new: _Value) -> Difference:
+    """Return the difference between two unequal values that are compared as a whole."""
+    looks_same = _encode(old.shown) == _encode(new.shown)
+    are_texts = all(isinstance(text, str) and text != MASK for text in (old.shown, new.shown))
+    return Difference(
+        key=place.key,
+        label=place.label,
+        kind="changed",
+        path=place.path,
+        old=old.shown,
+        new=new.shown,
+        is_secret=looks_same or _masked_parts(old) != _masked_parts(new),
+        passages=diff_words(old.shown, new.shown) if are_texts and not looks_same else (),
+    )
 
 
 def _masked_parts(value: _Value) -> list[str]:
@@ -157,36 +179,55 @@ def _masked_parts(value: _Value) -> list[str]:
 
 
 def _compare_lists(place: _Place, old: _Value, new: _Value) -> Iterator[Difference]:
+    """Yield the differences between two lists. Items are matched by name if they have names, and else by content."""
     old_names, new_names = _name_items(old, new)
-    before, after = old_names or list(map(_encode, old.real)), new_names or list(map(_encode, new.real))
+    has_names = bool(old_names or new_names)
+    if has_names:
+        before, after = old_names, new_names
+    else:
+        before, after = list(map(_encode, old.real)), list(map(_encode, new.real))
     kept = align(before, after)
     unmatched = list(gaps(kept, range(len(before)), range(len(after))))
-    moved = _find_moves(before, after, unmatched)
-    arrived = set(moved.values())
-    for number, (left, right) in enumerate(unmatched):
-        removed, added = [i for i in left if i not in moved], [j for j in right if j not in arrived]
+    moves = _find_moves(before, after, unmatched)
+
+    arrived = set(moves.values())
+
+    for gap_index, (old_gap, new_gap) in enumerate(unmatched):
+        removed = [i for i in old_gap if i not in moves]
+        added = [j for j in new_gap if j not in arrived]
         # Without names, an item that takes the place of another counts as its new version.
-        edited: list[Pair] = [] if old_names or new_names else list(zip(removed, added, strict=False))
-        for i, j in edited:
+        edited_count = 0 if has_names else min(len(removed), len(added))
+        for i, j in zip(removed[:edited_count], added[:edited_count], strict=True):
             yield from _compare(place.item(i, old_names), old.at(i), new.at(j))
-        for i in removed[len(edited) :]:
+        for i in removed[edited_count:]:
             yield from _compare(place.item(i, old_names), old.at(i), _ABSENT)
-        for j in added[len(edited) :]:
+        for j in added[edited_count:]:
             yield from _compare(place.item(j, new_names), _ABSENT, new.at(j))
-        for i in filter(moved.__contains__, left):
+        for i in old_gap:
+            if i not in moves:
+                continue
             item = place.item(i, old_names)
-            yield Difference(item.key, item.label, "moved", item.path, old.shown[i], moved_to=moved[i])
-            yield from _compare(item, old.at(i), new.at(moved[i]))
-        for i, j in kept[number : number + 1] if old_names else ():
+            yield Difference(item.key, item.label, "moved", path=item.path, old=old.shown[i], moved_to=moves[i])
+            yield from _compare(item, old.at(i), new.at(moves[i]))
+        # A kept item follows each gap but the last. If it was matched by name, its content can still differ.
+        if has_names and gap_index < len(kept):
+            i, j = kept[gap_index]
             yield from _compare(place.item(i, old_names), old.at(i), new.at(j))
 
 
 def _find_moves(old: Sequence[str], new: Sequence[str], unmatched: Sequence[tuple[range, range]]) -> dict[int, int]:
     """Map the old index of each unmatched item that is still in the list to its new index."""
-    places = defaultdict[str, deque[int]](deque)
-    for j in (j for _, right in unmatched for j in right):
-        places[new[j]].append(j)
-    return {i: places[old[i]].popleft() for left, _ in unmatched for i in left if places[old[i]]}
+    new_indexes = defaultdict[str, deque[int]](deque)
+    for _, new_gap in unmatched:
+        for j in new_gap:
+            new_indexes[new[j]].append(j)
+    moves = {}
+    for old_gap, _ in unmatched:
+        for i in old_gap:
+            candidates = new_indexes[old[i]]
+            if candidates:
+                moves[i] = candidates.popleft()
+    return moves
 
 
 def _name_items(old: _Value, new: _Value) -> tuple[list[str], list[str]]:

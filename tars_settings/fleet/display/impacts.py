@@ -126,13 +126,13 @@ class ImpactLine(NamedTuple):
 
 
 def describe_effects(
-    effects: Sequence[WorkerEffect], roster: WorkerNames, changed: Collection[str]
+    effects: Sequence[WorkerEffect], worker_names: WorkerNames, changed: Collection[str]
 ) -> list[ImpactLine]:
     """Return one line for each reason and set of workers. If *changed* is a single key, the lines call it "it"."""
     alike = defaultdict[object, list[WorkerEffect]](list)
-    for effect in _merge_group_overrides(_without_local_workers(effects), roster):
+    for effect in _merge_group_overrides(_without_local_workers(effects), worker_names):
         alike[effect.kind, effect.source, effect.message, effect.workers, effect.unconfirmed].append(effect)
-    lines = [_describe(same, roster, changed) for same in alike.values()]
+    lines = [_describe(same, worker_names, changed) for same in alike.values()]
     return sorted(lines, key=lambda line: list(VERBS).index(line.kind))
 
 
@@ -152,11 +152,11 @@ def _without_local_workers(effects: Sequence[WorkerEffect]) -> list[WorkerEffect
     return result
 
 
-def _merge_group_overrides(effects: Sequence[WorkerEffect], roster: WorkerNames) -> list[WorkerEffect]:
+def _merge_group_overrides(effects: Sequence[WorkerEffect], worker_names: WorkerNames) -> list[WorkerEffect]:
     """Return one effect for each override of a service or group, although only some workers may confirm the value."""
     result, by_override = [], defaultdict[tuple[str, str], list[WorkerEffect]](list)
     for effect in effects:
-        if effect.kind == "stronger" and roster.is_shared(effect.source):
+        if effect.kind == "stronger" and worker_names.is_shared(effect.source):
             by_override[effect.source, effect.key].append(effect)
         else:
             result.append(effect)
@@ -178,17 +178,17 @@ def describe_local_count(count: int, sources: Sequence[str]) -> str:
     return f"{plural(count, 'worker')} {'set' if is_plural else 'sets'} it {place}"
 
 
-def _describe(effects: Sequence[WorkerEffect], roster: WorkerNames, changed: Collection[str]) -> ImpactLine:
+def _describe(effects: Sequence[WorkerEffect], worker_names: WorkerNames, changed: Collection[str]) -> ImpactLine:
     """Return the line for effects that differ only in their keys and values."""
     first = effects[0]
-    if first.kind == "stronger" and roster.is_shared(first.source):
-        subject = roster.describe_group(first.source, len(first.workers), first.unconfirmed)
+    if first.kind == "stronger" and worker_names.is_shared(first.source):
+        subject = worker_names.describe_group(first.source, len(first.workers), first.unconfirmed)
     elif first.kind == "stronger":  # A group in this line would be read as the overriding scope.
-        subject = roster.describe(first.workers, by_group=False)
+        subject = worker_names.describe(first.workers, by_group=False)
     elif first.kind == "own value":
-        subject = roster.describe_scopes(first.workers)
+        subject = worker_names.describe_scopes(first.workers)
     else:
-        subject = roster.describe(first.workers)
+        subject = worker_names.describe(first.workers)
     is_plural = subject.is_plural
     is_implied = len(effects) == 1 and list(changed) == [first.key]
     names = ", ".join(it.key or "the whole push" for it in effects)
@@ -246,21 +246,27 @@ def describe_notes(
 ) -> list[ImpactLine]:
     """Return the lines for `PushResult.notes`. *changed* are the keys of the push, if the reader has them in view."""
     workers = {worker.name: worker for worker in snapshot.workers(scope)}
-    found = defaultdict[WorkerEffect, list[WorkerEffect]](list)
+    by_reason = defaultdict[WorkerEffect, list[WorkerEffect]](list)
     for note in notes:
         worker = workers.get(note.worker)
-        for effect in _to_entry_effects(snapshot, scope, note, worker) or [_to_effect(snapshot, scope, note, worker)]:
-            is_own = effect.kind == "stronger" and effect.source == note.worker.partition("~")[0]
-            found[effect._replace(workers=(), value="", source="" if is_own else effect.source)].append(effect)
-    effects = []
-    for shared, each in found.items():
-        values = {it.value for it in each}
-        names = tuple(name for it in each for name in it.workers)
-        value = values.pop() if len(values) == 1 else ""
-        effects.append(shared._replace(workers=names, value=value))
-    return describe_effects(
-        effects, WorkerNames(workers.values()), [format_key(snapshot, scope, key) for key in changed]
-    )
+        own_scope = note.worker.partition("~")[0]
+        own_effects = _to_entry_effects(snapshot, scope, note, worker) or [_to_effect(snapshot, scope, note, worker)]
+        for effect in own_effects:
+            reason = effect._replace(workers=(), value="")
+            if effect.kind == "stronger" and effect.source == own_scope:
+                reason = reason._replace(source="")  # Workers that each have their own override share a line.
+            by_reason[reason].append(effect)
+
+    effects = [_combine(reason, alike) for reason, alike in by_reason.items()]
+    changed_keys = [format_key(snapshot, scope, key) for key in changed]
+    return describe_effects(effects, WorkerNames(workers.values()), changed_keys)
+
+
+def _combine(reason: WorkerEffect, effects: Sequence[WorkerEffect]) -> WorkerEffect:
+    """Return *reason* with the workers of all *effects*, and with their value if they agree on it."""
+    names = tuple(chain.from_iterable(effect.workers for effect in effects))
+    values = {effect.value for effect in effects}
+    return reason._replace(workers=names, value=values.pop() if len(values) == 1 else "")
 
 
 def _to_entry_effects(snapshot: FleetSnapshot, scope: str, note: Note, worker: Worker | None) -> list[WorkerEffect]:

@@ -116,7 +116,11 @@ def _sign(difference: Difference) -> Literal["+", "-", "~"]:
     was_set, is_set = (source in ("", TEMPORARY) for source in (difference.old_source, difference.new_source))
     if difference.kind == "changed" and not difference.path and was_set != is_set:
         return "+" if is_set else "-"
-    return "+" if difference.kind == "added" else "-" if difference.kind == "removed" else "~"
+    if difference.kind == "added":
+        return "+"
+    if difference.kind == "removed":
+        return "-"
+    return "~"
 
 
 def _describe(difference: Difference, formatter: Formatter | None) -> Iterator[Piece]:
@@ -133,8 +137,10 @@ def _describe(difference: Difference, formatter: Formatter | None) -> Iterator[P
         before = _side(old, difference.old_source, "inherited" if difference.old_source else "old")
         after = _side(new, difference.new_source, "new")
         yield from (*before, Piece("plain", " → " if before and after else ""), *after)
-    remark = " (secret changed)" if difference.is_secret else " (masked value changed)" if difference.is_masked else ""
-    yield Piece("note", remark if difference.kind == "changed" else "")
+    if difference.kind == "changed" and difference.is_secret:
+        yield Piece("note", " (secret changed)")
+    elif difference.kind == "changed" and difference.is_masked:
+        yield Piece("note", " (masked value changed)")
 
 
 def _side(text: str, source: str, role: Role) -> tuple[Piece, ...]:

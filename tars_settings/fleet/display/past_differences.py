@@ -141,26 +141,35 @@ class PastView:
 
 def compare_views(key: str, old: PastView, new: PastView, mask: Mask) -> Iterator[Difference]:
     """Yield the differences at a key, including a value that changes only its source."""
-    old_names, new_names = old.field_names(key), new.field_names(key)
+    old_names = old.field_names(key)
+    new_names = new.field_names(key)
     if old_names is not None and new_names is not None:
         for name in dict.fromkeys([*old_names, *new_names]):
             yield from compare_views(f"{key}.{quote_name(name)}", old, new, mask)
         return
 
-    before, after = old.get(key), new.get(key)
-    found = find_differences(key, before, after, lambda value: mask(key, value), old.report.find(key))
-    if not found and before is not UNSET and old.source(key) != new.source(key):
-        found = [Difference(key, key, "changed", old=mask(key, before), new=mask(key, after))]
-    elif isinstance(after, dict) and any(difference.path for difference in found):
-        found += _find_pinned_defaults(key, old, new, mask, changed=[key_of_part(it) for it in found])
-    for difference in found:
+    for difference in _compare_values(key, old, new, mask):
         part = key_of_part(difference)
+        # An absent list item has no source. `part` is the key of the whole list, which has one.
         is_in_list = any(isinstance(step, int) for step in difference.path)
         yield replace(
             difference,
             old_source="" if is_in_list and difference.old is UNSET else old.source(part),
             new_source="" if is_in_list and difference.new is UNSET else new.source(part),
         )
+
+
+def _compare_values(key: str, old: PastView, new: PastView, mask: Mask) -> list[Difference]:
+    """Return the differences at a key that is not compared field by field. Their sources are not filled in."""
+    before = old.get(key)
+    after = new.get(key)
+    found = find_differences(key, before, after, lambda value: mask(key, value), old.report.find(key))
+    if not found and before is not UNSET and old.source(key) != new.source(key):
+        return [Difference(key, key, "changed", old=mask(key, before), new=mask(key, after))]
+    if isinstance(after, dict) and any(difference.path for difference in found):
+        changed = [key_of_part(difference) for difference in found]
+        found += _find_pinned_defaults(key, old, new, mask, changed=changed)
+    return found
 
 
 def _find_pinned_defaults(

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, partial
 from operator import attrgetter, itemgetter
-from typing import Any
+from typing import Any, Literal
 
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
@@ -185,44 +185,61 @@ class Timeline:
     # What an action changed
 
     def _describe(self, action: _Action) -> TimelineEntry:
-        push, rollout = action.push, action.rollout
-        scope, keys = rollout.service if rollout else push.scope, self._own_keys(push)
-        is_cancellation = push.for_s == CANCEL_TTL_S and not rollout
-        values, differences = {}, list[Difference]()
+        push = action.push
+        if action.rollout is None:
+            return self._describe_push(action, push.scope, is_cancellation=push.for_s == CANCEL_TTL_S)
+        # A rollout appears as a permanent push to its service, whichever stage it has reached.
+        entry = self._describe_push(action, action.rollout.service, is_cancellation=False)
+        return replace(
+            entry,
+            kind="rollout",
+            epoch=push.epoch if push.scope == action.rollout.service else 0,
+            reason=action.rollout.reason,
+            for_s=0,
+            rollback=None,
+            rollout=replace(action.rollout, values=entry.values),
+        )
+
+    def _describe_push(self, action: _Action, scope: str, *, is_cancellation: bool) -> TimelineEntry:
+        """Return the entry for the push that represents an action, as a change to *scope*."""
+        push = action.push
+        keys = self._own_keys(push)
+        values = {}
+        differences: list[Difference] = []
         for key in sorted(keys):
             if key in push.values:
-                values[key] = self._mask(
-                    [scope], key, push.values[key], is_secret=self._is_marked_secret(action, scope, key)
-                )
+                is_secret = self._is_marked_secret(action, scope, key)
+                values[key] = self._mask([scope], key, push.values[key], is_secret=is_secret)
             is_within_other_key = any(upper != key and upper in keys for upper in keys_above(key))
             if not is_cancellation and not is_within_other_key:
                 differences += self._find_differences(action, scope, key)
-        rollback = None if rollout else rollback_of(push)
         return TimelineEntry(
-            kind="rollout" if rollout else "rollback" if rollback else "canary" if is_canary(push) else "push",
+            kind=_kind_of(push),
             scope=scope,
-            epoch=push.epoch if push.scope == scope else 0,
+            epoch=push.epoch,
             at=push.at,
             writer=push.writer,
             by=push.by,
             signers=push.signers,
             is_revoked=push.is_revoked,
-            reason=rollout.reason if rollout else without_marker(push.reason),
-            for_s=0 if rollout or is_cancellation else push.for_s,
+            reason=without_marker(push.reason),
+            for_s=0 if is_cancellation else push.for_s,
             is_cancellation=is_cancellation,
             values=values,
             unset=tuple(key for key in push.unset if key in keys),
             differences=tuple(differences),
             other_keys=tuple(key for key in push_keys(push) if key not in keys),
-            rollback=rollback,
-            rollout=rollout and replace(rollout, values=values),
+            rollback=rollback_of(push),
+            rollout=None,
         )
 
     def _find_differences(self, action: _Action, scope: str, key: str) -> list[Difference]:
         """Return how an action changed the value that *scope* had at a key."""
-        push, report = action.push, self._snapshot.report(service_of(scope))
+        push = action.push
+        report = self._snapshot.report(service_of(scope))
         is_secret = self._is_marked_secret(action, scope, key)
-        old, new = push.former.get(key, UNSET), push.values.get(key, UNSET)
+        old = push.former.get(key, UNSET)
+        new = push.values.get(key, UNSET)
         is_old_known = push.scope == scope and self._history(scope).is_complete_at(push.epoch - 1)
         is_single_name = len(self._names_of(scope, key)) == 1
         is_scalar = not any(value is UNSET or isinstance(value, dict) for value in (old, new))
@@ -230,7 +247,12 @@ class Timeline:
             # Only a missing value or a dict lets defaults and inherited values show through.
             mask = partial(self._mask, [scope], key, is_secret=is_secret)
             return find_differences(key, old, new, mask, report.find(key))
+        return self._compare_with_past(action, scope, key, is_secret=is_secret)
 
+    def _compare_with_past(self, action: _Action, scope: str, key: str, *, is_secret: bool) -> list[Difference]:
+        """Like `_find_differences`, but rebuild both values from the scope's history, its parents and the defaults."""
+        push = action.push
+        report = self._snapshot.report(service_of(scope))
         # The default of a nested field depends on the other fields of its models. Entries of a dict are independent.
         top_level = top_level_field(key)
         context = key if top_level in report.settings else top_level
@@ -247,7 +269,8 @@ class Timeline:
         """Return the known assignments that overlap a key before an action, and the source of any other value."""
         assignments: list[Assignment] = []
         for other in reversed(self._snapshot.scopes_above(scope)):
-            history, own = self._history(other), []
+            history = self._history(other)
+            own = []
             for name in self._names_of(scope, key):
                 if other == action.push.scope == scope:
                     found = history.assignments_before_push(action.push, name)
@@ -255,7 +278,11 @@ class Timeline:
                     found = history.assignments_before(action.position, name)
                 if found is None:
                     return assignments, UNKNOWN if other == scope else DEFAULT_OR_INHERITED
-                own += [replace(it, key=key + it.key[len(name) :]) if it.key.startswith(name) else it for it in found]
+                for assignment in found:
+                    if assignment.key.startswith(name):
+                        own.append(replace(assignment, key=key + assignment.key.removeprefix(name)))
+                    else:
+                        own.append(assignment)
             assignments = [*sorted(own, key=attrgetter("epoch")), *assignments]
         return assignments, DEFAULT
 
@@ -294,6 +321,14 @@ class Timeline:
 def is_by(push: PastPush, name: str) -> bool:
     """Return whether *name* is empty, or is the user or a writer key that made or re-signed a push."""
     return name in ("", push.by, push.writer, *push.signers)
+
+
+def _kind_of(push: PastPush) -> Literal["push", "rollback", "canary"]:
+    if push.is_rollback:
+        return "rollback"
+    if is_canary(push):
+        return "canary"
+    return "push"
 
 
 def _is_part_of(push: PastPush, rollout: Rollout) -> bool:

@@ -1,7 +1,8 @@
 """The word diff of a long or multi-line string."""
 
 import re
-from typing import Literal
+from collections.abc import Sequence
+from typing import Literal, NamedTuple
 
 from msgspec import Struct
 
@@ -34,55 +35,93 @@ class Passage(Struct, frozen=True):
     """Whether the passage extends to the end of the string."""
 
 
+class _Edit(NamedTuple):
+    """A replacement of the part of the old string between two offsets."""
+
+    start: int
+    end: int
+    added: str
+
+
 def diff_words(old: str, new: str) -> tuple[Passage, ...]:
     """Return every changed passage. Empty if the strings are short, or have too little in common for a word diff."""
     if max(len(old), len(new)) <= MAX_SHORT_LENGTH and "\n" not in old + new:
         return ()
     edits = _find_edits(old, new)
-    if len(old) - sum(end - start for start, end, _ in edits) <= min(len(old), len(new)) / 3:
+    kept_length = len(old) - sum(edit.end - edit.start for edit in edits)
+    if kept_length <= min(len(old), len(new)) / 3:
         return ()
-    groups: list[list[tuple[int, int, str]]] = []
-    for edit in edits:
-        between = old[groups[-1][-1][1] : edit[0]] if groups else ""
-        if not groups or len(between) > 2 * CONTEXT_LENGTH or "\n" in between:
-            groups.append([])
-        groups[-1].append(edit)
-    passages, line, counted = [], 1, 0
-    for number, group in enumerate(groups):
-        first, last = group[0][0], group[-1][1]
-        line, counted = line + old.count("\n", counted, first), first
-        lower = groups[number - 1][-1][1] if number else 0
-        upper = groups[number + 1][0][0] if number + 1 < len(groups) else len(old)
-        before = _context(old[lower:first][::-1])[::-1]
-        after = _context(old[last:upper])
-        words, position = [], first - len(before)
-        for start, end, added in group:
-            words += [Words("same", old[position:start]), Words("removed", old[start:end]), Words("added", added)]
-            position = end
-        kept = tuple(it for it in (*words, Words("same", after)) if it.text)
-        passages.append(Passage(first - len(before), line, kept, last + len(after) == len(old)))
+
+    groups = _group_nearby(old, edits)
+    passages = []
+    line = 1
+    counted_until = 0
+    for index, group in enumerate(groups):
+        line += old.count("\n", counted_until, group[0].start)
+        counted_until = group[0].start
+        previous_end = groups[index - 1][-1].end if index else 0
+        next_start = groups[index + 1][0].start if index + 1 < len(groups) else len(old)
+        passages.append(_build_passage(old, group, line=line, previous_end=previous_end, next_start=next_start))
     return tuple(passages)
 
 
-def _find_edits(old: str, new: str) -> list[tuple[int, int, str]]:
-    """Return the start and end offset of each replaced part of *old*, with its replacement."""
-    before, after = _TOKEN.findall(old), _TOKEN.findall(new)
-    pairs = align(before, after)
-    matched = set(pairs)
-    # A lone space between two changed words would split one changed phrase into pieces.
-    pairs = [
-        (i, j)
-        for i, j in pairs
-        if before[i] != " " or not matched.isdisjoint([(i - 1, j - 1), (i + 1, j + 1)]) or i == j == 0
-    ]
+def _group_nearby(old: str, edits: Sequence[_Edit]) -> list[list[_Edit]]:
+    """Group the edits that are on one line, and so close that their contexts would meet."""
+    groups: list[list[_Edit]] = []
+    for edit in edits:
+        if groups:
+            previous = groups[-1][-1]
+            between = old[previous.end : edit.start]
+            if len(between) <= 2 * CONTEXT_LENGTH and "\n" not in between:
+                groups[-1].append(edit)
+                continue
+        groups.append([edit])
+    return groups
+
+
+def _build_passage(old: str, edits: Sequence[_Edit], *, line: int, previous_end: int, next_start: int) -> Passage:
+    """Return nearby edits with their context, which stops at the edits of the neighbouring passages."""
+    before = _context(old[previous_end : edits[0].start][::-1])[::-1]  # Reversed, to get the end of the text.
+    after = _context(old[edits[-1].end : next_start])
+    start = edits[0].start - len(before)
+    words = []
+    position = start
+    for edit in edits:
+        words.append(Words("same", old[position : edit.start]))
+        words.append(Words("removed", old[edit.start : edit.end]))
+        words.append(Words("added", edit.added))
+        position = edit.end
+    words.append(Words("same", after))
+    return Passage(
+        start=start,
+        line=line,
+        words=tuple(part for part in words if part.text),
+        is_at_end=position + len(after) == len(old),
+    )
+
+
+def _find_edits(old: str, new: str) -> list[_Edit]:
+    """Return the replaced parts of *old*, in order."""
+    before = _TOKEN.findall(old)
+    after = _TOKEN.findall(new)
+    aligned = align(before, after)
+    matched = set(aligned)
+    kept = []
+    for i, j in aligned:
+        # A lone space between two changed words would split one changed phrase into pieces.
+        is_lone_space = before[i] == " " and (i - 1, j - 1) not in matched and (i + 1, j + 1) not in matched
+        if not is_lone_space or i == j == 0:
+            kept.append((i, j))
+
     offsets = [0]
     for token in before:
         offsets.append(offsets[-1] + len(token))
-    return [
-        (offsets[left.start], offsets[left.stop], "".join(after[right.start : right.stop]))
-        for left, right in gaps(pairs, range(len(before)), range(len(after)))
-        if left or right
-    ]
+    edits = []
+    for removed, added in gaps(kept, range(len(before)), range(len(after))):
+        if removed or added:
+            text = "".join(after[added.start : added.stop])
+            edits.append(_Edit(start=offsets[removed.start], end=offsets[removed.stop], added=text))
+    return edits
 
 
 def _context(text: str) -> str:

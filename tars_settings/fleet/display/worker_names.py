@@ -60,21 +60,38 @@ class WorkerNames:
 
     def describe(self, names: Collection[str], *, by_group: bool = True) -> Subject:
         """Return the subject for some workers. A group is the subject only if all of its workers are among them."""
-        ordered, count = sorted(set(names)), plural(len(set(names)), "worker")
-        if len(ordered) == 1:
+        distinct = set(names)
+        ordered = sorted(distinct)
+        count = plural(len(distinct), "worker")
+        is_many = len(distinct) > MAX_NAMES
+        if len(distinct) == 1:
             return Subject(ordered[0], is_plural=False)
-        if self._workers.keys() == set(ordered) and len(ordered) > MAX_NAMES:
+        if is_many and distinct == self._workers.keys():
             return Subject(f"all {count}", is_plural=True)
-        if self._online == set(ordered) and len(ordered) > MAX_NAMES:
-            return Subject(f"all {plural(len(ordered), 'online worker')}", is_plural=True)
-        if by_group and (groups := self._find_filled_groups(set(ordered))):
+        if is_many and distinct == self._online:
+            return Subject(f"all {plural(len(distinct), 'online worker')}", is_plural=True)
+        if by_group:
+            subject = self._describe_by_group(distinct)
+            if subject is not None:
+                return subject
+        return Subject(count, is_plural=True, detail=list_names(list(map(self.shorten, ordered)), MAX_NAMES))
+
+    def _describe_by_group(self, names: set[str]) -> Subject | None:
+        """Return the subject for workers that fill groups, or for many workers that are all in a few groups."""
+        count = plural(len(names), "worker")
+        if groups := self._find_filled_groups(names):
             text = _join([self.shorten(group) for group in groups])
             return Subject(text, is_plural=len(groups) > 1, detail=count, is_by_group=True)
-        counts = self._count_by_group(ordered) if by_group and len(ordered) > MAX_NAMES else {}
+        if len(names) <= MAX_NAMES:
+            return None
+        counts = self._count_by_group(names)
+        if not counts:
+            return None
         if len(counts) == 1:
-            return Subject(f"{count} in {next(iter(counts))}", is_plural=True)
+            (group,) = counts
+            return Subject(f"{count} in {group}", is_plural=True)
         detail = ", ".join(f"{number:,} in {group}" for group, number in counts.items())
-        return Subject(count, is_plural=True, detail=detail or list_names(list(map(self.shorten, ordered)), MAX_NAMES))
+        return Subject(count, is_plural=True, detail=detail)
 
     def describe_members(self, names: Collection[str]) -> str:
         """Return a text such as `3 workers in lyon` if the workers fill groups, or are many in one. Otherwise empty."""
