@@ -18,7 +18,7 @@ from pydantic import field_validator
 
 from tars_settings import BrokerError, Fleet, PushError, fetch
 from tars_settings.connection import backoff, comparison, mqtt, probe
-from tars_settings.fleet.snapshot import notes
+from tars_settings.fleet.snapshot import health
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
 from tars_settings.protocol.gossip import catchup
 from tars_settings.protocol.status import Status
@@ -382,7 +382,7 @@ def test_a_command_names_the_server_that_has_no_fleet(
 def test_status_suggests_doctor_for_a_missed_push_only_with_several_servers(
     ann: Person, ben: Person, broker: Mosquitto, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(notes, "GRACE_PERIOD_S", 0)
+    monkeypatch.setattr(health, "GRACE_PERIOD_S", 0)
     read_key_id = Cipher(FleetKey.parse(ann.fleet["TARS_SETTINGS_FLEET_KEY"]), TOPICS).read_key_id
     invent_worker(ann.fleet, broker, "hall", Status("ready", at=int(time.time()), read_keys=(read_key_id,)))
     with_one, with_two = (person.type("status", exit_code=1) for person in (ann, ben))

@@ -1,4 +1,4 @@
-"""An operator's immutable view of a fleet: values, workers, what each worker holds, schemas and masking.
+"""An operator's immutable view of a fleet: values, workers, their health and what they hold, schemas and masking.
 
 Nothing in this package blocks, sends messages or writes files.
 """

@@ -29,15 +29,21 @@ def keys_to_prune(assignments: Iterable[Assignment], wanted: Iterable[str]) -> d
     An object and the entries later pushed into it count as one value, unless one of its entries is wanted.
     """
     permanent = [assignment for assignment in assignments if not assignment.for_s]
-    current, origins, wanted_keys = merge(permanent), build_origins(permanent), KeySet(wanted)
-    keys: dict[str, None] = {}
+    current = merge(permanent)
+    origins = build_origins(permanent)
+    wanted_keys = KeySet(wanted)
+    unwanted = []
     for assignment in permanent:
-        if not (assignment.is_unset or wanted_keys.overlaps(assignment.key)):
-            keys[assignment.key] = None
+        if not assignment.is_unset and not wanted_keys.overlaps(assignment.key):
+            unwanted.append(assignment.key)
             continue
-        parts = [key for key, origin in origins_at(origins, assignment.key).items() if origin is assignment]
-        keys |= dict.fromkeys(key for key in parts if not wanted_keys.overlaps(key))
-    return {key: look_up(current, key) for key in keys if keys.keys().isdisjoint(keys_above(key)[1:])}
+        for part, origin in origins_at(origins, assignment.key).items():
+            if origin is assignment and not wanted_keys.overlaps(part):
+                unwanted.append(part)
+
+    unwanted_keys = set(unwanted)
+    outermost = [key for key in unwanted if unwanted_keys.isdisjoint(keys_above(key)[1:])]
+    return {key: look_up(current, key) for key in outermost}
 
 
 def values_to_save(assignments: Sequence[Assignment], schemas: Iterable[Schema]) -> dict[str, Any]:

@@ -111,7 +111,9 @@ class Holding:
         if not view.local or "." not in self.key:
             return None
         model_key = view.application.classes.find_missing_model(self.key, merge(view.accepted(self.key)))
-        for group in view.local if model_key else ():
+        if not model_key:
+            return None
+        for group in view.local:
             if any(model_key in keys_above(key) for key in group.keys):
                 return group.source
         return None
@@ -194,7 +196,9 @@ class WorkerView:
         """
         settings = set[str]()
         for scope in self.scopes:
-            for field in () if scope in shared_scopes else self.application.assignments_by_field(scope):
+            if scope in shared_scopes:
+                continue
+            for field in self.application.assignments_by_field(scope):
                 settings.update(self.application.settings_in(field))
         return settings
 
@@ -204,9 +208,13 @@ class WorkerView:
         for group in self.local or ():
             keys.update(top_level_field(key) for key in group.keys)  # One field can create a whole model.
         if self._refusals or self._has_expired_early:
-            pushed = self.application.rename(self._pushes.assignments(self.scopes))
-            keys.update(it.key for it in pushed if self.may_reject_more or self.has_expired(it) or self._is_covered(it))
-        return {setting for key in keys for setting in self.application.find_settings(key)}
+            for assignment in self.application.rename(self._pushes.assignments(self.scopes)):
+                if self.may_reject_more or self.has_expired(assignment) or self._is_covered(assignment):
+                    keys.add(assignment.key)
+        settings = set[str]()
+        for key in keys:
+            settings.update(self.application.find_settings(key))
+        return settings
 
     @property
     def report_id(self) -> Hashable:
@@ -424,21 +432,36 @@ class WorkerView:
 
         *uncovering* are those of *keys* that the push unsets or cancels, so that other pushed values apply again.
         """
-        status, pushed = self._status, KeySet(keys)
-        own = KeySet([*keys, *(name for key in keys for name in self.application.own_names(key))])
-        rejections = [*self._find_outdated(own), *self._find_rejections(scope, epoch, pushed, uncovering)]
-        obstacles = list(rejections)
-        # A worker lists a renamed key under both names.
-        hidden = {self.own_name(key): key for key in sorted(filter(own.overlaps, status.hidden), key=pushed.overlaps)}
-        obstacles += [PushObstacle("local", key, source=self.overriding_source(key)) for key in hidden.values()]
-        obstacles += [PushObstacle("undefined", key) for key in status.unknown if pushed.overlaps(key)]
-        for key in filter(own.overlaps, status.restart):
-            # If the worker rejects the key, its pending restart belongs to an earlier push.
-            if not any(not it.key or overlap(self.own_name(it.key), key) for it in rejections):
-                obstacles.append(PushObstacle("restart", key))
+        pushed = KeySet(keys)
+        names = list(keys)
+        for key in keys:
+            names += self.application.own_names(key)
+        under_any_name = KeySet(names)
+
+        rejections = [*self._find_outdated(under_any_name), *self._find_rejections(scope, epoch, pushed, uncovering)]
+        local = self._find_hidden(pushed, under_any_name)
+        undefined = [PushObstacle("undefined", key) for key in self._status.unknown if pushed.overlaps(key)]
+        restarts = self._find_restarts(under_any_name, rejections)
         # The worker does not use the overriding scope's value of these keys either.
-        unused = KeySet(it.key for it in obstacles if it.kind in ("local", "undefined"))
-        return obstacles + [it for it in self.find_overrides(scope, keys) if not unused.overlaps(it.key)]
+        unused = KeySet(obstacle.key for obstacle in (*local, *undefined))
+        overrides = [override for override in self.find_overrides(scope, keys) if not unused.overlaps(override.key)]
+        return [*rejections, *local, *undefined, *restarts, *overrides]
+
+    def _find_hidden(self, pushed: KeySet, under_any_name: KeySet) -> list[PushObstacle]:
+        """Return one obstacle for each pushed setting that a local source overrides."""
+        hidden = filter(under_any_name.overlaps, self._status.hidden)
+        # A worker lists a renamed key under both names. The pushed name sorts last, and so replaces the other.
+        by_setting = {self.own_name(key): key for key in sorted(hidden, key=pushed.overlaps)}
+        return [PushObstacle("local", key, source=self.overriding_source(key)) for key in by_setting.values()]
+
+    def _find_restarts(self, pushed: KeySet, rejections: Sequence[PushObstacle]) -> list[PushObstacle]:
+        restarts = []
+        for key in filter(pushed.overlaps, self._status.restart):
+            # If the worker rejects the key, its pending restart belongs to an earlier push.
+            is_rejected = any(not it.key or overlap(self.own_name(it.key), key) for it in rejections)
+            if not is_rejected:
+                restarts.append(PushObstacle("restart", key))
+        return restarts
 
     def _find_outdated(self, pushed: KeySet) -> list[PushObstacle]:
         fields = {top_level_field(self.own_name(key)) for key in pushed.overlapping(self._outdated_keys)}
@@ -446,11 +469,14 @@ class WorkerView:
         return [PushObstacle("old version", field, message) for field in self.outdated_fields if field in fields]
 
     def _find_rejections(self, scope: str, epoch: int, pushed: KeySet, uncovering: Iterable[str]) -> list[PushObstacle]:
+        """Return the worker's rejections of a push, and of the earlier values that the push uncovers."""
+        if not self._refusals:
+            return []
         found = []
         for refusal in self._status.refused:
             if (refusal.scope, refusal.epoch) == (scope, epoch) and (not refusal.key or pushed.overlaps(refusal.key)):
                 found.append(PushObstacle("rejected", refusal.key, refusal.message))
-        for key in uncovering if self._refusals else ():
+        for key in uncovering:
             for change in self.rejected_at(self.own_name(key)):
                 is_this_push = (change.scope, change.epoch) == (scope, epoch)
                 rejection = self.find_refusal(change)
@@ -460,16 +486,20 @@ class WorkerView:
 
     def find_overrides(self, scope: str, keys: Collection[str]) -> list[PushObstacle]:
         """Return those of a scope's *keys* that a scope with higher precedence overrides on this worker."""
-        shadows = [it for it in self._status.shadowed or () if it.scope == scope and it.key in keys]
-        if shadows and self.is_synced:
-            shadows = [
-                it for it in shadows if not self._follows_unset(scope, it.key, self.accepted(self.own_name(it.key)))
-            ]
-        # An offline worker does not report them, and neither does a version before 0.5.0.
-        if self._status.shadowed is None and not set(self.scopes).isdisjoint(self.scopes_over(scope)):
+        reported = self._status.shadowed
+        shadows: list[Shadow] = []
+        if reported is not None:
+            for shadow in reported:
+                if shadow.scope != scope or shadow.key not in keys:
+                    continue
+                if self.is_synced and self._follows_unset(scope, shadow.key, self.accepted(self.own_name(shadow.key))):
+                    continue
+                shadows.append(shadow)
+        elif not set(self.scopes).isdisjoint(self.scopes_over(scope)):
+            # An offline worker does not report them, and neither does a version before 0.5.0.
             for key in keys:
                 shadows += self.infer_shadows(scope, key, self.accepted(self.own_name(key)))
-        return [self._describe(it) for it in shadows if it.by in self.scopes]
+        return [self._describe(shadow) for shadow in shadows if shadow.by in self.scopes]
 
     def find_stronger_scopes(self, scope: str, key: str) -> set[str]:
         """Return the scopes over *scope* that give the worker any value at a key."""
@@ -480,14 +510,23 @@ class WorkerView:
 
         Empty unless each of them is a single value that was pushed by itself.
         """
+        if self.own_name(key) != key:
+            return []
         accepted = self.accepted(key)
-        if self.own_name(key) != key or look_up(merge(it for it in accepted if it.scope == scope), key) is not UNSET:
+        own_values = merge(it for it in accepted if it.scope == scope)
+        if look_up(own_values, key) is not UNSET:
             return []
-        stronger = without_removed(effective(it for it in accepted if it.scope in self.scopes_over(scope)))
-        entries = [it for it in stronger if overlap(it.key, key)]
-        if any(it.key in keys_above(key) or isinstance(it.value, dict) or it.is_secret for it in entries):
-            return []
-        return [it for it in self.origins(key) if it in entries]
+
+        stronger = [it for it in accepted if it.scope in self.scopes_over(scope)]
+        entries = []
+        for assignment in without_removed(effective(stronger)):
+            if not overlap(assignment.key, key):
+                continue
+            is_whole_value = assignment.key in keys_above(key)
+            if is_whole_value or isinstance(assignment.value, dict) or assignment.is_secret:
+                return []
+            entries.append(assignment)
+        return [origin for origin in self.origins(key) if origin in entries]
 
     def would_override(self, scope: str, key: str, value: Any) -> bool:
         """Return whether another scope would override a value that has yet to be pushed to *scope*."""
@@ -502,11 +541,12 @@ class WorkerView:
         if self._follows_unset(scope, key, contested):
             return []
         for name in self.application.find_class_keys(self.own_name(key)):
-            pairs = shadowed_values(effective(self._under_name_of(name, contested)))
-            if found := [
-                Shadow(scope, key, by.scope, by.epoch) for it, by in pairs if (it.scope, it.key) == (scope, name)
-            ]:
-                return found
+            shadows = []
+            for shadowed, winner in shadowed_values(effective(self._under_name_of(name, contested))):
+                if shadowed.scope == scope and shadowed.key == name:
+                    shadows.append(Shadow(scope, key, winner.scope, winner.epoch))
+            if shadows:
+                return shadows
         return []
 
     def _follows_unset(self, scope: str, key: str, assignments: Iterable[Assignment]) -> bool:
@@ -521,9 +561,11 @@ class WorkerView:
         in_scope = [it for it in self.accepted(name) if it.scope == shadow.by]
         # The worker names the push that it uses. A later one may have removed entries of its value.
         changes = [it for it in in_scope if it.epoch == shadow.epoch or (it.epoch > shadow.epoch and it.is_unset)]
-        values = (look_up(merge(self._under_name_of(it, changes)), it) for it in self.application.find_class_keys(name))
-        value = next((value for value in values if value is not UNSET), UNSET)
-        return PushObstacle("override", shadow.key, source=shadow.by, value=value)
+        for class_key in self.application.find_class_keys(name):
+            value = look_up(merge(self._under_name_of(class_key, changes)), class_key)
+            if value is not UNSET:
+                return PushObstacle("override", shadow.key, source=shadow.by, value=value)
+        return PushObstacle("override", shadow.key, source=shadow.by)
 
     def scopes_over(self, scope: str) -> tuple[str, ...]:
         """Return the worker's scopes that take precedence over one of its scopes."""

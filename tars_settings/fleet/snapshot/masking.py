@@ -32,18 +32,30 @@ def masked_settings(
     strings = (setting.info.key for setting in settings if holds_strings(setting.info))
     secret = snapshot.secret_keys(scope, values) | set(filter(snapshot.report(scope).is_secret_by_name, strings))
     if not reveal:
-        values, defaults = snapshot.mask(scope, values), snapshot.mask(scope, defaults)
+        values = snapshot.mask(scope, values)
+        defaults = snapshot.mask(scope, defaults)
+
     result = []
     for setting in settings:
         key = setting.info.key
-        value, source, used = values[key], "", in_use.get(key)
-        has_masked_default = _is_masked_by_worker(setting.info.default) and _is_masked_by_worker(value)
-        is_masked = value != setting.value or has_masked_default
-        if used and (used.value != value or setting.set_locally) and not (reveal and _is_masked_by_worker(used.value)):
-            value, source, is_masked = used.value, used.source, _is_masked_by_worker(used.value)
+        used = in_use.get(key)
+        if used and _shows_workers_value(setting, values[key], used, reveal=reveal):
+            shown = replace(setting, value=used.value, source=used.source)
+            is_masked = _is_masked_by_worker(used.value)
+        else:
+            shown = replace(setting, value=values[key], source="")
+            has_masked_default = _is_masked_by_worker(setting.info.default) and _is_masked_by_worker(shown.value)
+            is_masked = shown.value != setting.value or has_masked_default
         info = replace(setting.info, default=defaults[key], secret=key in secret or is_masked)
-        result.append(replace(setting, value=value, source=source, info=info))
+        result.append(replace(shown, info=info))
     return result
+
+
+def _shows_workers_value(setting: Setting, fleet_value: Any, used: InUse, *, reveal: bool) -> bool:
+    """Return whether to show the value that a worker has reported in place of the fleet's value."""
+    if reveal and _is_masked_by_worker(used.value):
+        return False
+    return bool(used.value != fleet_value or setting.set_locally)
 
 
 def _is_masked_by_worker(value: Any) -> bool:

@@ -1,4 +1,4 @@
-"""Notes on workers: their problems, and the reasons why they do not apply a pushed value.
+"""The kinds of note on a worker, and their messages. `health` decides which of them a worker has.
 
 The CLI, the metrics and the web UI count and group notes by kind. To add a kind, add its message to `PROBLEMS` or
 `REMARKS`, and yield it from `status_notes` if it comes from a field of `Status`. If the message does not say how to
@@ -11,13 +11,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from tars_settings.fleet.snapshot.holdings import ASSIGNMENT, WorkerView
-from tars_settings.fleet.snapshot.workers import Worker, has_received
+from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.names import KeySet, overlap
-from tars_settings.protocol.status import FROZEN_MESSAGE, Status
-from tars_settings.protocol.store import JournalStore
-
-GRACE_PERIOD_S = 10
-"""How long a push may take to reach a worker before the delay counts as a problem."""
+from tars_settings.protocol.status import FROZEN_MESSAGE
 
 PROBLEMS = {
     "silent": "has not reported for more than 25 minutes: check for a power loss or clock skew",
@@ -125,31 +121,6 @@ def in_own_terms(notes: Iterable[Note], worker: Worker, view: WorkerView) -> lis
     return list(dict.fromkeys(result))
 
 
-def find_notes(worker: Worker, store: JournalStore, now_unix_s: float) -> Iterator[Note]:
-    """Yield all notes on a worker, problems first. See `Fleet.notes`."""
-    journals = [journal for scope in worker.scopes for journal in store.journals(scope)]
-    late = [journal for journal in journals if not 0 <= now_unix_s - journal.changed_at < GRACE_PERIOD_S]
-    report = list(status_notes(worker))
-    yield from (note for note in report if note.is_problem)
-    if worker.is_online and store.cipher.read_key_id not in worker.status.read_keys:
-        if not _reports_key_problem(worker.status):  # Avoid a duplicate.
-            yield Note(worker.name, "old key")
-    elif worker.status.state == "catching up":
-        yield Note(worker.name, "catching up")
-    elif worker.is_online and not has_received(worker, late):
-        yield Note(worker.name, "late")
-    # Unknown keys are normal: a push to `_all` can set a key that only some services define.
-    yield from (note for note in report if not note.is_problem and note.kind != "unknown")
-
-
 def describe_problems(notes: Iterable[Note]) -> list[str]:
     """Return one message for each distinct problem."""
     return list(dict.fromkeys(str(note) for note in notes if note.is_problem))
-
-
-def _reports_key_problem(status: Status) -> bool:
-    """Return whether a worker itself reports that its fleet key is outdated.
-
-    A status carries problems only as messages, so this looks for the variable that `Peer.key_problem` mentions.
-    """
-    return any("FLEET_KEY" in problem for problem in status.problems)

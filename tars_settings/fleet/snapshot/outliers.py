@@ -133,26 +133,36 @@ class ScopeUsage:
 
     def compare(self, holding: Holding, shown: Setting) -> OutlierCause | None:
         """Return why a worker does not hold the shown value, or may not."""
-        key, view = shown.info.key, holding.view
+        key = shown.info.key
+        view = holding.view
         if self._inherited[-1] == ALL and view.service not in shown.services:
             return None  # A value in `_all` is meant for the services that define it.
-        for obstacle in holding.obstacles():
-            if obstacle == "local":
-                return OutlierCause("local", tuple(filter(None, [holding.local_source])))
-            if obstacle == "undefined":
-                return OutlierCause("undefined", view.application.own_names(key))
-            if obstacle != "rejected" or self._is_rejection_relevant(holding):
-                return OutlierCause(obstacle)
+        if cause := self._find_obstacle(holding, key):
+            return cause
         if scopes := self._other_scopes(holding.origins):
             return OutlierCause("override", scopes)
         if self._has_shown_value(holding, shown):
             return None
-        own, usual = (classes.settings.get(key) for classes in (view.application.classes, self._classes))
+
         # Another scope can also change a default, by creating the model around the setting or by emptying a dict.
         scopes = self._other_scopes(without_removed(effective(view.accepted(key))))
+        own = view.application.classes.settings.get(key)
+        usual = self._classes.settings.get(key)
         if scopes and own and usual and own.default == usual.default:
             return OutlierCause("override", scopes)
         return OutlierCause("default")
+
+    def _find_obstacle(self, holding: Holding, key: str) -> OutlierCause | None:
+        """Return the first obstacle that can keep a worker from holding the shown value."""
+        for obstacle in holding.obstacles():
+            if obstacle == "rejected" and not self._is_rejection_relevant(holding):
+                continue
+            if obstacle == "local" and holding.local_source:
+                return OutlierCause("local", (holding.local_source,))
+            if obstacle == "undefined":
+                return OutlierCause("undefined", holding.view.application.own_names(key))
+            return OutlierCause(obstacle)
+        return None
 
     def _other_scopes(self, assignments: Iterable[Assignment]) -> tuple[str, ...]:
         return tuple(sorted({it.scope for it in assignments if it.scope not in self._inherited}))
@@ -228,14 +238,19 @@ def find_overrides(views: WorkersByView, inherited: Sequence[str], keys: Collect
 
 
 def _find_overrides_in(view: WorkerView, scope: str, keys: Collection[str], *, is_stronger: bool) -> Iterator[Override]:
+    """Yield the values that one scope gives a worker, and for each field those that the worker rejects."""
     by_field = view.application.assignments_by_field(scope)
-    for field in by_field.keys() & map(view.application.field_of, keys) if keys else by_field:
-        assignments = by_field[field]
+    fields: Iterable[str] = by_field
+    if keys:
+        fields = by_field.keys() & map(view.application.field_of, keys)
+    for field in fields:
         accepted = [it for it in view.accepted(field) if it.scope == scope]
         for assignment in without_removed(effective(accepted)):
             is_in_effect = any(origin.push == assignment.push for origin in view.origins(assignment.key))
             if is_in_effect or is_stronger:
                 yield Override(assignment, is_in_effect=is_in_effect)
-        for assignment in without_removed(effective(assignments)) if len(accepted) < len(assignments) else ():
+        if len(accepted) >= len(by_field[field]):
+            continue  # The worker rejects nothing here.
+        for assignment in without_removed(effective(by_field[field])):
             if any(change.push == assignment.push for change in view.rejected_at(assignment.key)):
                 yield Override(assignment, is_in_effect=False, is_rejected=True)

@@ -10,13 +10,13 @@ import msgspec
 from msgspec.structs import replace
 
 from tars_settings.errors import ObjectionError, PushError
+from tars_settings.fleet.snapshot.suggestions import unknown_key_error
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.mask import MASK, has_secret_name, mask_value
 from tars_settings.protocol.names import ALL, KeySet, keys_above, service_of
 from tars_settings.protocol.status import hash_schema
 from tars_settings.schema.aliases import find_names, find_own_name
 from tars_settings.schema.defaults import Default, find_default
-from tars_settings.schema.lookup import find_keys, suggest
 from tars_settings.schema.model import Schema, SettingInfo, mask_defaults, parse_schema, parse_setting_infos
 from tars_settings.schema.validation import validation_error
 from tars_settings.text import plural
@@ -150,7 +150,11 @@ class ScopeSchema:
         """Raise PushError if one of the JSON *values* contains the mask where a secret or password belongs."""
         for key, value in values.items():
             text = msgspec.json.encode(value).decode()
-            if MASK in text and (other := msgspec.json.decode(text.replace(MASK, "x"))) != self.mask({key: other})[key]:
+            if MASK not in text:
+                continue
+            # The mask stands for a secret if any other text in its place would be masked.
+            stand_in = msgspec.json.decode(text.replace(MASK, "x"))
+            if self.mask({key: stand_in})[key] != stand_in:
                 raise PushError(f"the value of {key} is masked: enter the real value")
 
     def find_ambiguous(self, keys: Iterable[str]) -> Iterator[str]:
@@ -250,10 +254,7 @@ class ScopeSchema:
             return  # No worker has published its settings, so there is nothing to check against.
         for key in keys:
             if not any(schema.find(key) for schema in self.schemas):
-                right_key = find_keys(self.schemas, [key])[key]
-                advice = suggest(key, self.settings) if right_key == key else f" Did you mean {right_key}?"
-                message = f"{self._service} has no setting {key}.{advice}"
-                raise ObjectionError(message, is_mistake=bool(advice), unknown=key)
+                raise unknown_key_error(key, self._service, self.schemas, self.settings)
 
     def check_values(self, values: Mapping[str, Any]) -> None:
         """Raise ObjectionError if one of the Python *values* is invalid, or if its setting is local-only."""

@@ -1,6 +1,7 @@
 """Settings as operators see them: the workers' description of each setting, combined with its effective value."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
 from operator import attrgetter
 from typing import Any, Literal
 
@@ -103,38 +104,68 @@ def build_settings(
     *current* are the effective assignments of all applicable scopes. *schemas* maps service names to their schemas,
     starting with the one whose defaults count.
     """
+    all_schemas = list(chain.from_iterable(schemas.values()))
+    shared_names = _find_shared_names(all_schemas)
     current = without_hidden(current)
-    parts = [(key, part) for some in schemas.values() for schema in some for key, part in schema.properties.items()]
-    common = {key: part.common for key, part in parts if part.common}
-    # A name that several classes of an application share is listed only if it has a value.
-    without_value = {key for key in common.values() if not any(overlap(a.key, key) for a in current if not a.is_unset)}
-    known = {key: info for key, info in infos.items() if top_level_field(key) not in without_value}
-    current = expand_shared_names(current, {key: name for key, name in common.items() if key != name})
-    values, origins = merge(current), build_origins(current)
-    known_keys = KeySet(known)
-    for assignment in current:  # A value in `_all` applies only to services that define the setting.
-        is_own = service_of(assignment.scope) == service and not assignment.is_unset
-        if is_own and not known_keys.overlaps(assignment.key):
-            known[assignment.key] = SettingInfo(assignment.key, "unknown")
+    listed = _without_unused_shared_names(infos, shared_names.values(), current)
+    current = expand_shared_names(current, {key: name for key, name in shared_names.items() if key != name})
+    listed |= _find_unknown_settings(service, KeySet(listed), current)
+
+    values = merge(current)
+    origins = build_origins(current)
     whole_keys = whole_keys_of(effective(current))
-    all_schemas = [schema for some in schemas.values() for schema in some]
-    known = {key: _with_default_in_effect(info, all_schemas, values) for key, info in known.items()}
-
-    def effective_value(key: str, default: Any) -> Any:
+    settings = []
+    for key, declared in listed.items():
+        info = _with_default_in_effect(declared, all_schemas, values)
         value = look_up(values, key)
-        if isinstance(value, dict) and isinstance(default, dict) and key not in whole_keys:
-            return overlay(default, value)  # Individually pushed entries are merged into the default.
-        return default if value is UNSET else value
+        if value is UNSET:
+            value = info.default
+        elif isinstance(value, dict) and isinstance(info.default, dict) and key not in whole_keys:
+            value = overlay(info.default, value)  # Individually pushed entries are merged into the default.
+        latest = max(origins_at(origins, key).values(), key=attrgetter("push"), default=None)
+        settings.append(Setting(info, value, assignment=latest, services=_find_services(key, schemas)))
+    return settings
 
-    return [
-        Setting(
-            info,
-            effective_value(key, info.default),
-            max(origins_at(origins, key).values(), key=attrgetter("push"), default=None),
-            tuple(name for name in schemas if any(schema.find(key) for schema in schemas[name])),
-        )
-        for key, info in known.items()
-    ]
+
+def _find_shared_names(schemas: Iterable[Schema]) -> dict[str, str]:
+    """Return the name that a field shares with other classes of its application, for each field that has one."""
+    names = {}
+    for schema in schemas:
+        for key, part in schema.properties.items():
+            if part.common:
+                names[key] = part.common
+    return names
+
+
+def _without_unused_shared_names(
+    infos: Mapping[str, SettingInfo], shared_names: Iterable[str], current: Sequence[Assignment]
+) -> dict[str, SettingInfo]:
+    """Return the settings to list. A name that several classes share is listed only if it has a value."""
+    unused = set()
+    for name in shared_names:
+        if not any(overlap(assignment.key, name) for assignment in current if not assignment.is_unset):
+            unused.add(name)
+    return {key: info for key, info in infos.items() if top_level_field(key) not in unused}
+
+
+def _find_unknown_settings(service: str, known: KeySet, current: Iterable[Assignment]) -> dict[str, SettingInfo]:
+    """Return a placeholder for each key that has a value in the service's own scopes, but is not *known*."""
+    unknown = {}
+    for assignment in current:
+        # A value in `_all` applies only to services that define the setting.
+        is_own_value = service_of(assignment.scope) == service and not assignment.is_unset
+        if is_own_value and not known.overlaps(assignment.key):
+            unknown[assignment.key] = SettingInfo(assignment.key, "unknown")
+    return unknown
+
+
+def _find_services(key: str, schemas: Mapping[str, Iterable[Schema]]) -> tuple[str, ...]:
+    """Return the services that define a setting."""
+    services = []
+    for service, own_schemas in schemas.items():
+        if any(schema.find(key) for schema in own_schemas):
+            services.append(service)
+    return tuple(services)
 
 
 def _with_default_in_effect(info: SettingInfo, schemas: Sequence[Schema], pushed: Mapping[str, Any]) -> SettingInfo:

@@ -9,7 +9,6 @@ from copy import deepcopy
 from itertools import chain, islice
 from typing import Any
 
-from tars_settings.errors import ObjectionError
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.history.completeness import Completeness
 from tars_settings.fleet.history.inversions import find_inversions, is_in_future
@@ -20,11 +19,13 @@ from tars_settings.fleet.history.rollouts import Rollout, RolloutReader
 from tars_settings.fleet.history.unfinished import require_no_rollout_to_undo
 from tars_settings.fleet.legacy.old_workers import may_differ
 from tars_settings.fleet.snapshot.application import Application
+from tars_settings.fleet.snapshot.health import find_notes
 from tars_settings.fleet.snapshot.index import WorkerIndex
-from tars_settings.fleet.snapshot.notes import Note, describe_problems, find_notes, in_own_terms
+from tars_settings.fleet.snapshot.notes import Note, describe_problems, in_own_terms
 from tars_settings.fleet.snapshot.outliers import Override, ScopeUsage, find_overrides
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.settings import Setting, build_settings
+from tars_settings.fleet.snapshot.suggestions import unknown_scope_error
 from tars_settings.fleet.snapshot.views import WorkersByView, WorkerViews
 from tars_settings.fleet.snapshot.workers import Worker, has_received
 from tars_settings.protocol.journal import Delta
@@ -33,14 +34,11 @@ from tars_settings.protocol.names import ALL, KeySet, scopes_above, service_of
 from tars_settings.protocol.writing.revisions import epoch_of
 from tars_settings.schema.aliases import find_names
 from tars_settings.schema.encoding import encode_value
-from tars_settings.schema.lookup import find_keys, suggest
+from tars_settings.schema.lookup import find_keys
 from tars_settings.schema.model import Schema, parse_schema, parse_setting_infos
 from tars_settings.schema.parsing import parse_texts
 from tars_settings.schema.shared_names import SharedNames
-from tars_settings.text import list_names
 
-MAX_NAMES = 10
-"""The maximum number of services listed in an error message."""
 MAX_REFUSALS = 10_000
 
 
@@ -97,11 +95,7 @@ class FleetSnapshot:
     def require(self, scope: str, *keys: str) -> None:
         """Raise ObjectionError if the scope is unknown, or if a key is neither defined by a worker nor set there."""
         if not (self.workers(scope) or self.pushes.store.journals(scope) or scope == ALL):
-            services = self.services()
-            advice = suggest(scope, [*services, *(other for worker in self.workers() for other in worker.scopes)])
-            others = f" Its services are {list_names(services, MAX_NAMES)}." if services else ""
-            message = f"no worker of {scope} has ever joined this fleet.{advice or others}"
-            raise ObjectionError(message, is_mistake=bool(advice), unknown=scope)
+            raise unknown_scope_error(scope, self.services(), self.workers())
         own = {assignment.key for assignment in self.pushes.store.assignments([scope])} if keys else ()
         self.report(scope).check_keys(key for key in keys if key not in own)
 
@@ -133,20 +127,40 @@ class FleetSnapshot:
 
     def _settings(self, scope: str, keys: Collection[str] = ()) -> list[Setting]:
         """Return all settings of a scope, or those that overlap *keys*."""
-        service, classes, inherited = service_of(scope), classes_of(self, scope), self.scopes_above(scope)
-        names = self.services() if service == ALL else [service]
-        schemas = {name: (self.report(name) if service == ALL else classes).ranked_schemas for name in names}
-        pushed = self.pushes.assignments(inherited)
-        if classes is not self.report(service):  # Omit what is pushed to other scopes for the classes of other workers.
-            own, others = (Application(it, self.pushes) for it in (classes, self.report(service)))
-            pushed = [it for it in pushed if it.scope == scope or own.own_names(it.key) or not others.own_names(it.key)]
-        current = effective(Application(classes, self.pushes).rename(pushed))
-        settings, wanted = build_settings(service, classes.settings, current, schemas), KeySet(keys)
-        if keys and not any(wanted.overlaps(setting.info.key) for setting in settings):
-            # A name that several classes share stands for their own settings.
-            wanted = KeySet(chain.from_iterable(map(application_of(self, scope).find_settings, keys)))
+        service = service_of(scope)
+        classes = classes_of(self, scope)
+        if service == ALL:
+            schemas = {name: self.report(name).ranked_schemas for name in self.services()}
+        else:
+            schemas = {service: classes.ranked_schemas}
+        settings = build_settings(service, classes.settings, self._read_by(classes, scope), schemas)
+
+        if keys:
+            wanted = KeySet(keys)
+            if not any(wanted.overlaps(setting.info.key) for setting in settings):
+                # A name that several classes share stands for their own settings.
+                wanted = KeySet(chain.from_iterable(map(application_of(self, scope).find_settings, keys)))
+            settings = [setting for setting in settings if wanted.overlaps(setting.info.key)]
         usage = scope_usage(self, scope)
-        return [usage.add_to(setting) for setting in settings if not keys or wanted.overlaps(setting.info.key)]
+        return [usage.add_to(setting) for setting in settings]
+
+    def _read_by(self, classes: ScopeSchema, scope: str) -> list[Assignment]:
+        """Return the effective assignments of a scope, including inherited ones, under the names of its *classes*."""
+        pushed = self.pushes.assignments(self.scopes_above(scope))
+        own = Application(classes, self.pushes)
+        service_classes = self.report(service_of(scope))
+        if classes is service_classes:
+            return effective(own.rename(pushed))
+
+        # Omit what is pushed to other scopes for the classes of other workers.
+        whole_service = Application(service_classes, self.pushes)
+        relevant = []
+        for assignment in pushed:
+            is_inherited = assignment.scope != scope
+            if is_inherited and not own.own_names(assignment.key) and whole_service.own_names(assignment.key):
+                continue
+            relevant.append(assignment)
+        return effective(own.rename(relevant))
 
     def assignments(self, scope: str, *, with_replaced: bool = False) -> list[Assignment]:
         """Return the effective assignments made in the scope itself, in ascending precedence.
@@ -206,11 +220,22 @@ class FleetSnapshot:
         assignments = self.pushes.past_assignments(scope)
         aliases = self.report(service_of(scope)).find_aliases({assignment.key for assignment in assignments})
         is_complete = Completeness(store, scope, past).is_complete_at
-        history, now = self.pushes.history(scope), self.pushes.now()
+        history = self.pushes.history(scope)
         listed = {None, *(push.epoch for push in history)}
-        epoch, to = (it if it in listed else epoch_of(store.journals(scope), it or 0) for it in (epoch, to))
-        shared_names = SharedNames(self.report(service_of(scope)).schemas)
-        return RollbackPlanner(scope, history, assignments, aliases, is_complete, now, shared_names).plan(epoch, to)
+        if epoch not in listed:
+            epoch = epoch_of(store.journals(scope), epoch or 0)
+        if to not in listed:
+            to = epoch_of(store.journals(scope), to or 0)
+        planner = RollbackPlanner(
+            scope=scope,
+            history=history,
+            assignments=assignments,
+            aliases=aliases,
+            is_complete_at=is_complete,
+            now_unix_s=self.pushes.now(),
+            shared_names=SharedNames(self.report(service_of(scope)).schemas),
+        )
+        return planner.plan(epoch, to)
 
     def rollouts(self, service: str = ALL) -> list[Rollout]:
         """Return the canary rollouts in the history of a service, or of all services, newest first.
@@ -257,7 +282,7 @@ class FleetSnapshot:
         A worker without problems is healthy: it has the latest values, rejects none of them and reports no problem
         itself. A graceful shutdown is not a problem. A push has a grace period of ten seconds to reach each worker.
         """
-        notes = list(find_notes(worker, self.pushes.store, self.pushes.now()))
+        notes = find_notes(worker, self.pushes.store, self.pushes.now())
         if may_differ(worker.status) or any(note.key for note in notes):
             return in_own_terms(notes, worker, self._views.of(worker))
         return notes
@@ -308,19 +333,29 @@ class FleetSnapshot:
         A value in `_all` is secret for every service if it is secret for one whose schema this snapshot contains.
         """
         if service not in self._secrets:
-            schemas = self.reports.schemas(service)
-            described = {info.key for schema in schemas for info in parse_setting_infos(schema) if info.secret}
-            secret = described | self.pushes.secret_keys(service)
-            shared = [a.key for a in effective(self.pushes.assignments([ALL])) if not a.is_unset]
-            if shared and service != ALL:
-                secret.update(KeySet(shared).overlapping(self._get_secret_keys(ALL)))
-            for schema in map(parse_schema, schemas if secret else ()):  # A shared name sets each class's own setting.
-                secret.update([name for name, part in schema.properties.items() if part.common in secret])
-            if secret and service != ALL:  # A renamed setting still gets the value that was pushed to its old name.
-                report = self.report(service)
-                secret.update(report.current_names(secret).values(), report.find_aliases(secret).values())
-            self._secrets[service] = secret
+            self._secrets[service] = self._find_secret_keys(service)
         return self._secrets[service]
+
+    def _find_secret_keys(self, service: str) -> set[str]:
+        messages = self.reports.schemas(service)
+        secret = set(self.pushes.secret_keys(service))
+        for message in messages:
+            secret.update(info.key for info in parse_setting_infos(message) if info.secret)
+        if service != ALL:
+            inherited = [it.key for it in effective(self.pushes.assignments([ALL])) if not it.is_unset]
+            if inherited:
+                secret.update(KeySet(inherited).overlapping(self._get_secret_keys(ALL)))
+        if not secret:
+            return secret
+
+        for schema in map(parse_schema, messages):  # A shared name sets each class's own setting.
+            own_names = [name for name, part in schema.properties.items() if part.common in secret]
+            secret.update(own_names)
+        if service != ALL:  # A renamed setting still gets the value that was pushed to its old name.
+            report = self.report(service)
+            new_names = [*report.current_names(secret).values(), *report.find_aliases(secret).values()]
+            secret.update(new_names)
+        return secret
 
     def schema(self, service: str) -> Schema:
         """Return a JSON Schema of all settings of a service, with secrets masked in its defaults."""
@@ -416,15 +451,30 @@ def list_overrides(snapshot: FleetSnapshot, scope: str, keys: Collection[str] = 
 
 def find_users(snapshot: FleetSnapshot, push: PastPush) -> list[Worker] | None:
     """Return the online workers that use all values of a past push, or None unless those are all in effect."""
-    keys = KeySet(push.values)
-    in_effect = [it for it in snapshot.assignments(push.scope) if keys.overlaps(it.key)]
-    if any(it.epoch > push.epoch for it in in_effect):
-        return None
-    if not {it.key for it in in_effect if it.epoch == push.epoch}.issuperset(push.values):
+    if not _is_in_effect(snapshot, push):
         return None
     # Workers report on the keys as they were pushed, and the history has their current names.
     pushed = [it for it in snapshot.pushes.assignments([push.scope]) if it.epoch == push.epoch]
     named = snapshot.with_current_names(pushed, push.scope)
-    values = [it for it, renamed in zip(pushed, named, strict=True) if renamed.key in push.values]
-    views = workers_by_view(snapshot, push.scope) if values else {}
-    return sorted(worker for view, workers in views.items() if view.uses(values) for worker in workers)
+    values = [original for original, renamed in zip(pushed, named, strict=True) if renamed.key in push.values]
+    if not values:
+        return []
+    users: list[Worker] = []
+    for view, workers in workers_by_view(snapshot, push.scope).items():
+        if view.uses(values):
+            users += workers
+    return sorted(users)
+
+
+def _is_in_effect(snapshot: FleetSnapshot, push: PastPush) -> bool:
+    """Return whether every value of a push is in effect in its scope, and no later push has changed a part of one."""
+    keys = KeySet(push.values)
+    keys_in_effect = set()
+    for assignment in snapshot.assignments(push.scope):
+        if not keys.overlaps(assignment.key):
+            continue
+        if assignment.epoch > push.epoch:
+            return False
+        if assignment.epoch == push.epoch:
+            keys_in_effect.add(assignment.key)
+    return keys_in_effect.issuperset(push.values)

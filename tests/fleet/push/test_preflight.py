@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from tars_settings import Fleet, PushError, Signer
 from tars_settings.fleet.push import preflight
 from tars_settings.fleet.push.result import WorkerKey
-from tars_settings.fleet.snapshot import notes
+from tars_settings.fleet.snapshot import health
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.ui.answers import describe_result
 from tests.fleet.queried_settings import ModelSettings, SilentSettings
@@ -229,7 +229,7 @@ def test_an_overdue_worker_gets_the_short_timeout(
     invent_worker(ann.fleet, broker, "attic", replace(wait_for(fleet, 1)[0].status, groups=("berlin",)))
     wait_for(fleet, 2)
     fleet.push("stt-worker@berlin", {"model": "large"}, force=True, timeout_s=0)
-    monkeypatch.setattr(notes, "GRACE_PERIOD_S", 0)
+    monkeypatch.setattr(health, "GRACE_PERIOD_S", 0)
     change_runtime(fleet, query_timeout_s=0.1, preflight_timeout_s=30.0)
     assert fleet.check(SERVICE, {"model": "large"}) == (WorkerKey(ATTIC, "", "no response"),)
     assert asked == [("kitchen", 30.0), ("attic", 0.1)]

@@ -101,13 +101,13 @@ def test_a_push_is_followed_and_equal_problems_are_one_line(page: Page, report: 
 def test_workers_have_some_seconds_to_receive_a_push(
     page: Page, report: Callable[[], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("tars_settings.fleet.snapshot.notes.GRACE_PERIOD_S", 3600)
+    monkeypatch.setattr("tars_settings.fleet.snapshot.health.GRACE_PERIOD_S", 3600)
     control(page, "vad_threshold").fill("0.7")
     push(page)
     expect(page.get_by_label("Last push")).to_contain_text("1 of 3,001 workers applied it")
     health = page.get_by_label("Health")
     expect(health).not_to_contain_text("has not received")
-    monkeypatch.setattr("tars_settings.fleet.snapshot.notes.GRACE_PERIOD_S", 0)
+    monkeypatch.setattr("tars_settings.fleet.snapshot.health.GRACE_PERIOD_S", 0)
     monkeypatch.setattr(streams, "MAX_AGE_S", 0)
     expect(health).to_contain_text("has not received the latest revision yet — 3,000 workers (pi-0, pi-1, pi-10, and")
     report()

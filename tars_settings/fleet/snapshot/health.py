@@ -1,0 +1,48 @@
+"""When a worker is healthy: none of its notes is a problem.
+
+A worker reports most problems itself. The operator adds one of these, if it applies: the worker lacks the current
+fleet key, is still syncing, or has not received a push within the grace period.
+"""
+
+from tars_settings.fleet.snapshot.notes import Note, status_notes
+from tars_settings.fleet.snapshot.workers import Worker, has_received
+from tars_settings.protocol.store import JournalStore
+
+GRACE_PERIOD_S = 10
+"""How long a push may take to reach a worker before the delay counts as a problem."""
+
+
+def find_notes(worker: Worker, store: JournalStore, now_unix_s: float) -> list[Note]:
+    """Return all notes on a worker, problems first. See `Fleet.notes`."""
+    problems = []
+    remarks = []
+    for note in status_notes(worker):
+        if note.is_problem:
+            problems.append(note)
+        elif note.kind != "unknown":  # This is normal: a push to `_all` can set a key that only some services define.
+            remarks.append(note)
+    if sync_problem := _find_sync_problem(worker, store, now_unix_s):
+        problems.append(sync_problem)
+    return [*problems, *remarks]
+
+
+def _find_sync_problem(worker: Worker, store: JournalStore, now_unix_s: float) -> Note | None:
+    """Return why an online worker may lack the latest values."""
+    if not worker.is_online:
+        return None
+    if store.cipher.read_key_id not in worker.status.read_keys:
+        if any("FLEET_KEY" in problem for problem in worker.status.problems):
+            return None  # The worker reports this itself.
+        return Note(worker.name, "old key")
+    if worker.status.state == "catching up":
+        return Note(worker.name, "catching up")
+
+    overdue = []
+    for scope in worker.scopes:
+        for journal in store.journals(scope):
+            is_recent = 0 <= now_unix_s - journal.changed_at < GRACE_PERIOD_S
+            if not is_recent:
+                overdue.append(journal)
+    if not has_received(worker, overdue):
+        return Note(worker.name, "late")
+    return None
