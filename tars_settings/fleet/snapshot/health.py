@@ -31,8 +31,7 @@ def _find_sync_problem(worker: Worker, store: JournalStore, now_unix_s: float) -
     if not worker.is_online:
         return None
     if store.cipher.read_key_id not in worker.status.read_keys:
-        if any("FLEET_KEY" in problem for problem in worker.status.problems):
-            return None  # The worker reports this itself.
+        # The worker may report this too, but only as text, and only if it has noticed the rotation.
         return Note(worker.name, "old key")
     if worker.status.state == "catching up":
         return Note(worker.name, "catching up")

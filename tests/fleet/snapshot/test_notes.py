@@ -28,7 +28,7 @@ def test_notes_list_problems_before_remarks(tars_fleet: InMemoryFleet, healthy: 
         ({"read_keys": ("old",)}, ["old key"]),
         ({"read_keys": ("old",), "state": "offline"}, []),
         ({"read_keys": ("old",), "state": "catching up"}, ["old key"]),
-        ({"read_keys": ("old",), "problems": ("full disk", "set TARS_SETTINGS_FLEET_KEY")}, ["reported", "reported"]),
+        ({"read_keys": ("old",), "problems": ("set TARS_SETTINGS_FLEET_KEY",)}, ["reported", "old key"]),
         ({"restart": ("rate",), "forged": 4, "problems": ("full disk",)}, ["reported", "restart", "forged"]),
         ({"hidden": ("rate",), "refused": (Refusal("api", 2),)}, ["refused", "hidden"]),
     ]
