@@ -154,16 +154,19 @@ def _without_copies(
     by_view: Mapping[WorkerView, list[PushObstacle]], snapshot: FleetSnapshot, push: SentPush
 ) -> dict[WorkerView, list[PushObstacle]]:
     """Omit an undefined key if the worker reads the same change under another name of the setting."""
-    result = dict(by_view)
-    undefined = {view: {it.key for it in own if it.kind == "undefined"} for view, own in by_view.items()}
+    undefined = {view: _undefined_keys(obstacles) for view, obstacles in by_view.items()}
     if len(push.delta.keys) == 1 or not any(undefined.values()):
-        return result
+        return dict(by_view)
     renames = Renames(snapshot, push.scope)
     changes = {key: push.delta.values.get(key, UNSET) for key in push.delta.keys}
-    for view, keys in undefined.items():
-        for key in keys:
-            if any(name not in keys and view.application.own_names(name) for name in renames.find_copies(key, changes)):
-                result[view] = [it for it in result[view] if (it.kind, it.key) != ("undefined", key)]
+    result = {}
+    for view, obstacles in by_view.items():
+        read_as_copy = set()
+        for key in undefined[view]:
+            for name in renames.find_copies(key, changes):
+                if name not in undefined[view] and view.application.own_names(name):
+                    read_as_copy.add(key)
+        result[view] = _without_undefined(obstacles, read_as_copy)
     return result
 
 
@@ -174,16 +177,28 @@ def _without_foreign_keys(
 
     A key that no worker defines is still reported, and a worker whose service defines none of the keys is omitted.
     """
-    undefined = {view: {it.key for it in own if it.kind == "undefined"} for view, own in by_view.items()}
+    undefined = {view: _undefined_keys(obstacles) for view, obstacles in by_view.items()}
     defined_nowhere = keys.intersection(*undefined.values())
-    services = {service: application_of(snapshot, service) for service in {view.service for view in by_view}}
+    services = {view.service for view in by_view}
+    applications = {service: application_of(snapshot, service) for service in services}
     result = {}
-    for view, own in by_view.items():
-        foreign = {key for key in undefined[view] - defined_nowhere if not services[view.service].own_names(key)}
-        relevant = [it for it in own if it.kind != "undefined" or it.key not in foreign]
-        if relevant or not foreign >= keys:
+    for view, obstacles in by_view.items():
+        defined_elsewhere = undefined[view] - defined_nowhere
+        foreign = {key for key in defined_elsewhere if not applications[view.service].own_names(key)}
+        relevant = _without_undefined(obstacles, foreign)
+        is_unconcerned = foreign.issuperset(keys) and not relevant
+        if not is_unconcerned:
             result[view] = relevant
     return result
+
+
+def _undefined_keys(obstacles: Iterable[PushObstacle]) -> set[str]:
+    return {obstacle.key for obstacle in obstacles if obstacle.kind == "undefined"}
+
+
+def _without_undefined(obstacles: Iterable[PushObstacle], keys: set[str]) -> list[PushObstacle]:
+    """Return the obstacles, except for those which say that one of *keys* is undefined."""
+    return [obstacle for obstacle in obstacles if not (obstacle.kind == "undefined" and obstacle.key in keys)]
 
 
 def _with_message(snapshot: FleetSnapshot, view: WorkerView, obstacle: PushObstacle) -> PushObstacle:

@@ -27,16 +27,27 @@ class Rivals(NamedTuple):
     conflicts: tuple[str, ...]
 
 
+NO_RIVALS = Rivals(replaced=(), overwritten=(), conflicts=())
+
+
 def check_expected(pushes: Journals, scope: str, expect_epoch: int | None) -> None:
     """Raise ConflictError if *expect_epoch* is given and is not the revision of the scope."""
-    if expect_epoch is not None and expect_epoch != (last := pushes.last_epoch(scope)):
-        is_late = all(delta.epoch != last for journal in pushes.store.journals(scope) for delta in journal.deltas)
-        cause = ", because it includes pushes that were concurrent or arrived late" if last and is_late else ""
-        raise ConflictError(
-            f"the latest revision of {scope} is {last}, not {expect_epoch}{cause}",
-            f"Review the changes with `tars-settings history {scope}`",
-            separator=". ",
-        )
+    if expect_epoch is None:
+        return
+    revision = pushes.last_epoch(scope)
+    if revision == expect_epoch:
+        return
+    pushed_epochs = set[int]()
+    for journal in pushes.store.journals(scope):
+        pushed_epochs.update(delta.epoch for delta in journal.deltas)
+    cause = ""
+    if revision and revision not in pushed_epochs:
+        cause = ", because it includes pushes that were concurrent or arrived late"
+    raise ConflictError(
+        f"the latest revision of {scope} is {revision}, not {expect_epoch}{cause}",
+        f"Review the changes with `tars-settings history {scope}`",
+        separator=". ",
+    )
 
 
 def check_seen(pushes: Journals, scope: str, push: Delta, seen_epoch: int | None) -> None:
@@ -75,33 +86,77 @@ def find_rivals(
         known: The assignments that the writer knew when it chose the epoch.
         is_conditional: Whether the push is a compare-and-swap, which must not supersede a value that it did not know.
     """
-    journals, keys = store.journals(scope), KeySet(push.keys)
+    journals = store.journals(scope)
     if not is_conditional and _is_latest(push, writer_id, (*journals, *received)):
-        return Rivals((), (), ())  # The usual case. The caller holds a lock that publishing needs.
+        return NO_RIVALS  # The usual case. The caller holds a lock that publishing needs.
+
     # The push needs a place in the order even if the store has already discarded it.
     received = [Journal(SignedLine("", b"", {}), writer_id, deltas_by_text={b"": push}), *received]
-    own = push.epoch, writer_id, Twins(journals, received).number(writer_id, push)
-    assignments = list_assignments(store, scope, received)
-    earlier = [a for a in assignments if (a.epoch, a.writer_id, a.twin) < own]
-    later = [a for a in assignments if (a.epoch, a.writer_id, a.twin) > own]
-    seen = set(map(_identity, known))
-    concurrent = [a for a in (*earlier, *later) if a.epoch == push.epoch and _identity(a) not in seen]
+    own_position = (push.epoch, writer_id, Twins(journals, received).number(writer_id, push))
+    earlier = []
+    later = []
+    for assignment in list_assignments(store, scope, received):
+        position = (assignment.epoch, assignment.writer_id, assignment.twin)
+        if position < own_position:
+            earlier.append(assignment)
+        elif position > own_position:
+            later.append(assignment)
+
+    known_identities = set(map(_identity, known))
+    same_epoch = [assignment for assignment in (*earlier, *later) if assignment.epoch == push.epoch]
+    concurrent = _unknown_among(same_epoch, known_identities)
     if not is_conditional:
-        return Rivals(tuple(a for a in later if keys.has_below(a.key)), (), _writers(concurrent))
-    unaware = {
-        (journal.writer_id, delta.epoch)
-        for journal in (*journals, *received)
-        for delta in journal.deltas
-        if parent_epoch(delta) < push.epoch
-    }
-    above = [a for a in later if (a.writer_id, a.epoch) in unaware and _identity(a) not in seen]
-    below = [a for a in effective(earlier) if _identity(a) not in seen]
+        replaced = _find_replacing(push, later, unaware=())
+        return Rivals(replaced=replaced, overwritten=(), conflicts=_writers(concurrent))
+
+    # A compare-and-swap also conflicts across epochs, wherever one push was made without knowing the other.
+    missed = _unknown_among(effective(earlier), known_identities)
+    unaware = _unknown_among(_made_without_seeing(push, later, (*journals, *received)), known_identities)
     return Rivals(
-        tuple(a for a in later if keys.has_below(a.key) or (keys.overlaps(a.key) and a in above)),
-        # With a nonce, an equal value is a conflict too: both writers may have incremented a counter.
-        tuple(a for a in below if keys.overlaps(a.key) and (push.nonce or not _is_same(a, push))),
-        _writers([*concurrent, *below, *above]),
+        replaced=_find_replacing(push, later, unaware=unaware),
+        overwritten=_find_overwritten(push, missed),
+        conflicts=_writers([*concurrent, *missed, *unaware]),
     )
+
+
+def _unknown_among(assignments: Iterable[Assignment], known_identities: Collection[object]) -> list[Assignment]:
+    return [assignment for assignment in assignments if _identity(assignment) not in known_identities]
+
+
+def _made_without_seeing(push: Delta, later: Iterable[Assignment], journals: Iterable[Journal]) -> list[Assignment]:
+    """Return the *later* assignments whose writers had not yet seen the epoch of *push*."""
+    unaware_pushes = set()
+    for journal in journals:
+        for delta in journal.deltas:
+            if parent_epoch(delta) < push.epoch:
+                unaware_pushes.add((journal.writer_id, delta.epoch))
+    return [assignment for assignment in later if (assignment.writer_id, assignment.epoch) in unaware_pushes]
+
+
+def _find_replacing(
+    push: Delta, later: Iterable[Assignment], *, unaware: Collection[Assignment]
+) -> tuple[Assignment, ...]:
+    """Return the *later* assignments that replace a whole value of a push. For an *unaware* one, a part is enough."""
+    keys = KeySet(push.keys)
+    replacing = []
+    for assignment in later:
+        replaces_whole_value = keys.has_below(assignment.key)
+        if replaces_whole_value or (keys.overlaps(assignment.key) and assignment in unaware):
+            replacing.append(assignment)
+    return tuple(replacing)
+
+
+def _find_overwritten(push: Delta, missed: Iterable[Assignment]) -> tuple[Assignment, ...]:
+    """Return the assignments that a push has overwritten, among the earlier ones that its writer had *missed*."""
+    keys = KeySet(push.keys)
+    overwritten = []
+    for assignment in missed:
+        if not keys.overlaps(assignment.key):
+            continue
+        # With a nonce, an equal value is a conflict too: both writers may have incremented a counter.
+        if push.nonce or not _is_same(assignment, push):
+            overwritten.append(assignment)
+    return tuple(overwritten)
 
 
 def _is_latest(push: Delta, writer_id: str, journals: Iterable[Journal]) -> bool:

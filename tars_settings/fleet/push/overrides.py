@@ -1,6 +1,6 @@
-"""What the final result of a push adds about overrides: those that no worker has reported, and local values."""
+"""What the final result of a push adds about overrides: unreported ones, cancelled ones, and local values."""
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 from msgspec.structs import replace
 
@@ -8,9 +8,14 @@ from tars_settings.errors import TarsSettingsError
 from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.push.result import PushResult, WorkerKey
 from tars_settings.fleet.snapshot.formatting import format_value
+from tars_settings.fleet.snapshot.holdings import WorkerView
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, worker_views, workers_by_view
+from tars_settings.protocol.journal import Delta
+from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.names import is_at_or_above
 from tars_settings.protocol.query import Answer
 from tars_settings.protocol.shadowing import shadowed_values, unsets_other_entries
+from tars_settings.protocol.temporary import CANCEL_TTL_S
 
 Ask = Callable[..., Mapping[str, Answer]]
 """`Fleet.ask`."""
@@ -18,35 +23,68 @@ Ask = Callable[..., Mapping[str, Answer]]
 
 def add_overrides(result: PushResult, snapshot: FleetSnapshot, keys: Collection[str], ask: Ask) -> PushResult:
     """Return *result* with `overrides`, and with the values in `hidden`. Blocks to query the workers for those."""
-    overrides = () if result.replaced else tuple(sorted(set(_find_unreported(result, snapshot, keys)), key=str))
+    overrides = () if result.replaced else tuple(sorted(_find_unreported(result, snapshot, keys), key=str))
     return replace(result, overrides=overrides, hidden=_with_values(result, snapshot, ask))
 
 
-def _find_unreported(result: PushResult, snapshot: FleetSnapshot, keys: Collection[str]) -> Iterator[WorkerKey]:
-    """Yield the scopes that override the push for offline workers, or for workers that have yet to join."""
-    scope, views = result.scope, workers_by_view(snapshot, result.scope)
-    overridden = {it.worker for it in result.stronger}
-    reported, found = set[tuple[str, str]](), set[tuple[str, str]]()
+def find_ended(push: Delta, earlier: Iterable[Assignment]) -> tuple[Assignment, ...]:
+    """Return the value for `PushResult.ended`. *earlier* are the assignments of the scope before the push."""
+    # A permanent push is meant to replace temporary values, so only a push with a TTL warns about them.
+    if push.for_s <= CANCEL_TTL_S:
+        return ()
+    ended = []
+    for assignment in earlier:
+        if assignment.for_s and any(is_at_or_above(key, assignment.key) for key in push.keys):
+            ended.append(assignment)
+    return tuple(ended)
+
+
+def _find_unreported(result: PushResult, snapshot: FleetSnapshot, keys: Collection[str]) -> set[WorkerKey]:
+    """Return the scopes that override the push for offline workers, or for workers that have yet to join."""
+    scope = result.scope
     renames = Renames(snapshot, scope)
-    # An offline worker may run a release that also reads another name of a setting.
-    other_names = [(key, name) for key in keys for name in renames.names_of(key)[1:]]
-    for view, workers in views.items():
+    overridden_workers = {override.worker for override in result.stronger}
+    found = set[WorkerKey]()
+    reported = set[WorkerKey]()
+    joined_scopes = set[str]()
+    for view, workers in workers_by_view(snapshot, scope).items():
+        joined_scopes.update(view.scopes)
         if not view.is_online:
-            found.update((it.source, it.key) for it in view.find_overrides(scope, keys))
-            for key, name in other_names:
-                found.update((source, key) for source in view.find_stronger_scopes(scope, name))
-        elif workers[0].name in overridden:
-            reported.update((it.source, it.key) for it in view.find_overrides(scope, keys))
-    names = snapshot.current_names(scope, keys)
-    as_pushed = {names.get(key, key): key for key in keys}
-    own = [assignment for assignment in snapshot.assignments(scope) if assignment.key in as_pushed]
-    for other in snapshot.scopes_over(scope).difference(*(view.scopes for view in views)):
-        shadowed = shadowed_values([*own, *snapshot.assignments(other)])
-        for assignment, _ in shadowed:
+            found |= _find_overrides(view, scope, keys)
+            found |= _find_under_other_names(view, scope, keys, renames)
+        elif workers[0].name in overridden_workers:
+            reported |= _find_overrides(view, scope, keys)
+    found |= _find_in_scopes(snapshot, scope, keys, snapshot.scopes_over(scope) - joined_scopes)
+    return found - reported
+
+
+def _find_overrides(view: WorkerView, scope: str, keys: Collection[str]) -> set[WorkerKey]:
+    return {WorkerKey(override.source, override.key) for override in view.find_overrides(scope, keys)}
+
+
+def _find_under_other_names(view: WorkerView, scope: str, keys: Collection[str], renames: Renames) -> set[WorkerKey]:
+    """Return the overrides under other names of the settings. An offline worker may run a release that reads those."""
+    found = set()
+    for key in keys:
+        for name in renames.names_of(key)[1:]:
+            for source in view.find_stronger_scopes(scope, name):
+                found.add(WorkerKey(source, key))
+    return found
+
+
+def _find_in_scopes(
+    snapshot: FleetSnapshot, scope: str, keys: Collection[str], stronger_scopes: Iterable[str]
+) -> set[WorkerKey]:
+    """Return which of the *stronger_scopes* override the *keys* of a push, judging by their values alone."""
+    current_names = snapshot.current_names(scope, keys)
+    pushed_names = {current_names.get(key, key): key for key in keys}
+    own = [assignment for assignment in snapshot.assignments(scope) if assignment.key in pushed_names]
+    found = set()
+    for other in stronger_scopes:
+        for assignment, _ in shadowed_values([*own, *snapshot.assignments(other)]):
             if not unsets_other_entries(scope, assignment.key, list(snapshot.pushes.assignments((scope, other)))):
-                found.add((other, as_pushed[assignment.key]))
-    for source, key in found - reported:
-        yield WorkerKey(source, key)
+                found.add(WorkerKey(other, pushed_names[assignment.key]))
+    return found
 
 
 def _with_values(result: PushResult, snapshot: FleetSnapshot, ask: Ask) -> tuple[WorkerKey, ...]:

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable, Collection
 from contextlib import suppress
+from itertools import chain
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -11,7 +12,7 @@ from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.history.rollback import changes_to_restore
 from tars_settings.fleet.observer import Observer, Recording
 from tars_settings.fleet.push.acknowledgements import SentPush, add_acknowledgements
-from tars_settings.fleet.push.conflicts import Rivals, find_rivals
+from tars_settings.fleet.push.conflicts import NO_RIVALS, Rivals, find_rivals
 from tars_settings.fleet.push.result import PushResult, WorkerKey
 from tars_settings.fleet.push.signing import write_journal
 from tars_settings.limits import MAX_JOURNAL_BYTES
@@ -38,6 +39,11 @@ class _Delivery(NamedTuple):
     """The journals that contain the push."""
     rivals: Rivals
 
+    @property
+    def is_contested(self) -> bool:
+        """Whether a concurrent push has appeared while the broker has not stored this one."""
+        return not self.is_stored and bool(self.rivals.conflicts)
+
 
 class PendingPush:
     """A delta on its way to the workers. *age_s* is the time since publication, if it is already published."""
@@ -61,8 +67,10 @@ class PendingPush:
         self._is_conditional = False
         self.unvalidated: tuple[WorkerKey, ...] = ()
         """The workers on which pre-flight validation was incomplete."""
-        self._rivals: tuple[object, Rivals] = None, Rivals((), (), ())
-        """The latest result of `_find_rivals`, after its input. Acknowledgements change far more often."""
+        self._rivals = NO_RIVALS
+        """The latest result of `_find_rivals`. It is kept, because acknowledgements change far more often."""
+        self._rivals_input: tuple[JournalStore, int] | None = None
+        """The store and the number of recorded payloads from which `_rivals` was computed."""
 
     @property
     def keys(self) -> tuple[str, ...]:
@@ -80,7 +88,7 @@ class PendingPush:
         self._known, self._recording, self._is_conditional = known, recording, is_conditional
         self._previous = write_journal(self._observer, self._signer, self._scope, [self._delta])
         self._client.signal.wait(lambda: self._is_message_too_large() or self._is_decided(), REPUBLISH_AFTER_S)
-        if not (self._is_message_too_large() or (delivery := self._delivery()).is_stored) and delivery.rivals.conflicts:
+        if not self._is_message_too_large() and self._delivery().is_contested:
             # The message may have replaced that of another host with this key. Do not wait for a repair (P1).
             self._client.write(self._topic, self._with_received(self._observer.store).lines(self._topic))
             self._client.signal.wait(
@@ -198,14 +206,21 @@ class PendingPush:
 
         Only the same process counts. A restart proves nothing, because the new values may crash the worker again.
         """
-        lost = [it for it in self._observer.departures(self._start_s) if it.worker.name in result.left]
-        runs = {it.worker.name: it.worker.status.run for it in lost if it.worker.status.run and not it.is_clean}
+        lost = [
+            departure for departure in self._observer.departures(self._start_s) if departure.worker.name in result.left
+        ]
+        runs = {}  # The process that lost its connection, by the worker's name.
+        for departure in lost:
+            if departure.worker.status.run and not departure.is_clean:
+                runs[departure.worker.name] = departure.worker.status.run
         if not runs:
             return result
 
         def has_restarted() -> bool:
-            workers = self._observer.snapshot().workers(self._scope)
-            return any(it.is_online and runs.get(it.name, it.status.run) != it.status.run for it in workers)
+            for worker in self._observer.snapshot().workers(self._scope):
+                if worker.is_online and worker.name in runs and worker.status.run != runs[worker.name]:
+                    return True
+            return False
 
         def have_returned() -> bool:
             latest = self.result()
@@ -228,7 +243,8 @@ class PendingPush:
             if result.is_complete or (result == seen and time.monotonic() >= end_s):
                 return result
             if result != seen:
-                on_progress(seen := result)
+                seen = result
+                on_progress(result)
             # A result covers all workers, so computing one for each report would take quadratic time. The pause
             # delays only the progress: it ends once enough reports have arrived to complete the push.
             if self._wait_for_change(state, reports + 1, end_s - time.monotonic()):
@@ -272,17 +288,26 @@ class PendingPush:
 
     def _find_rivals(self, store: JournalStore) -> Rivals:
         """Return the pushes that compete with this one. The caller holds the client's lock."""
-        recording = self._recording
-        if recording and not recording.is_written:  # The store does not contain the push yet.
-            return Rivals((), (), ())
-        for payload in recording.payloads - self._received.keys() if recording else ():
-            content = store.cipher.decrypt(self._topic, payload)
-            self._received[payload] = store.parse_journals(self._topic, content or b"")
-        if self._rivals[0] != (state := (store, len(self._received))):
-            received = [journal for journals in self._received.values() for journal in journals]
-            push = self._with_received(store), self._scope, self._writer_id, self._delta
-            self._rivals = state, find_rivals(*push, received, self._known, is_conditional=self._is_conditional)
-        return self._rivals[1]
+        if self._recording:
+            if not self._recording.is_written:  # The store does not contain the push yet.
+                return NO_RIVALS
+            for payload in self._recording.payloads - self._received.keys():
+                content = store.cipher.decrypt(self._topic, payload)
+                self._received[payload] = store.parse_journals(self._topic, content or b"")
+
+        rivals_input = (store, len(self._received))
+        if rivals_input != self._rivals_input:
+            self._rivals = find_rivals(
+                self._with_received(store),
+                scope=self._scope,
+                writer_id=self._writer_id,
+                push=self._delta,
+                received=list(chain.from_iterable(self._received.values())),
+                known=self._known,
+                is_conditional=self._is_conditional,
+            )
+            self._rivals_input = rivals_input
+        return self._rivals
 
     def _with_received(self, store: JournalStore) -> JournalStore:
         """Return a copy of the store with the recorded messages, which the peer holds back during a catch-up (R6)."""

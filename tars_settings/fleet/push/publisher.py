@@ -5,7 +5,7 @@ import secrets
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from operator import attrgetter, itemgetter
+from operator import attrgetter
 
 import msgspec
 from msgspec.structs import replace
@@ -121,7 +121,8 @@ class Publisher:
             epoch = next_epoch(
                 journals, signer.key_id, delta.keys, self._client.runtime.revision_time(), store.trust.document
             )
-            epoch += bool(repaired) * UNSEEN_PUSHES
+            if repaired:
+                epoch += UNSEEN_PUSHES
             self._save_repaired_topics(self._repaired_topics - (repaired - {topics.trust}))
             nonce = "" if expect_epoch is None else secrets.token_urlsafe(NONCE_BYTES)
             delta = place_after(journals, replace(delta, epoch=epoch, nonce=nonce))
@@ -166,15 +167,30 @@ def _find_duplicate(store: JournalStore, scope: str, writer_id: str, push: Delta
 
     Without this check, a rollback after running a command twice would change nothing.
     """
-    pushes = [
-        (delta.epoch, journal.writer_id, delta)
-        for journal in sorted(store.journals(scope), key=attrgetter("id"))
-        for delta in journal.deltas
-        if REVISION_KEY not in delta.keys
-    ]
-    _, last_writer_id, last = max(reversed(pushes), key=itemgetter(0, 1), default=(0, "", push))
-    same = {"epoch": last.epoch, "after": last.after, "at": last.at, "time": last.time, "order": last.order}
-    repetition = replace(push, reason=push.reason or last.reason, merged=last.merged, nonce=last.nonce, **same)
-    repetition = replace(repetition, rollback=last.rollback, rollout=push.rollout or last.rollout)
-    is_same = last_writer_id == writer_id and msgspec.json.encode(repetition) == msgspec.json.encode(last)
-    return last if is_same and push.for_s <= CANCEL_TTL_S else None  # Repeating a temporary push restarts its TTL.
+    if push.for_s > CANCEL_TTL_S:  # Repeating a temporary push restarts its TTL.
+        return None
+    last = None
+    last_writer_id = ""
+    for journal in sorted(store.journals(scope), key=attrgetter("id")):
+        for delta in journal.deltas:
+            if REVISION_KEY in delta.keys:
+                continue
+            if last is None or (delta.epoch, journal.writer_id) >= (last.epoch, last_writer_id):
+                last = delta
+                last_writer_id = journal.writer_id
+    if last is None or last_writer_id != writer_id:
+        return None
+    repetition = replace(
+        push,
+        epoch=last.epoch,
+        after=last.after,
+        at=last.at,
+        time=last.time,
+        order=last.order,
+        merged=last.merged,
+        nonce=last.nonce,
+        rollback=last.rollback,
+        reason=push.reason or last.reason,
+        rollout=push.rollout or last.rollout,
+    )
+    return last if msgspec.json.encode(repetition) == msgspec.json.encode(last) else None
