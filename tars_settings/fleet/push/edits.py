@@ -41,10 +41,12 @@ class _Edits:
     def __init__(self, snapshot: FleetSnapshot, scope: str) -> None:
         self.values: dict[str, Any] = {}
         self.unset: list[str] = []
-        self._scope, self._own = scope, merge(snapshot.assignments(scope))
-        self._origins = build_origins(
-            it for above in snapshot.scopes_above(scope) for it in snapshot.assignments(above)
-        )
+        self._scope = scope
+        self._own = merge(snapshot.assignments(scope))
+        applying: list[Assignment] = []
+        for above in snapshot.scopes_above(scope):
+            applying += snapshot.assignments(above)
+        self._origins = build_origins(applying)
         self._inherited = snapshot.inherited(scope)
         self._current: dict[str, Any] = {}
         self._defaults: dict[str, Any] = {}
@@ -57,18 +59,32 @@ class _Edits:
         if not isinstance(before, dict) or not isinstance(value, dict):
             self.values[key] = value
             return
+
         changed = {name: item for name, item in value.items() if not is_same(before.get(name, UNSET), item)}
         removed = [name for name in before if name not in value]
-        if defaults := [name for name in removed if name not in _entries(self._own, key)]:
-            self.values[key] = self._without_defaults(key, defaults, removed, changed)
-            return
-        if not (changed or removed or self._borrowed(key)):
-            self.values[key] = value | {name: it for name, it in _entries(self._current, key).items() if name in value}
+        own = _entries(self._own, key)
+        removed_defaults = [name for name in removed if name not in own]
+        if removed_defaults:
+            self.values[key] = self._without_defaults(key, removed_defaults, removed, changed)
+        elif changed or removed:
+            self._add_entries(key, before, changed, removed)
+        elif not self._borrowed(key):
+            self.values[key] = self._with_real_entries(key, value)
+
+    def _add_entries(self, key: str, before: dict[str, Any], changed: dict[str, Any], removed: list[str]) -> None:
+        """Add the edits of single entries of the dict at *key*, which the user saw as *before*."""
         self.unset += [_entry_key(key, name) for name in removed]
         for name, item in changed.items():
             entry = _entry_key(key, name)
-            is_partial = self._borrowed(entry) or MASK in str(item)  # Neither may be pushed with the rest of the entry.
-            self.add(entry, before.get(name) if is_partial else None, item)
+            if self._borrowed(entry) or _contains_mask(item):  # Neither may be pushed with the rest of the entry.
+                self.add(entry, before.get(name), item)
+            else:
+                self.values[entry] = item
+
+    def _with_real_entries(self, key: str, unchanged: dict[str, Any]) -> dict[str, Any]:
+        """Return a dict that the user has not changed, with the current entries in place of the masked ones."""
+        current = _entries(self._current, key)
+        return {name: current.get(name, shown) for name, shown in unchanged.items()}
 
     def _borrowed(self, key: str) -> dict[str, Assignment]:
         """Return the temporary and inherited values at or below a key, which an edit must not copy."""
@@ -78,21 +94,56 @@ class _Edits:
         self, key: str, defaults: list[str], removed: list[str], changed: dict[str, Any]
     ) -> dict[str, Any]:
         """Return the whole dict to push, which is the only way to remove the *defaults*. Raises PushError."""
-        own, inherited, current = (_entries(tree, key) for tree in (self._own, self._inherited, self._current))
         for name in defaults:
-            entry = _entry_key(key, name)
-            for origin in self._borrowed(entry).values():
-                raise PushError(
-                    f"{entry} is inherited from {origin.scope}: remove it there, or override its value here"
-                )
-            if name not in current:
-                raise PushError(f"{entry} is set by the worker itself: remove it from the worker's configuration")
+            self._require_default_entry(key, name)
         problem = f"{_entry_key(key, defaults[0])} is a default entry, and removing it pushes the whole dict"
-        for part, origin in self._borrowed(key).items():
-            names = names_in(part)[len(names_in(key)) :]
-            # Workers merge an inherited entry into the pushed dict, so it can usually be omitted.
-            if origin.scope != self._scope and not (names and self._needs_copy(key, names[0], changed)):
+        self._require_no_borrowed_copy(key, changed, problem)
+
+        own = _entries(self._own, key)
+        inherited = _entries(self._inherited, key)
+        kept = {}
+        pinned = {}  # The defaults that the push would turn into values of this scope.
+        for name, item in _entries(self._current, key).items():
+            if name in removed:
                 continue
+            if name in own:
+                kept[name] = item
+            elif name not in inherited:
+                kept[name] = item
+                if name not in changed:
+                    pinned[name] = item
+
+        service = service_of(self._scope)
+        for name, item in pinned.items():
+            entry = _entry_key(key, name)
+            if self._scope != service:
+                raise PushError(
+                    f"{problem}, so {self._scope} would miss later pushes of {entry} to {service}: "
+                    f"remove the entry in {service}, or override its value here"
+                )
+            if _contains_mask(item):
+                raise PushError(f"{problem}, but the default of {entry} is masked: enter its value too")
+        return kept | changed
+
+    def _require_default_entry(self, key: str, name: str) -> None:
+        """Raise PushError if an entry that this scope does not set comes from anywhere but the dict's default."""
+        entry = _entry_key(key, name)
+        origins = list(self._borrowed(entry).values())
+        if origins:
+            raise PushError(
+                f"{entry} is inherited from {origins[0].scope}: remove it there, or override its value here"
+            )
+        if name not in _entries(self._current, key):
+            raise PushError(f"{entry} is set by the worker itself: remove it from the worker's configuration")
+
+    def _require_no_borrowed_copy(self, key: str, changed: Mapping[str, Any], problem: str) -> None:
+        """Raise PushError, starting with *problem*, if the whole dict would copy a temporary or inherited value."""
+        for part, origin in self._borrowed(key).items():
+            if origin.scope != self._scope:
+                # Workers merge an inherited entry into the pushed dict, so it can usually be omitted.
+                names_below = names_in(part)[len(names_in(key)) :]
+                if not names_below or not self._needs_copy(key, names_below[0], changed):
+                    continue
             if origin.for_s:
                 raise PushError(
                     f"{problem}, but {part} is temporary in {origin.scope}: cancel that value, or wait until it expires"
@@ -101,18 +152,6 @@ class _Edits:
                 f"{problem}, but {part} is inherited from {origin.scope}: "
                 f"remove the default entry there, or set {part} here first"
             )
-        kept = {
-            name: it for name, it in current.items() if name not in removed and (name in own or name not in inherited)
-        }
-        pinned = [name for name in kept if name not in own and name not in changed]
-        if pinned and (service := service_of(self._scope)) != self._scope:
-            raise PushError(
-                f"{problem}, so {self._scope} would miss later pushes of {_entry_key(key, pinned[0])} to {service}: "
-                f"remove the entry in {service}, or override its value here"
-            )
-        for name in (name for name in pinned if MASK in str(kept[name])):
-            raise PushError(f"{problem}, but the default of {_entry_key(key, name)} is masked: enter its value too")
-        return kept | changed
 
     def _needs_copy(self, key: str, name: str, changed: Mapping[str, Any]) -> bool:
         """Return whether a whole dict must contain an inherited entry: it is partly set here, or hides a default."""
@@ -121,8 +160,18 @@ class _Edits:
         return name in _entries(self._own, key) or name in _entries(self._defaults, key)
 
 
+def _contains_mask(value: Any) -> bool:
+    """Return whether any string in a value is masked, in whole or in part. That includes the names in a dict."""
+    if isinstance(value, dict):
+        return any(_contains_mask(name) or _contains_mask(item) for name, item in value.items())
+    if isinstance(value, list | tuple):
+        return any(_contains_mask(item) for item in value)
+    return isinstance(value, str) and MASK in value
+
+
 def _entries(tree: Mapping[str, Any], key: str) -> dict[str, Any]:
-    return value if isinstance(value := look_up(tree, key), dict) else {}
+    value = look_up(tree, key)
+    return value if isinstance(value, dict) else {}
 
 
 def _entry_key(key: str, name: str) -> str:

@@ -3,7 +3,7 @@
 import time
 from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping
-from functools import partial, reduce
+from functools import partial
 from itertools import chain, zip_longest
 from typing import Any
 
@@ -64,23 +64,25 @@ class _Preflight:
         """What a worker would reject without its overrides, by the worker's schemas."""
 
     def run(self) -> tuple[WorkerKey, ...]:
-        queue, skipped = deque[list[Worker]](), list[WorkerKey]()
+        queue = deque[list[Worker]]()
+        skipped = []
         can_receive = can_receive_responses(self._observer)
         for kind in self._group_by_kind():
             if not can_receive:
                 skipped.append(WorkerKey(kind[0].name, "", "the broker denies access to responses"))
             elif candidates := select_workers(self._observer, kind, PREFLIGHT_ID):
                 queue.append(candidates)
-            elif silent := next((worker for worker in kind if worker.status.answers), None):
-                skipped.append(WorkerKey(silent.name, "", "no response to an earlier query"))
             else:
-                skipped.append(WorkerKey(kind[0].name, "", "queries are disabled or unsupported"))
-        if silent := self._query_kinds(queue) or self._query_over_overrides():
-            rest = [WorkerKey(kind[0].name, "", "not queried, because another worker timed out") for kind in queue]
-            return (WorkerKey(silent.name, "", "no response"), *skipped, *rest, *self._overridden())
+                skipped.append(_explain_no_candidate(kind))
+
+        timed_out = self._query_kinds(queue) or self._query_over_overrides()
+        unqueried = [kind[0] for kind in queue]
+        if timed_out:
+            rest = [WorkerKey(it.name, "", "not queried, because another worker timed out") for it in unqueried]
+            return (WorkerKey(timed_out.name, "", "no response"), *skipped, *rest, *self._overridden())
         # In a fleet with many kinds, those that were queried are a sample for the others with the same classes.
         reason = f"not queried, because the limit is {plural(MAX_ASKED, 'worker')}"
-        rest = [WorkerKey(kind[0].name, "", reason) for kind in queue if kind[0].status.schemas not in self._validated]
+        rest = [WorkerKey(it.name, "", reason) for it in unqueried if it.status.schemas not in self._validated]
         return (*skipped, *rest, *self._overridden())
 
     def _query_kinds(self, queue: deque[list[Worker]]) -> Worker | None:
@@ -160,12 +162,15 @@ class _Preflight:
         return {key for key in self._values.keys() - self._validated[schemas] if self._report.defines(schemas, key)}
 
     def _overridden(self) -> list[WorkerKey]:
-        return [*self._objections.values()] + [
-            WorkerKey(worker.name, key, f"{key} is overridden, so its new value was checked only against the schema")
-            for worker, _ in self._answers
-            if worker.status.schemas not in self._objections
-            for key in sorted(self._missing(worker))
-        ]
+        """Return the objections to overridden values, and then the keys that overrides kept from being validated."""
+        unvalidated = list(self._objections.values())
+        for worker, _ in self._answers:
+            if worker.status.schemas in self._objections:
+                continue
+            for key in sorted(self._missing(worker)):
+                reason = f"{key} is overridden, so its new value was checked only against the schema"
+                unvalidated.append(WorkerKey(worker.name, key, reason))
+        return unvalidated
 
     def _group_by_kind(self) -> list[list[Worker]]:
         """Group the online workers by schemas, groups and journals.
@@ -198,6 +203,14 @@ class _Preflight:
         return set(filter(worker_views(self._snapshot).of(worker).overriding_source, self._values))
 
 
+def _explain_no_candidate(kind: list[Worker]) -> WorkerKey:
+    """Return why none of the workers of a kind can be queried."""
+    for worker in kind:
+        if worker.status.answers:
+            return WorkerKey(worker.name, "", "no response to an earlier query")
+    return WorkerKey(kind[0].name, "", "queries are disabled or unsupported")
+
+
 def _is_overdue(snapshot: FleetSnapshot, worker: Worker) -> bool:
     """Return whether a worker has left a push unacknowledged for longer than any link explains."""
     return not snapshot.is_up_to_date(worker) and any(note.kind == "late" for note in snapshot.notes(worker))
@@ -206,5 +219,7 @@ def _is_overdue(snapshot: FleetSnapshot, worker: Worker) -> bool:
 def _describe_rejection(answer: Answer, report: ScopeSchema, values: Mapping[str, Any]) -> str:
     reasons = "; ".join(f"{refusal.key or 'the push'}: {refusal.message}" for refusal in answer.refused)
     # An older class may declare a secret as `str`, and its validator may quote the value.
-    hidden = [str(values[key]) for key, shown in report.mask(values).items() if shown == MASK]
-    return reduce(lambda text, secret: text.replace(secret, MASK), filter(None, hidden), reasons)
+    for key, shown in report.mask(values).items():
+        if shown == MASK and values[key] != "":
+            reasons = reasons.replace(str(values[key]), MASK)
+    return reasons

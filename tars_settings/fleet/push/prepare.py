@@ -6,7 +6,6 @@ unknowingly. Where single entries are unsupported, the push contains the whole d
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from itertools import takewhile
 from typing import Any
 
 from msgspec import UNSET
@@ -53,7 +52,8 @@ def prepare_delta(
     # Workers on 0.4.0 normally learn from a marker that a dict replaces its entries (K2).
     is_marker_enough = not changes.for_s and (writer is None or writer.may_set(scope, ENTRY))
     if not is_marker_enough and any(is_on_first_entry_version(it.status) for it in snapshot.workers(scope)):
-        removed += tuple(tombstones(Delta(0, 0, values=values, removed=removed), snapshot.pushes.assignments([scope])))
+        draft = Delta(epoch=0, at=0, values=values, removed=removed)
+        removed += tuple(tombstones(draft, snapshot.pushes.assignments([scope])))
     snapshot.report(scope).check_masks(values)
     return Delta(
         epoch=0,
@@ -91,12 +91,14 @@ def find_secret_marks(
 
 def _find_past_marks(snapshot: FleetSnapshot, scope: str, rollback: Rollback) -> tuple[str, ...]:
     """Return the keys that were signed as secret in the state that a rollback restores."""
-    last_epoch = rollback.undo - 1 if rollback.undo is not None else rollback.to or 0
-    store = snapshot.pushes.store
-    past = [it for it in snapshot.pushes.past_journals(scope, store) if it.writer_id in store.trust.writers]
+    last_epoch = rollback.undo - 1 if rollback.undo is not None else (rollback.to or 0)
     earlier = [it for it in snapshot.pushes.past_assignments(scope) if it.epoch <= last_epoch and not it.for_s]
-    secret = KeySet(it.key for it in effective(earlier) if it.is_secret and not it.is_unset)
-    return secret.overlapping(SignedSecrets(scope, [*store.journals(scope), *past], store.trust.writers).keys)
+    restored_secrets = KeySet(it.key for it in effective(earlier) if it.is_secret and not it.is_unset)
+
+    store = snapshot.pushes.store
+    past_journals = [it for it in snapshot.pushes.past_journals(scope, store) if it.writer_id in store.trust.writers]
+    signed = SignedSecrets(scope, [*store.journals(scope), *past_journals], store.trust.writers)
+    return restored_secrets.overlapping(signed.keys)
 
 
 def with_time(delta: Delta, now_unix_s: float) -> Delta:
@@ -160,17 +162,32 @@ def collapse_entries(
     """
     changes = _ordered_changes(values, removed)
     dicts = {_enclosing_dict(key) for key, _ in changes if is_entry(key)}
-    if lost := [key for key in sorted(dicts) for setting in settings if _has_default_entries(setting, key, pushed)]:
-        raise PushError(
-            f"{obstacle}, so {lost[0]} can only be pushed as a whole, and would lose the entries of its default. "
-            f"Push all of them, as in {lost[0]}:='{{...}}'"
-        )
+    _require_no_default_entries(dicts, settings, pushed, obstacle)
+
     tree = merge(assignment for assignment in own if not assignment.for_s)
     for key, value in changes:
         put(tree, key, value)
-    joined = {key: value for key in dicts if (value := look_up(tree, key)) is not UNSET}
-    plain = {key: value for key, value in values.items() if not is_entry(key)}
-    return plain | joined, [key for key in removed if not is_entry(key) and key not in joined]
+    whole_dicts = {}
+    for key in dicts:
+        value = look_up(tree, key)
+        if value is not UNSET:
+            whole_dicts[key] = value
+
+    plain_values = {key: value for key, value in values.items() if not is_entry(key)}
+    plain_removed = [key for key in removed if not is_entry(key) and key not in whole_dicts]
+    return plain_values | whole_dicts, plain_removed
+
+
+def _require_no_default_entries(
+    dicts: Iterable[str], settings: Iterable[Setting], pushed: Mapping[str, Any], obstacle: str
+) -> None:
+    """Raise PushError, citing *obstacle*, if pushing one of the *dicts* whole would lose entries of its default."""
+    for key in sorted(dicts):
+        if any(_has_default_entries(setting, key, pushed) for setting in settings):
+            raise PushError(
+                f"{obstacle}, so {key} can only be pushed as a whole, and would lose the entries of its default. "
+                f"Push all of them, as in {key}:='{{...}}'"
+            )
 
 
 def _ordered_changes(values: Mapping[str, Any], removed: Iterable[str]) -> Sequence[tuple[str, Any]]:
@@ -181,8 +198,13 @@ def _ordered_changes(values: Mapping[str, Any], removed: Iterable[str]) -> Seque
 def _enclosing_dict(key: str) -> str:
     """Return the enclosing key that every version supports: `devices` for `devices.living-room.interval`."""
     names = names_in(key)
-    prefixes = (join_names(names[:length]) for length in range(1, len(names) + 1))
-    return [names[0], *takewhile(lambda prefix: not is_entry(prefix), prefixes)][-1]
+    enclosing = names[0]
+    for length in range(1, len(names) + 1):
+        prefix = join_names(names[:length])
+        if is_entry(prefix):
+            break
+        enclosing = prefix
+    return enclosing
 
 
 def _has_default_entries(setting: Setting, key: str, pushed: Mapping[str, Any]) -> bool:

@@ -45,6 +45,10 @@ class _Release:
             names += find_names(schema, key)
         return list(dict.fromkeys(names))
 
+    def reads_any(self, names: Iterable[str]) -> bool:
+        """Return whether the release reads at least one of *names*."""
+        return any(self.names_of(name) for name in names)
+
     def count_fields(self, names: Iterable[str]) -> int:
         """Return how many of *names* are fields, as opposed to aliases."""
         return sum(any(schema.find(name) for schema in self.schemas) for name in names)
@@ -132,8 +136,10 @@ class Renames:
 
         *changes* are its JSON values, with UNSET for each key that it unsets.
         """
+        if key not in changes:
+            return []
         copies = []
-        for name in self.names_of(key)[1:] if key in changes else ():
+        for name in self.names_of(key)[1:]:
             if name not in changes:
                 continue
             value, other = changes[key], changes[name]
@@ -147,15 +153,19 @@ class Renames:
     def _names_to_set(self, key: str, writer: Writer | None) -> list[str]:
         """Return one name that every release reads, or one for each release if there is no such name."""
         names = self.names_of(key)
-        releases = [release for release in self._releases if any(map(release.names_of, names))]
+        releases = [release for release in self._releases if release.reads_any(names)]
         allowed = [name for name in names if self._may_set(name, writer)]
         for name in allowed:
             if all(release.names_of(name) for release in releases):
                 return [name]
         chosen: list[str] = []
         for release in releases:
-            if not any(map(release.names_of, chosen)):
-                chosen += [name for name in allowed if release.names_of(name)][:1]
+            if release.reads_any(chosen):
+                continue
+            for name in allowed:
+                if release.names_of(name):
+                    chosen.append(name)
+                    break
         return chosen or [key]
 
     def _names_to_unset(self, key: str, pushed: KeySet, writer: Writer | None) -> list[str]:
@@ -180,14 +190,21 @@ class Renames:
         renamed = {key for key in wanted if len(self.names_of(key)) > 1 and not self._is_set_twice(key, wanted)}
         others = {key: value for key, value in wanted.items() if key not in renamed}
         different = set(diff_values(self._snapshot.assignments(self._scope), others))
-        for release in self._releases if renamed else ():
-            assignments = [replace(it, key=_own_name(release, [it.key]) or it.key) for it in self._pushed()]
-            for key in renamed:
-                name = _own_name(release, self.names_of(key))
-                if name and diff_values(assignments, {name: wanted[key]}):
-                    different.add(key)
+        if renamed:
+            for release in self._releases:
+                different |= self._diff_in_release(release, {key: wanted[key] for key in renamed})
         different |= self._diff_shared_names(wanted, different)
         return {key: value for key, value in wanted.items() if key in different}
+
+    def _diff_in_release(self, release: _Release, wanted: Mapping[str, Any]) -> set[str]:
+        """Return the wanted keys that a release reads, under any name, and for which it gets another value."""
+        assignments = [replace(it, key=_own_name(release, [it.key]) or it.key) for it in self._pushed()]
+        different = set()
+        for key, value in wanted.items():
+            name = _own_name(release, self.names_of(key))
+            if name and diff_values(assignments, {name: value}):
+                different.add(key)
+        return different
 
     def _diff_shared_names(self, wanted: Mapping[str, Any], different: Collection[str]) -> set[str]:
         """Return the wanted keys that lose to a later push of a competing name, or would lose to one of *different*."""
@@ -248,14 +265,19 @@ def _find_releases(snapshot: FleetSnapshot, scope: str) -> list[_Release]:
         return []
     workers = snapshot.workers(scope) or snapshot.workers(service_of(scope))
     examples = {(worker.service, worker.status.schemas): worker for worker in workers if worker.is_online}
-    releases, used = [], set[tuple[str, bytes]]()
+    releases = []
+    used_online = set[tuple[str, bytes]]()
     for worker in examples.values():
         messages = snapshot.reports.schemas_used_by(worker)
         releases.append(_Release(worker.service, list(map(parse_schema, messages))))
-        used.update((worker.service, message) for message in messages)
-    for service in sorted({worker.service for worker in workers if not worker.is_online}):
-        unused = [message for message in snapshot.reports.schemas(service) if (service, message) not in used]
-        releases += [_Release(service, [parse_schema(message)]) for message in unused]
+        used_online.update((worker.service, message) for message in messages)
+
+    # An offline worker may run any other class of its service.
+    offline_services = {worker.service for worker in workers if not worker.is_online}
+    for service in sorted(offline_services):
+        for message in snapshot.reports.schemas(service):
+            if (service, message) not in used_online:
+                releases.append(_Release(service, [parse_schema(message)]))
     return releases
 
 

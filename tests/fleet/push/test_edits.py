@@ -68,3 +68,16 @@ def test_edits_that_cannot_be_pushed_are_rejected(fleet: InMemoryFleet) -> None:
         parse_edits(snapshot, "api", {"limits": '{"a": 1, "b": 2}'}, shown)
     with pytest.raises(PushError, match=r"^limits: "):
         parse_edits(snapshot, "api", {"limits": '{"a": 1,'}, shown)
+
+
+class ProxySettings(Settings, service="proxy"):
+    routes: dict[str, dict[str, Any]] = {"db": {"hosts": [{"url": "postgres://ann:sesame@db/main"}], "weight": 1}}
+
+
+def test_an_edit_beside_a_deeply_nested_mask_does_not_push_the_mask(tars_fleet: InMemoryFleet) -> None:
+    tars_fleet.join(ProxySettings, instance="hall")
+    routes = tars_fleet.mask("proxy", {"routes": ProxySettings.model_fields["routes"].default})["routes"]
+    routes["db"]["weight"] = 2
+    shown = tars_fleet.mask("proxy", {setting.info.key: setting.value for setting in tars_fleet.settings("proxy")})
+    edits = parse_edits(tars_fleet.snapshot("proxy"), "proxy", {"routes": json.dumps(routes)}, shown)
+    assert edits == ({"routes.db.weight": 2}, [])
