@@ -79,7 +79,8 @@ def find_impact(outcome: Outcome, push: Sequence[Assignment]) -> Impact:
             online += len(workers)
         else:
             offline += len(workers)
-    return Impact(sum(map(len, groups.values())), online, offline, tuple(_to_caveats(affected)))
+    total = sum(len(workers) for workers in groups.values())
+    return Impact(workers=total, online=online, offline=offline, caveats=tuple(_to_caveats(affected)))
 
 
 def _predict(outcome: Outcome, push: Sequence[Assignment]) -> dict[WorkerView, list[Cause]]:
@@ -116,22 +117,41 @@ def _without_foreign_keys(causes: list[Cause], view: WorkerView, keys: set[str],
 
 
 def _to_caveats(affected: Mapping[Cause, Sequence[str]]) -> Iterator[Caveat]:
+    """Yield the caveats for the workers of each cause, those of `KEEPING_KINDS` first."""
     by_key = defaultdict[tuple[Kind, str], list[Cause]](list)
-    for cause in sorted(affected, key=lambda it: (*KEEPING_KINDS, it.kind).index(it.kind)):
+    for cause in sorted(affected, key=_rank):
         by_key[cause.kind, cause.key].append(cause)
     for (kind, key), causes in by_key.items():
-        named = causes
-        if kind in ("stronger", "retried", "other_new", "other_old") and _are_many(causes):
-            shared = [cause for cause in causes if not _is_own_scope(cause.source, affected[cause])]
-            named = [] if _are_many(shared) else shared
+        named = _choose_named(kind, causes, affected)
         for cause in named:
-            value = json.loads(cause.value) if cause.value else UNSET
-            yield Caveat(kind, tuple(sorted(affected[cause])), key, cause.source, value, cause.is_uncertain)
+            yield Caveat(
+                kind=kind,
+                workers=tuple(sorted(affected[cause])),
+                key=key,
+                source=cause.source,
+                value=json.loads(cause.value) if cause.value else UNSET,
+                is_uncertain=cause.is_uncertain,
+            )
         others = set[str]()
         for cause in set(causes).difference(named):
             others.update(affected[cause])
         if others:
-            yield Caveat(kind, tuple(sorted(others)), key)
+            yield Caveat(kind=kind, workers=tuple(sorted(others)), key=key)
+
+
+def _rank(cause: Cause) -> int:
+    if cause.kind in KEEPING_KINDS:
+        return KEEPING_KINDS.index(cause.kind)
+    return len(KEEPING_KINDS)
+
+
+def _choose_named(kind: Kind, causes: list[Cause], affected: Mapping[Cause, Sequence[str]]) -> list[Cause]:
+    """Return which of the causes of one kind and key get a caveat of their own. See `MAX_OVERRIDING_SCOPES`."""
+    is_about_scopes = kind in ("stronger", "retried", "other_new", "other_old")
+    if not is_about_scopes or not _are_many(causes):
+        return causes
+    shared = [cause for cause in causes if not _is_own_scope(cause.source, affected[cause])]
+    return [] if _are_many(shared) else shared
 
 
 def _are_many(causes: Sequence[Cause]) -> bool:

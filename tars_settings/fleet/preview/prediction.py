@@ -5,6 +5,7 @@ Only a worker can run its validators, so a rejection is not predicted.
 
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import chain
 from typing import Any, Literal, NamedTuple, get_args
 
 from msgspec import UNSET
@@ -14,6 +15,7 @@ from tars_settings.fleet.snapshot.diff import is_same
 from tars_settings.fleet.snapshot.holdings import ASSIGNMENT, WorkerView
 from tars_settings.protocol.merge import Assignment, look_up, merge
 from tars_settings.protocol.names import KeySet, is_at_or_above, keys_above, overlap, quote_name
+from tars_settings.protocol.status import LocalKeys
 from tars_settings.schema.model import Schema
 
 MODEL_DEFAULT = "nested model's own default"
@@ -47,6 +49,13 @@ class Views(NamedTuple):
     """Like `after`, with a cancellation treated as an unset. It has no effect wherever an unset would have none."""
 
 
+class _LocalValue(NamedTuple):
+    """A key that a worker sets itself, and the kind of source, such as its environment."""
+
+    key: str
+    source: str
+
+
 class Prediction:
     """What the assignments of a *push* would do to the workers that have these *views*."""
 
@@ -66,20 +75,30 @@ class Prediction:
         causes = []
         if view.local is None:
             causes.append(Cause("unreported" if view.is_online else "offline"))
-        known = [key for key in self._keys if not self._schemas or view.application.own_names(key)]
-        causes += [Cause("unknown", key) for key in self._keys if key not in known]
+        known = []
+        unknown = []
+        for key in self._keys:
+            if self._schemas and not view.application.own_names(key):
+                unknown.append(key)
+                causes.append(Cause("unknown", key))
+            else:
+                known.append(key)
         for key in known:
             causes += self._find_override(key)
         for key in known:
             causes += self._find_local_causes(key)
-        explained = [key for key in self._keys if key not in known]
-        explained += [cause.key for cause in causes if cause.kind in KEEPING_KINDS]
-        explained_names = KeySet(map(view.own_name, explained))
+
+        # A key that does not get the new value needs no further reason.
+        explained = KeySet([*map(view.own_name, unknown), *self._names_with(KEEPING_KINDS, causes)])
         for key in known:
-            causes += self._find_rejections(key, explained_names)
-        replaced = KeySet(view.own_name(cause.key) for cause in causes if cause.kind in ("local_old", "rejected_old"))
-        causes += self._find_deviations(explained_names, replaced)
+            causes += self._find_rejections(key, explained)
+        replaced = KeySet(self._names_with(("local_old", "rejected_old"), causes))
+        causes += self._find_deviations(explained, replaced)
         return list(dict.fromkeys(causes))
+
+    def _names_with(self, kinds: Sequence[Kind], causes: Iterable[Cause]) -> list[str]:
+        """Return the workers' own names for the keys that have a cause of one of these kinds."""
+        return [self._before.own_name(cause.key) for cause in causes if cause.kind in kinds]
 
     def _find_rejections(self, key: str, explained: KeySet) -> Iterator[Cause]:
         """Yield the parts of a key whose old value in the diff the workers reject, except at *explained* keys."""
@@ -96,13 +115,18 @@ class Prediction:
         # A worker validates its rejected changes again with each push. They can add an override or remove one.
         has_rejections = len(view.accepted(name)) < len(view.assignments(name))
         retried = view.infer_shadows(self._scope, key, view.assignments(name)) if has_rejections else accepted
-        if accepted and retried and (entries := self._find_kept_entries(key)):
-            for entry in entries:
-                yield Cause("stronger", entry.key, entry.scope, self._kept_value(entry.key, entry.scope))
-        elif accepted and retried:
-            yield Cause("stronger", key, accepted[-1].by, self._kept_value(name, accepted[-1].by))
-        elif accepted or retried:
-            yield Cause("retried", key, (accepted or retried)[-1].by)
+        shadows = accepted or retried
+        if not shadows:
+            return
+        source = shadows[-1].by
+        if not accepted or not retried:
+            yield Cause("retried", key, source)
+            return
+        entries = self._find_kept_entries(key)
+        for entry in entries:
+            yield Cause("stronger", entry.key, entry.scope, self._kept_value(entry.key, entry.scope))
+        if not entries:
+            yield Cause("stronger", key, source, self._kept_value(name, source))
 
     def _find_kept_entries(self, key: str) -> list[Assignment]:
         """Return the entries that override an unset. Empty if they contain a secret, which a name can be too."""
@@ -161,24 +185,33 @@ class Prediction:
 
     def _find_hiding(self, key: str, value: Any, *, is_in_object: bool) -> Iterator[Cause]:
         """Yield the reasons, apart from other pushes, why the workers would not use one pushed leaf value."""
-        view, parts = self._before, _find(self._schemas, key)
-        if not parts and any(part.has_fields for part in _find(self._schemas, key.rpartition(".")[0])):
+        parts = _find(self._schemas, key)
+        if not parts and _is_in_model(self._schemas, key):
             yield Cause("unknown", key)
             return
-        local_key, source = "", ""
-        for group in view.local or ():
-            overlapping = [other for other in group.keys if overlap(other, key)]
-            if overlapping and not group.overridable and group.source != ASSIGNMENT:
-                local_key, source = overlapping[0], group.source
-                break
-        is_hidden_now = key in view.hidden_keys and view.overriding_source(key) != ASSIGNMENT
-        is_set_locally = local_key and is_at_or_above(key, local_key) and value != {}
-        is_hidden = is_hidden_now or is_set_locally or any(part.local for part in parts)
+
+        local = self._find_stronger_local(key)
+        if local and is_at_or_above(key, local.key) and value != {}:
+            yield Cause("hidden", key, local.source)
+            return
+
+        is_hidden_now = key in self._before.hidden_keys and self._before.overriding_source(key) != ASSIGNMENT
+        is_hidden = is_hidden_now or any(part.local for part in parts)
         if is_hidden:
-            yield Cause("hidden", key, source)
+            yield Cause("hidden", key, local.source if local else "")
         # A whole dict also changes the entries that it omits, and the workers may set those too.
-        if local_key and not is_set_locally and (is_in_object or not is_hidden):
-            yield Cause("merged", local_key, source)
+        if local and (is_in_object or not is_hidden):
+            yield Cause("merged", local.key, local.source)
+
+    def _find_stronger_local(self, key: str) -> _LocalValue | None:
+        """Return the first local value that overlaps a key and takes precedence over pushes."""
+        for group in self._before.local or ():
+            if group.overridable or group.source == ASSIGNMENT:
+                continue
+            for local_key in group.keys:
+                if overlap(local_key, key):
+                    return _LocalValue(key=local_key, source=group.source)
+        return None
 
     def _find_uncovered(self, key: str, leaves: KeySet) -> Iterator[Cause]:
         """Yield the local values that apply for an unset key, or for the fields that a pushed object omits.
@@ -186,23 +219,39 @@ class Prediction:
         *leaves* are the keys that the push sets.
         """
         for group in self._before.local or ():
-            for other in group.keys if group.source != ASSIGNMENT else ():
-                if not overlap(other, key) or leaves.overlaps(other):
+            if group.source == ASSIGNMENT:
+                continue
+            for local_key in group.keys:
+                if not overlap(local_key, key) or leaves.overlaps(local_key):
                     continue
-                old, new = self._pushed_at(max(key, other, key=len))
-                if (old is UNSET and new is UNSET) or (new is not UNSET and group.overridable):
-                    continue
-                if not is_at_or_above(key, other) or isinstance(new, dict):
-                    yield Cause("merged", other, group.source)
-                elif new is not UNSET:
-                    yield Cause("hidden", other, group.source)
-                else:
-                    yield Cause("model_default" if group.indirect else "local", other, group.source)
+                kind = self._classify_uncovered(key, local_key, group)
+                if kind:
+                    yield Cause(kind, local_key, group.source)
+
+    def _classify_uncovered(self, key: str, local_key: str, group: LocalKeys) -> Kind | None:
+        """Return what a local value of *group* does once a push to *key* no longer sets it, or None if nothing."""
+        inner_key = max(key, local_key, key=len)
+        old, new = self._pushed_at(inner_key)
+        is_still_pushed = new is not UNSET
+        if old is UNSET and not is_still_pushed:
+            return None
+        if is_still_pushed and group.overridable:
+            return None
+        if not is_at_or_above(key, local_key) or isinstance(new, dict):
+            return "merged"
+        if is_still_pushed:
+            return "hidden"
+        return "model_default" if group.indirect else "local"
 
     def _find_replaced(self, leaves: Mapping[str, Any]) -> Iterator[Cause]:
         """Yield the local values that the workers use until the pushed *leaves* take precedence over them."""
         for group in self._before.local or ():
-            for key in filter(set(group.keys).__contains__, leaves) if group.overridable else ():
+            if not group.overridable:
+                continue
+            local_keys = set(group.keys)
+            for key in leaves:
+                if key not in local_keys:
+                    continue
                 old, _ = self._pushed_at(key)
                 if group.source == ASSIGNMENT or old is UNSET:
                     yield Cause("local_old", key, MODEL_DEFAULT if group.indirect else group.source)
@@ -230,15 +279,29 @@ def _leaves(key: str, value: Any) -> Iterator[tuple[str, Any]]:
         yield key, value
 
 
-def _restart_only(schemas: Sequence[Schema], key: str) -> Iterator[str]:
-    """Yield the key, or the fields below it, that an application reads only at startup."""
-    parts = _find(schemas, key)
-    if fields := {name: part for parent in parts for name, part in parent.settings(f"{key}.")}:
-        yield from (name for name, part in fields.items() if part.restart and not part.has_fields)
-        return
+def _restart_only(schemas: Sequence[Schema], key: str) -> list[str]:
+    """Return the key, or the fields below it, that an application reads only at startup."""
+    fields: dict[str, Schema] = {}
+    for model in _find(schemas, key):
+        fields.update(model.settings(f"{key}."))
+    if fields:
+        return [name for name, part in fields.items() if part.restart and not part.has_fields]
     for upper in keys_above(key):  # A dict entry has the flag of the field that contains it.
-        parent, _, name = upper.rpartition(".")
-        owners = _find(schemas, parent) if parent else schemas
-        if any(name in option.properties for owner in owners for option in owner.options):
-            yield from [key] if any(part.restart for part in _find(schemas, upper)) else ()
-            return
+        if _is_field(schemas, upper):
+            is_restart_only = any(part.restart for part in _find(schemas, upper))
+            return [key] if is_restart_only else []
+    return []
+
+
+def _is_field(schemas: Sequence[Schema], key: str) -> bool:
+    """Return whether a class declares a key, as opposed to holding it in a dict."""
+    parent, _, name = key.rpartition(".")
+    owners = _find(schemas, parent) if parent else schemas
+    options = chain.from_iterable(owner.options for owner in owners)
+    return any(name in option.properties for option in options)
+
+
+def _is_in_model(schemas: Sequence[Schema], key: str) -> bool:
+    """Return whether the parent of a key has declared fields."""
+    parent, _, _ = key.rpartition(".")
+    return any(part.has_fields for part in _find(schemas, parent))

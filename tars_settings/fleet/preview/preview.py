@@ -64,14 +64,24 @@ def _pinned_defaults(outcome: Outcome, key: str) -> Iterator[Difference]:
     if not any(difference.path for difference in found):
         return
     old, new = outcome.old, outcome.new
-    if not isinstance(value := new.get(key), dict):
+    value = new.get(key)
+    if not isinstance(value, dict):
         return
     changed, schemas = KeySet(map(key_of_part, found)), before.report(service_of(scope)).find(key)
     for entry in find_differences(key, {}, value, lambda it: outcome.mask(key, it), schemas):
         part = key_of_part(entry)
-        if not changed.overlaps(part) and old.source(part) == DEFAULT != (source := new.source(part)):
+        if changed.overlaps(part):
+            continue
+        if old.source(part) == DEFAULT and new.source(part) != DEFAULT:
             yield Difference(
-                key, entry.label, "changed", entry.path, entry.new, entry.new, old_source=DEFAULT, new_source=source
+                key=key,
+                label=entry.label,
+                kind="changed",
+                path=entry.path,
+                old=entry.new,
+                new=entry.new,
+                old_source=DEFAULT,
+                new_source=new.source(part),
             )
 
 

@@ -78,7 +78,9 @@ class ScopeValues:
         origin = setting.assignment if setting else max(origins, key=lambda it: it.push, default=None)
         if origin is None:
             return DEFAULT
-        return origin.scope if origin.scope != self._scope else TEMPORARY if origin.for_s else ""
+        if origin.scope != self._scope:
+            return origin.scope
+        return TEMPORARY if origin.for_s else ""
 
 
 class Deviation(NamedTuple):
@@ -117,24 +119,32 @@ class Outcome:
         return value
 
     def _compare(self, key: str, old: ScopeValues, new: ScopeValues) -> Iterator[Difference]:
-        """Yield the differences at a key, including a value that changes only its source."""
-        before, after = old.get(key), new.get(key)
-        old_names, new_names = old.field_names(key), new.field_names(key)
+        """Yield the differences at a key. A nested model is compared by field, or one secret would mask all of it."""
+        old_names = old.field_names(key)
+        new_names = new.field_names(key)
         if old_names is not None and new_names is not None and (old_names or new_names):
-            for name in dict.fromkeys([*old_names, *new_names]):  # One secret field would mask the whole model.
+            for name in dict.fromkeys([*old_names, *new_names]):
                 yield from self._compare(f"{key}.{quote_name(name)}", old, new)
-            return
+        else:
+            yield from self._compare_whole(key, old, new)
+
+    def _compare_whole(self, key: str, old: ScopeValues, new: ScopeValues) -> Iterator[Difference]:
+        """Yield the differences within one value, including a value that changes only its source."""
+        before = old.get(key)
+        after = new.get(key)
         mask = partial(self.mask, key)
         found = find_differences(key, before, after, mask, self.application.classes.find(key))
         if not found and old.source(key) != new.source(key) and before is not UNSET:
-            found = [Difference(key, key, "changed", old=mask(before), new=mask(after))]
+            found = [Difference(key=key, label=key, kind="changed", old=mask(before), new=mask(after))]
         for difference in found:
             part = key_of_part(difference)
             is_in_list = any(isinstance(step, int) for step in difference.path)
+            is_added_item = is_in_list and difference.old is UNSET
+            is_dropped_item = is_in_list and difference.new is UNSET
             yield replace(
                 difference,
-                old_source="" if is_in_list and difference.old is UNSET else old.source(part),
-                new_source="" if is_in_list and difference.new is UNSET else new.source(part),
+                old_source="" if is_added_item else old.source(part),
+                new_source="" if is_dropped_item else new.source(part),
             )
 
     def deviations(self, before: WorkerView, after: WorkerView, explained: KeySet) -> Iterator[Deviation]:
