@@ -23,7 +23,7 @@ from tars_settings.protocol.crypto import ReplyKey
 from tars_settings.protocol.events import CatchUpRequested, Connected, Event, Publish, Received, ScopesAdded, Written
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.query import Answer, open_answer
-from tars_settings.protocol.status import hash_schema, parse_status
+from tars_settings.protocol.status import Status, hash_schema, parse_status
 from tars_settings.protocol.store import JournalStore
 from tars_settings.text import plural
 
@@ -260,36 +260,45 @@ class Observer(ClientHandler):
             self._receive_report(message, content)
 
     def _receive_report(self, message: Received, content: bytes | None) -> None:
+        """Replace whatever a topic held with a status or a schema. An empty or invalid message only removes it."""
         topic = message.topic
-        place, status = self._topics.parse_status(topic), parse_status(content or b"")
+        status = parse_status(content or b"")
         with self.client.signal.lock:
             self._has_new_reports = True
             self.report_count += 1
             previous = self._workers.pop(topic, None)
-            aged = self._aged.pop(topic, None)
-            self.unresponsive = {
-                id_: w for id_, w in self.unresponsive.items() if not previous or w.name != previous.name
-            }
+            before_silence = self._aged.pop(topic, None)
             self._schemas.pop(topic, None)
-            has_room = len(self._workers) + len(self._schemas) < MAX_MESSAGES
-            self._is_full |= bool(content) and not has_room
-            if content and has_room:
-                if place and status:
-                    # Older versions do not report their read keys.
-                    read_keys = status.read_keys or (self._cipher.find_read_key(topic, message.payload),)
-                    self._add_worker(message, Worker(*place, replace(status, read_keys=read_keys)), previous)
-                elif topic == self._topics.schema(self._topics.service(topic), hash_schema(content)):
-                    self._schemas[topic] = content
-            if topic not in self._workers:
+            if previous:
+                self.unresponsive = {id_: it for id_, it in self.unresponsive.items() if it.name != previous.name}
+
+            if content:
+                self._add_report(message, content, status, previous)
+            current = self._workers.get(topic)
+            if current is None:
                 self._ages.remove(topic)
-            elif aged and self._workers[topic].is_silent and aged.status.run == self._workers[topic].status.run:
-                self._aged[topic] = aged
-            previous = aged or previous  # Silence is no departure, so the will or restart that follows it is one.
-            run = status.run if status and status.state != "offline" else None
-            if previous and previous.is_online and previous.status.run != run:
-                final = status.final if status and status.final and status.final.run == previous.status.run else None
-                worker = Worker(previous.service, previous.process, final) if final else previous
-                self._departures.append(Departure(time.monotonic(), worker, is_clean=final is not None))
+            elif before_silence and current.is_silent and current.status.run == before_silence.status.run:
+                self._aged[topic] = before_silence
+
+            # Silence is no departure, so the will or restart that follows it is one.
+            departure = _find_departure(before_silence or previous, status)
+            if departure:
+                self._departures.append(departure)
+
+    def _add_report(self, message: Received, content: bytes, status: Status | None, previous: Worker | None) -> None:
+        """Store a status or a schema, if it is on the right topic and there is room. The caller holds the lock."""
+        if len(self._workers) + len(self._schemas) >= MAX_MESSAGES:
+            self._is_full = True
+            return
+        topic = message.topic
+        place = self._topics.parse_status(topic)
+        if place and status:
+            service, process = place
+            # Older versions do not report their read keys.
+            read_keys = status.read_keys or (self._cipher.find_read_key(topic, message.payload),)
+            self._add_worker(message, Worker(service, process, replace(status, read_keys=read_keys)), previous)
+        elif topic == self._topics.schema(self._topics.service(topic), hash_schema(content)):
+            self._schemas[topic] = content
 
     def _add_worker(self, message: Received, worker: Worker, previous: Worker | None) -> None:
         """Store a worker with the status in *message*, as silent if that is stale. The caller holds the lock."""
@@ -328,6 +337,19 @@ class Observer(ClientHandler):
         if scopes:
             self.client.add_scopes(scopes)
         return ()
+
+
+def _find_departure(previous: Worker | None, status: Status | None) -> Departure | None:
+    """Return the departure of the *previous* process on a topic, if its new *status* (None if deleted) shows one."""
+    if previous is None or not previous.is_online:
+        return None
+    run = previous.status.run
+    if status and status.state != "offline" and status.run == run:
+        return None
+    if status and status.final and status.final.run == run:
+        exited = Worker(previous.service, previous.process, status.final)
+        return Departure(at_s=time.monotonic(), worker=exited, is_clean=True)
+    return Departure(at_s=time.monotonic(), worker=previous, is_clean=False)
 
 
 def _as_silent(worker: Worker) -> Worker:

@@ -25,6 +25,12 @@ class _Entry(Struct):
     line: Raw
 
 
+class _Line(NamedTuple):
+    number: int
+    entry: _Entry | None
+    """None if the line is not part of an export."""
+
+
 class _Export(NamedTuple):
     entries: list[_Entry]
     store: JournalStore
@@ -115,26 +121,48 @@ def _find_revision(snapshot: FleetSnapshot, scope: str, exported: list[Assignmen
 
 def _read_export(texts: Iterable[bytes], fleet_key: FleetKey, topics: Topics) -> _Export:
     """Parse and verify an export. Raises ConfigurationError if it belongs to another fleet."""
-    texts = [
-        bytes(part) for text in texts for part in parse_json(text, list[Raw]) or [Raw(text)]
-    ]  # `--json` is an array.
-    entries = [(number, _parse_entry(text)) for number, text in enumerate(texts, 1) if text.strip()]
-    parsed = [entry for _, entry in entries if entry]
+    entries = []
+    trust_lines = []
+    other_lines = []
+    for line in _parse_export(texts):
+        if line.entry:
+            entries.append(line.entry)
+        if line.entry and line.entry.topic == topics.trust:
+            trust_lines.append(line)
+        else:
+            other_lines.append(line)
+
+    scopes = topics.scopes_in([entry.topic for entry in entries])
+    store = JournalStore(replace(fleet_key, later_roots=()), topics, scopes)
     problems = []
-    scopes = topics.scopes_in([entry.topic for entry in parsed])
-    export = JournalStore(replace(fleet_key, later_roots=()), topics, scopes)
     # Load the trust documents first: they list the keys that verify the journals.
-    for number, entry in sorted(entries, key=lambda item: item[1] is None or item[1].topic != topics.trust):
+    for number, entry in (*trust_lines, *other_lines):
         if entry is None:
             problems.append(f"line {number} is not part of a tars-settings export")
-        elif not (_add(export, entry) or (export.trust.document is None and entry.topic != topics.trust)):
+            continue
+        if _add(store, entry):
+            continue
+        is_verifiable = entry.topic == topics.trust or store.trust.document is not None
+        if is_verifiable:
             place = entry.topic.removeprefix(f"{topics.prefix}/").partition("/")[0]
             problems.append(
                 f"line {number}, of {place}, was modified after the export and was skipped: use another copy"
             )
-    if export.trust.document is None:
+    if store.trust.document is None:
         raise ConfigurationError("; ".join(problems[:3]) or "this export belongs to another fleet: use its fleet key")
-    return _Export(parsed, export, problems)
+    return _Export(entries=entries, store=store, problems=problems)
+
+
+def _parse_export(texts: Iterable[bytes]) -> list[_Line]:
+    """Return the lines of an export that are not blank. Each item of an array, as from `--json`, counts as a line."""
+    items: list[bytes] = []
+    for text in texts:
+        array = parse_json(text, list[Raw])
+        if array:
+            items += map(bytes, array)
+        else:
+            items.append(text)
+    return [_Line(number, _parse_entry(item)) for number, item in enumerate(items, 1) if item.strip()]
 
 
 def _messages(store: JournalStore) -> dict[str, bytes]:
@@ -143,7 +171,10 @@ def _messages(store: JournalStore) -> dict[str, bytes]:
 
 def _parse_entry(text: bytes) -> _Entry | None:
     parsed = parse_with_source(text, _Entry, "line")
-    return _Entry(parsed[0].topic, Raw(parsed[1])) if parsed else None
+    if parsed is None:
+        return None
+    entry, signed_line = parsed
+    return _Entry(topic=entry.topic, line=Raw(signed_line))
 
 
 def _add(store: JournalStore, entry: _Entry) -> bool:

@@ -40,29 +40,39 @@ def judge_workers(observer: Observer, signer: Signer | None, scope: str) -> dict
     if signer and not can_receive_responses(observer):
         signer = None
     suspects = [worker for worker in snapshot.workers(scope) if not worker.is_online or _is_late(snapshot, worker)]
-    asked = [worker for worker in suspects if signer and _may_respond(worker)]
-    unresponsive = find_unresponsive(observer, signer, asked) if signer else []
-    if unresponsive:
-        observer.client.catch_up(TIMEOUT_S)
+    probes = _probe(observer, signer, suspects) if signer else {}
 
-    asked_names, unresponsive_names = {it.name for it in asked}, {it.name for it in unresponsive}
     current = {worker.name: worker for worker in observer.snapshot().workers(scope)}
     verdicts = {}
     for suspect in suspects:
         worker = current.get(suspect.name)
-        if worker is None:
-            continue
-        if not worker.is_online and not worker.is_silent:
-            verdicts[worker] = Verdict.OFFLINE
-        elif worker.status.at != suspect.status.at:
-            verdicts[worker] = Verdict.RESPONSIVE
-        elif worker.name in unresponsive_names:
-            verdicts[worker] = Verdict.OFFLINE if worker.is_silent else Verdict.UNRESPONSIVE
-        elif worker.name in asked_names:
-            verdicts[worker] = Verdict.RESPONSIVE
-        else:
-            verdicts[worker] = Verdict.OFFLINE if worker.is_silent else Verdict.UNKNOWN
+        if worker is not None:
+            verdicts[worker] = _judge(suspect, worker, probes.get(worker.name, Verdict.UNKNOWN))
     return verdicts
+
+
+def _probe(observer: Observer, signer: Signer, suspects: list[Worker]) -> dict[str, Verdict]:
+    """Query the suspects that may respond. Return `RESPONSIVE` or `UNRESPONSIVE` for each of those, by name."""
+    asked = [worker for worker in suspects if _may_respond(worker)]
+    unresponsive = find_unresponsive(observer, signer, asked)
+    if unresponsive:
+        observer.client.catch_up(TIMEOUT_S)  # Raises if it is the broker that has stopped responding.
+    verdicts = {worker.name: Verdict.RESPONSIVE for worker in asked}
+    for worker in unresponsive:
+        verdicts[worker.name] = Verdict.UNRESPONSIVE
+    return verdicts
+
+
+def _judge(before: Worker, after: Worker, probe: Verdict) -> Verdict:
+    """Judge a worker by its state before and after the queries, and by their result (`UNKNOWN` if it got none)."""
+    if not after.is_online and not after.is_silent:
+        return Verdict.OFFLINE
+    has_reported = after.status.at != before.status.at
+    if has_reported or probe is Verdict.RESPONSIVE:
+        return Verdict.RESPONSIVE
+    if after.is_silent:
+        return Verdict.OFFLINE
+    return probe
 
 
 def _is_late(snapshot: FleetSnapshot, worker: Worker) -> bool:

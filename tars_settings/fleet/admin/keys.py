@@ -349,16 +349,21 @@ class Keys:
     def _deltas_before(self, writer: Writer, scope: str, since: date | None) -> list[Delta]:
         """Return the writer's deltas that this host is known to have held before the day *since*."""
         topic = self._store.topics.journal(scope, writer.id)
-        past = self._client.past(topic) if since and self._store.lines(topic) else []
-        if since is None or not any(day <= since.isoformat() for day, _ in past):
+        if since is None or not self._store.lines(topic):
+            return []
+        past = self._client.past(topic)
+        is_recorded_since_then = any(day <= since.isoformat() for day, _ in past)
+        if not is_recorded_since_then:
             return []
         store = self._store.copy()
         for day, payload in past:
             if day >= since.isoformat():
                 store.reset(topic, payload)
-        journals = [journal for journal in store.journals(scope) if journal.writer_id == writer.id]
-        deltas = [delta for journal in journals for delta in journal.deltas]
-        return [delta for delta in deltas if writer.may_set(scope, *delta.keys)]
+        deltas = []
+        for journal in store.journals(scope):
+            if journal.writer_id == writer.id:
+                deltas += [delta for delta in journal.deltas if writer.may_set(scope, *delta.keys)]
+        return deltas
 
     def _reserve_revision(self, scope: str, epoch: int) -> None:
         """Keep a scope's next revision above the dropped *epoch*, if this operator is allowed to push there."""
@@ -366,7 +371,7 @@ class Keys:
             with suppress(ConfigurationError, PushError):
                 signer = require_writer_key(self._config)
                 check_grants(self._store, scope, signer, [REVISION_KEY])
-                write_journal(self._observer, signer, scope, [Delta(epoch, 0)])
+                write_journal(self._observer, signer, scope, [Delta(epoch=epoch, at=0)])
 
     def _remove(self, writer: Writer, reason: str) -> None:
         store, document = self._store, self._document

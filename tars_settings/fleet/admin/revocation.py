@@ -44,15 +44,19 @@ def plan_revocation(
     may_cancel: Callable[[Sequence[Assignment]], bool],
 ) -> Revocation:
     """Return the effect of revoking a writer. *kept* has the writer's deltas that are taken over, for every scope."""
-    plan = Revocation([], [], {})
+    plan = Revocation(lost=[], stages=[], remaining={})
     for scope in sorted(kept):
         before = snapshot.pushes.assignments([scope])
         others = [a for a in before if a.writer_id != writer.id]
         after = sorted([*others, *_assignments_in(snapshot, scope, writer, kept[scope])], key=attrgetter("epoch"))
         # Workers hold only `others` for a moment, until the kept deltas arrive.
-        returning = {_identity(a): a for part in (others, after) for a in _only_in(part, before) if is_canary(a)}
+        returning = {}
+        for assignment in (*_only_in(others, before), *_only_in(after, before)):
+            if is_canary(assignment):
+                returning[_identity(assignment)] = assignment
         for _, group in groupby(returning.values(), key=attrgetter("push")):
-            if may_cancel(stage := list(group)):
+            stage = list(group)
+            if may_cancel(stage):
                 plan.stages.append(stage)
                 after += [replace(a, for_s=CANCEL_TTL_S, is_ended=True) for a in stage]
         plan.lost.extend(find_lost(before, after, writer.id))
@@ -66,14 +70,24 @@ def find_lost(before: Sequence[Assignment], after: Sequence[Assignment], writer_
     These are the writer's values that no longer apply, and its unsets that no longer remove a value. Ending a temporary
     value that now returns counts as an unset with a TTL.
     """
-    old, new = merge(before), merge(after)
-    dropped = [a for a in _only_in(before, after) if a.writer_id == writer_id]
-    lost = [a for a in dropped if not a.is_unset or look_up(old, a.key) != look_up(new, a.key)]
-    for back in _only_in(after, before):
-        is_listed = any(is_at_or_above(a.key, back.key) for a in lost)
-        if not is_listed and look_up(old, back.key) != look_up(new, back.key):
-            causes = [a for a in before if a.writer_id == writer_id and is_at_or_above(a.key, back.key)]
-            lost += [replace(cause, key=back.key, value=None, is_unset=True) for cause in causes[-1:]]
+    old = merge(before)
+    new = merge(after)
+    lost = []
+    for dropped in _only_in(before, after):
+        if dropped.writer_id != writer_id:
+            continue
+        if not dropped.is_unset or look_up(old, dropped.key) != look_up(new, dropped.key):
+            lost.append(dropped)
+
+    own = [assignment for assignment in before if assignment.writer_id == writer_id]
+    for returning in _only_in(after, before):
+        key = returning.key
+        is_listed = any(is_at_or_above(assignment.key, key) for assignment in lost)
+        if is_listed or look_up(old, key) == look_up(new, key):
+            continue
+        causes = [assignment for assignment in own if is_at_or_above(assignment.key, key)]
+        if causes:
+            lost.append(replace(causes[-1], key=key, value=None, is_unset=True))
     yield from lost
 
 
@@ -82,7 +96,12 @@ def find_replacement(
 ) -> Replacement:
     """Return what applies to the key and scope of *lost* in a snapshot, or with the *planned* assignments by scope."""
     scopes = snapshot.scopes_above(lost.scope)
-    found = snapshot.pushes.assignments(scopes) if planned is None else [a for s in scopes for a in planned.get(s, ())]
+    found: list[Assignment] = []
+    if planned is None:
+        found += snapshot.pushes.assignments(scopes)
+    else:
+        for scope in scopes:
+            found += planned.get(scope, ())
     current = effective(snapshot.with_current_names(found, lost.scope))
     key = snapshot.current_names(lost.scope, [lost.key]).get(lost.key, lost.key)
     value = look_up(merge(current), key)

@@ -196,14 +196,18 @@ class Canaries:
     def require_stages_active(self) -> FleetSnapshot:
         """Return the current snapshot. Raises PushError if a stage has expired or another push has changed its keys."""
         snapshot = self._fleet.snapshot(*self._stages)
-        values = [value for scope in self._stages for value in self._assignments(snapshot, scope)]
-        own = {value.push for value in values if self._stages.get(value.scope) == value.epoch}
-        ended = self._stages.keys() - {push.scope for push in own}
-        new = [value for value in values if value.push not in self._known | own]
-        causes = [f"{author(value)} changed {value.key} of {value.scope} during the rollout" for value in new]
-        causes += [self._describe_end(snapshot, scope) for scope in ended]
-        if causes:
-            self._abort(causes[0])
+        values = []
+        for scope in self._stages:
+            values += self._assignments(snapshot, scope)
+        active_scopes = set()
+        for value in values:
+            if self._stages.get(value.scope) == value.epoch:
+                active_scopes.add(value.scope)
+            elif value.push not in self._known:
+                self._abort(f"{author(value)} changed {value.key} of {value.scope} during the rollout")
+        for scope in self._stages:
+            if scope not in active_scopes:
+                self._abort(self._describe_end(snapshot, scope))
         return snapshot
 
     def _abort(self, cause: str) -> NoReturn:

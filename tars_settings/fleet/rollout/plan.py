@@ -54,9 +54,8 @@ class Plan(Struct, frozen=True):
 
     def step(self, stage: int) -> RolloutStep:
         """Return what the push that starts a stage says about the rollout."""
-        return RolloutStep(
-            self.id, self.groups, stage, self.bake_s, ceil(min(self.timeout_s + GRACE_S, CANARY_MARGIN_S))
-        )
+        grace_s = ceil(min(self.timeout_s + GRACE_S, CANARY_MARGIN_S))
+        return RolloutStep(id=self.id, groups=self.groups, stage=stage, bake_s=self.bake_s, grace_s=grace_s)
 
     def canary_changes(self, stage: int) -> Changes:
         """Return the push for a canary stage. It outlasts the remaining stages, and expires if the operator dies."""
@@ -73,7 +72,9 @@ def parse_groups(service: str, canary: Iterable[str]) -> tuple[str, ...]:
 
 def require_testable(scope: str, keys: Iterable[str], online: set[str], notes: Collection[Note]) -> None:
     """Raise PushError if the *notes* on a stage show that none of its *online* workers can use one of the keys."""
-    for key in keys if online else ():
+    if not online:
+        return
+    for key in keys:
         unused = [note for note in notes if note.kind in UNUSED_KINDS and overlap(note.key, key)]
         if online <= {note.worker for note in unused if note.kind == "restart"}:
             raise PushError(
@@ -92,27 +93,29 @@ def check_stages(snapshot: FleetSnapshot, plan: Plan) -> None:
     from tars_settings.fleet.preview.preview import preview_push  # Most commands do not need it, so imported lazily.
 
     for stage, scope in enumerate(plan.scopes):
-        # A worker with a pending restart may have started with the new value.
-        pending = {it.name: KeySet(it.status.restart) for it in snapshot.workers(scope) if it.is_online}
-        notes = [
-            Note(name, caveat.kind, caveat.key)
-            for caveat in preview_push(snapshot, scope, plan.canary_changes(stage)).impact.caveats
-            if caveat.kind in UNUSED_KINDS
-            for name in caveat.workers
-            if name in pending and not (caveat.kind == "restart" and pending[name].overlaps(caveat.key))
-        ]
-        require_testable(scope, plan.changes.values, set(pending), notes)
+        pending_restarts = {it.name: KeySet(it.status.restart) for it in snapshot.workers(scope) if it.is_online}
+        notes = []
+        for caveat in preview_push(snapshot, scope, plan.canary_changes(stage)).impact.caveats:
+            if caveat.kind not in UNUSED_KINDS:
+                continue
+            for name in caveat.workers:
+                if name not in pending_restarts:  # It is offline.
+                    continue
+                # A worker with a pending restart may have started with the new value.
+                if caveat.kind == "restart" and pending_restarts[name].overlaps(caveat.key):
+                    continue
+                notes.append(Note(name, caveat.kind, caveat.key))
+        require_testable(scope, plan.changes.values, online=set(pending_restarts), notes=notes)
 
 
 def describe_untested(snapshot: FleetSnapshot, service: str, values: Mapping[str, Any]) -> tuple[str, ...]:
     """Return a warning if only the final push removes dict entries. A group's dict is merged with the service's."""
     present = snapshot.values(service)
-    dropped = [
-        f"{key}.{quote_name(name)}"
-        for key, new in values.items()
-        if isinstance(new, dict) and isinstance(old := look_up(present, key), dict)
-        for name in old
-        if name not in new
-    ]
-    text = f"The canary stages keep {', '.join(dropped)}: only the final push removes dict entries."
-    return (text,) if dropped else ()
+    dropped = []
+    for key, new in values.items():
+        old = look_up(present, key)
+        if isinstance(old, dict) and isinstance(new, dict):
+            dropped += [f"{key}.{quote_name(name)}" for name in old if name not in new]
+    if not dropped:
+        return ()
+    return (f"The canary stages keep {', '.join(dropped)}: only the final push removes dict entries.",)

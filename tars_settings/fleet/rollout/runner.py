@@ -74,7 +74,7 @@ class Runner:
         self._canaries.check()
         snapshot = fleet.snapshot(plan.service)
         encoded = {key: encode_value(key, value) for key, value in promotion.changes.values.items()}
-        check_seen(snapshot.pushes, plan.service, Delta(0, 0, values=encoded), seen_epoch)
+        check_seen(snapshot.pushes, plan.service, Delta(epoch=0, at=0, values=encoded), seen_epoch)
         if not Renames(snapshot, plan.service).diff(values):
             raise PushError(f"{plan.service} already has these values, so there is nothing to roll out")
         check_stages(snapshot, plan)
