@@ -13,7 +13,7 @@ from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.admin import load_operator_config
 from tars_settings.fleet.display import describe_notes
-from tars_settings.fleet.fleet import Fleet, make_plan, publish_plan, require_snapshot
+from tars_settings.fleet.fleet import Fleet, make_plan, publish_plan, require_signable, require_snapshot
 from tars_settings.fleet.push import Changes, PlannedPush, PushResult, Validation, with_current_names
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.temporary import CANCEL_TTL_S
@@ -55,6 +55,14 @@ def suggest_force(error: ObjectionError) -> None:
     """Add a hint on `--force` to an objection, unless a typo is its likely cause."""
     if not error.is_mistake:
         error.add_note("To push it anyway, add --force.")
+
+
+def preview_signable(fleet: Fleet, plan: PlannedPush) -> Result:
+    """Return the preview of a plan. Raises PushError if it could not be signed."""
+    from tars_settings.cli.views.preview import preview  # A plain push does not need it, so imported lazily.
+
+    require_signable(fleet, plan)
+    return preview(fleet, plan)
 
 
 def push_and_wait(fleet: Fleet, plan: PlannedPush, **options: Any) -> Iterator[Result]:

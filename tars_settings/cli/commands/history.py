@@ -1,14 +1,13 @@
-"""`history` and `watch`: past and live changes in a fleet."""
+"""`history`: the past changes of a service or the fleet."""
 
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
-from functools import partial
 from operator import itemgetter
 
-from msgspec.structs import asdict, replace
+from msgspec.structs import asdict
 
 import tars_settings
 from tars_settings.cli.command import command, option
@@ -16,26 +15,20 @@ from tars_settings.cli.options import (
     reveal_option,
     service_argument,
 )
-from tars_settings.cli.terminal.output import Result, Table, format_time, warn
+from tars_settings.cli.terminal.output import Result, Table
 from tars_settings.cli.terminal.style import Line, Span, terminal_width
 from tars_settings.cli.usage import UsageError
-from tars_settings.cli.views.common import describe_loss, format_loss
 from tars_settings.cli.views.history import format_line, format_records
-from tars_settings.fleet.admin import find_lost, find_replacement
-from tars_settings.fleet.display import Timeline, format_key, format_user, is_by, mask_push, masked_history
-from tars_settings.fleet.fleet import focused, require_current_key, require_snapshot
-from tars_settings.fleet.history import PastPush
-from tars_settings.fleet.snapshot import FleetSnapshot, Worker
-from tars_settings.protocol.merge import Assignment, Period, effective
+from tars_settings.fleet.display import Timeline, is_by, masked_history
+from tars_settings.fleet.fleet import focused, require_snapshot
+from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.names import ALL
 from tars_settings.schema.parsing import parse_duration
-from tars_settings.text import author, plural
+from tars_settings.text import plural
 
 MAX_GAPS = 5
 MAX_RECORDS = 50
 """The number of records on a terminal without `--since`. More would scroll the latest ones out of reach."""
-MIN_INTERVAL_S = 0.1
-"""The pause between reads in `watch`, which batches a burst of acknowledgements."""
 
 
 @command(
@@ -122,80 +115,3 @@ def _describe_gaps(gaps: Sequence[str]) -> str:
         f"The history on this host may be incomplete. Missing: {', '.join(gaps[:MAX_GAPS])}{more}. To add them, "
         "import an export from a host that has them."
     )
-
-
-@command("watch", example="tars-settings watch stt-worker")
-@service_argument(default="_all")
-def watch(service: str) -> Iterator[Result]:
-    """Yield pushes, expiries, revoked values and worker status changes as they happen, until interrupted."""
-    with tars_settings.Fleet() as fleet:
-        snapshot = require_snapshot(fleet, service)
-        news, seen = None, {subject: state for subject, state, _ in _read_events(snapshot, service)}
-        yield Result({"workers": len(snapshot.workers(service))}, notes=["Waiting for changes. Press Ctrl-C to stop."])
-        is_connected = True
-        while True:
-            news = fleet.wait_for_news(news)
-            require_current_key(fleet)  # Otherwise it would keep running, but neither show nor repair anything.
-            was_connected, is_connected = is_connected, not fleet.disconnected_at
-            if was_connected and not is_connected:
-                warn("Lost the connection to the broker. No changes are shown until it is back.")
-            elif is_connected and not was_connected:
-                warn("Connected to the broker again.")
-            previous, snapshot = snapshot, fleet.snapshot()
-            for event, lost in _find_losses(previous, snapshot, service):
-                yield _describe_event(snapshot, event, lost)
-            events = list(_read_events(snapshot, service))
-            if previous.pushes.store.trust != snapshot.pushes.store.trust:
-                # Forget revoked pushes, so that those which `--since` keeps are shown when they apply again.
-                seen = {subject: seen.get(subject) for subject, _, _ in events}
-            for subject, state, describe in events:
-                if seen.get(subject) != state:
-                    seen[subject] = state
-                    yield describe()
-            time.sleep(MIN_INTERVAL_S)
-
-
-def _read_events(snapshot: FleetSnapshot, service: str) -> Iterator[tuple[object, object, Callable[[], Result]]]:
-    """Yield `(identity, state, describe)` for every push and worker. `watch` prints those whose state changed."""
-    timeline = Timeline(snapshot, ALL)
-    for scope in snapshot.scopes(service):
-        for push in (push for push in reversed(snapshot.history(scope)) if not push.is_revoked):
-            yield (scope, push.epoch, push.writer), push.at, partial(_describe_push, snapshot, timeline, push)
-    for worker in snapshot.workers(service):
-        yield worker.name, replace(worker.status, at=0), partial(_describe_worker, snapshot, worker)
-
-
-def _find_losses(previous: FleetSnapshot, snapshot: FleetSnapshot, service: str) -> Iterator[tuple[str, Assignment]]:
-    """Yield the values that have stopped applying without a push, each after its cause: `expired` or `revoked`."""
-    old, new = previous.pushes, snapshot.pushes
-    removed = sorted(old.store.trust.writers.keys() - new.store.trust.writers.keys())
-    for scope in previous.scopes(service) if removed or old.ended != new.ended else ():
-        before, after = old.assignments([scope]), new.assignments([scope])
-        for value in effective(before):
-            if Period(scope, value.at, value.for_s) in new.ended:
-                yield "expired", value
-        yield from (("revoked", lost) for writer_id in removed for lost in find_lost(before, after, writer_id))
-
-
-def _describe_event(snapshot: FleetSnapshot, event: str, lost: Assignment) -> Result:
-    replacement, now = find_replacement(snapshot, lost), int(snapshot.pushes.now())
-    old, new = format_loss(snapshot, lost, replacement)
-    user = author(lost) if event == "revoked" else format_user(snapshot, lost)
-    key = format_key(snapshot, lost.scope, lost.key)
-    text = f"{format_time(now)}  {lost.scope}: revision {lost.epoch} by {user} {event}: {key}: {old} → {new}"
-    # Scripts recognise a push by its `epoch` field, so an event must not have one.
-    data = {"event": event, "scope": lost.scope, "revision": lost.epoch, "at": now}
-    return Result(data | describe_loss(snapshot, lost, replacement), [text])
-
-
-def _describe_push(snapshot: FleetSnapshot, timeline: Timeline, push: PastPush) -> Result:
-    return Result(mask_push(snapshot, push), [format_line(snapshot, timeline.describe(push))])
-
-
-def _describe_worker(snapshot: FleetSnapshot, worker: Worker) -> Result:
-    facts = snapshot.notes(worker)
-    is_healthy = worker.is_online and snapshot.is_up_to_date(worker) and not any(fact.is_problem for fact in facts)
-    notes = ["up to date" if is_healthy else worker.status.state, *dict.fromkeys(map(str, facts))]
-    at = worker.status.at or snapshot.pushes.now()  # A last will has no time.
-    text = f"{format_time(at)}  {worker.name}: {', '.join(notes)}"
-    return Result({"worker": worker.name, "state": worker.status.state, "notes": notes}, [text])

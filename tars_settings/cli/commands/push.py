@@ -1,7 +1,7 @@
-"""`push`, `unset` and `rollback`: the commands that change individual settings."""
+"""`push`: changes settings, directly or as a canary rollout."""
 
 from collections.abc import Iterator, Sequence
-from itertools import chain, pairwise
+from itertools import pairwise
 from typing import Any
 
 import tars_settings
@@ -9,28 +9,25 @@ from tars_settings.cli.command import argument, command, option
 from tars_settings.cli.formats.key_value import (
     parse_changes,
     parse_duration_option,
+    parse_ttl,
     reject_misplaced_change,
-    reject_values,
     split_change,
 )
 from tars_settings.cli.options import (
     complete_changes,
-    complete_keys,
+    dry_run_option,
     force_option,
     reason_option,
     service_argument,
     timeout_option,
 )
-from tars_settings.cli.pushing import plan_changes, push_and_wait, require_scope, retrying_fleet
-from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, is_interactive, warn
+from tars_settings.cli.pushing import plan_changes, preview_signable, push_and_wait, retrying_fleet
+from tars_settings.cli.terminal.output import Result, is_interactive, warn
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.fleet import focused, require_signable
-from tars_settings.fleet.push import Changes, PlannedPush, Renames, check_expected, with_current_names
-from tars_settings.fleet.snapshot import FleetSnapshot, application_of
-from tars_settings.protocol.names import ALL, KeySet
-from tars_settings.protocol.temporary import CANCEL_TTL_S
-
-dry_run_option = option("--dry-run", is_flag=True, help="Show the diff and the affected workers without pushing.")
+from tars_settings.fleet.push import Changes, Renames, check_expected
+from tars_settings.fleet.snapshot import FleetSnapshot
+from tars_settings.protocol.names import ALL
 
 
 @command(
@@ -96,7 +93,7 @@ def push(
     """Validate and publish changes, directly or as a canary rollout."""
     reject_misplaced_change(service, changes)
     timeout_s = parse_duration_option("--timeout", timeout)
-    for_s = _parse_ttl(for_)
+    for_s = parse_ttl(for_)
     after_s = parse_duration_option("--bake", "10m" if bake is None else bake)
     groups = _parse_groups(service, canary, has_bake_time=bake is not None)
     if groups and (for_s or expect_epoch is not None):
@@ -121,7 +118,7 @@ def push(
             check_expected(fleet.snapshot(service).pushes, service, expect_epoch)
             if is_rollout:
                 _check_rollout(fleet, service, new, groups, after_s, force=force)
-            yield _preview(fleet, plan)
+            yield preview_signable(fleet, plan)
         elif is_rollout:
             from tars_settings.cli.rollout import run_rollout  # Rarely needed, so imported lazily.
 
@@ -155,14 +152,6 @@ def _check_rollout(
         warn(warning)
 
 
-def _preview(fleet: tars_settings.Fleet, plan: PlannedPush) -> Result:
-    """Return the preview of a plan. Raises PushError if it could not be signed."""
-    from tars_settings.cli.views.preview import preview  # A plain push does not need it, so imported lazily.
-
-    require_signable(fleet, plan)
-    return preview(fleet, plan)
-
-
 def _parse_groups(service: str, canary: Sequence[str], *, has_bake_time: bool) -> list[str]:
     """Parse the `--canary` options into unique group names, in order."""
     names = [name for option in canary for name in option.split(",")]
@@ -185,114 +174,3 @@ def _check_prompted_keys(fleet: tars_settings.Fleet, service: str, parts: Sequen
     if bare:
         keys = list(snapshot.find_keys(service, bare).values())
         require_signable(fleet, plan_changes(fleet, service, Changes(unset=keys)))
-
-
-def _parse_ttl(text: str) -> int:
-    """Parse `--for` into a TTL in seconds, or 0 for a permanent push. The shortest TTL is reserved for cancelling."""
-    return max(CANCEL_TTL_S + 1, parse_duration_option("--for", text)) if text else 0
-
-
-@command("unset", example="tars-settings unset stt-worker threshold")
-@service_argument()
-@argument(
-    "keys", metavar="KEY", nargs=-1, shell_complete=complete_keys, help="The settings to unset, as shown by `list`."
-)
-@option("--all", "all_", is_flag=True, help="Remove all values that were pushed to this service or group.")
-@option("--for", "for_", metavar="DURATION", default="", help="Restore the values after this TTL, e.g. 10m or 2h.")
-@dry_run_option
-@reason_option
-@force_option
-def unset(
-    service: str, keys: Sequence[str], all_: bool, for_: str, dry_run: bool, reason: str, force: bool
-) -> Iterator[Result]:
-    """Remove pushed values from a scope."""
-    reject_values(service, keys)
-    if bool(keys) == all_:
-        raise UsageError("expected either KEY arguments or --all")
-    with focused(tars_settings.Fleet(), service) as fleet:
-        snapshot = fleet.snapshot(service)
-        current = [assignment.key for assignment in snapshot.assignments(service) if not assignment.is_unset]
-        keys = current if all_ else list(snapshot.find_keys(service, keys).values())
-        for_s = _parse_ttl(for_)
-        if not keys:
-            if not force:
-                require_scope(fleet, service)
-            yield Result(None, [f"Nothing to do: {service} does not set anything."])
-            return
-        plan = plan_changes(fleet, service, Changes({}, keys, reason, for_s), force=force)
-        if not _removes_any(snapshot, plan, current):
-            require_signable(fleet, plan)
-            yield Result(None, [f"Nothing to do: {service} does not set {', '.join(keys)}."])
-            return
-        if dry_run:
-            yield _preview(fleet, plan)
-            return
-        if all_ and is_interactive() and not force:
-            yield _preview(fleet, plan)
-            if not confirm("Remove these values?"):
-                yield Result(None, [UNCHANGED])
-                return
-        yield from push_and_wait(fleet, plan)
-
-
-def _removes_any(snapshot: FleetSnapshot, plan: PlannedPush, current: Sequence[str]) -> bool:
-    """Return whether a plan unsets one of the *current* keys, under any name that the workers read it by."""
-    application, unset = application_of(snapshot, plan.scope), with_current_names(snapshot, plan).unset
-    present = KeySet([*current, *chain.from_iterable(map(application.own_names, current))])
-    return any(map(present.overlaps, [*unset, *chain.from_iterable(map(application.own_names, unset))]))
-
-
-@command("rollback", example="tars-settings rollback stt-worker")
-@service_argument()
-@argument(
-    "epoch",
-    metavar="REVISION",
-    required=False,
-    type=int,
-    help="The revision to roll back, as shown by `history`. [default: latest]",
-)
-@option("--to", metavar="REVISION", type=int, help="Restore all values to their state at this revision.")
-@dry_run_option
-@option("--yes", is_flag=True, help="Skip the confirmation prompt.")
-def rollback(service: str, epoch: int | None, to: int | None, dry_run: bool, yes: bool) -> Iterator[Result]:
-    """Roll back one push, or restore the values of an earlier revision."""
-    if epoch is not None and to is not None:
-        raise UsageError(f"{epoch} and --to {to} cannot be combined: pass only one")
-    with focused(tars_settings.Fleet(), service) as fleet:
-        snapshot = fleet.snapshot(service)
-        undo, last = snapshot.plan_rollback(service, epoch, to), snapshot.history(service)[0]
-        if undo.for_s:
-            from tars_settings.cli.rollout import abort_rollout, find_rollout_to_abort, preview_abort  # Rarely needed.
-
-            if rollout := find_rollout_to_abort(snapshot, service, undo):
-                if dry_run:
-                    yield preview_abort(fleet, service, rollout)
-                else:
-                    yield from abort_rollout(fleet, service, rollout, yes=yes)
-                return
-        is_repeated = epoch is None and to is None and last.is_rollback
-        plan = plan_changes(fleet, service, undo, force=True)
-        if dry_run:
-            yield _preview(fleet, plan)
-            return
-        if is_interactive() and not yes and not is_repeated:
-            yield _preview(fleet, plan)
-            if not confirm("Push these values?"):
-                yield Result(None, [UNCHANGED])
-                return
-        yield from push_and_wait(fleet, plan, seen_epoch=snapshot.last_epoch(service))
-        if is_repeated:
-            warn(
-                f"The latest revision, {last.epoch}, is already a rollback. To undo it, run: "
-                f"tars-settings rollback {service} {last.epoch}"
-            )
-        elif epoch is None and to is None and _values(fleet.snapshot(service), service) == _values(snapshot, service):
-            warn(
-                "No values changed, because the latest revision had no effect. To roll back another revision, "
-                f"pass its number from `tars-settings history {service}`."
-            )
-
-
-def _values(snapshot: FleetSnapshot, scope: str) -> object:
-    """Return a scope's pushed values, and its effective ones: the same entries can extend a default or replace it."""
-    return snapshot.values(scope), [setting.value for setting in snapshot.settings(scope)]

@@ -12,6 +12,7 @@ from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_FILE_BYTES
 from tars_settings.protocol.names import is_at_or_above
+from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.schema.choices import match_choices
 from tars_settings.schema.parsing import parse_duration
 from tars_settings.storage.text_file import read_text_file
@@ -108,3 +109,8 @@ def _prompt_for_secret(snapshot: FleetSnapshot, scope: str, name: str) -> str:
         hint = f"Use {key}=VALUE, or {key}@FILE to read the value from a file." if is_known else None
         raise UsageError(f"{name} has no value", hint=hint, positional=name)
     return prompt_hidden(f"Value of {name} for {scope} (hidden): ")
+
+
+def parse_ttl(text: str) -> int:
+    """Parse `--for` into a TTL in seconds, or 0 for a permanent push. The shortest TTL is reserved for cancelling."""
+    return max(CANCEL_TTL_S + 1, parse_duration_option("--for", text)) if text else 0

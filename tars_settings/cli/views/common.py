@@ -26,6 +26,8 @@ MAX_IDENTICAL_NOTES = 3
 MAX_REPEATED_LENGTH = 40
 """A terminal shows a longer note only for the first of its workers."""
 SAME_NOTE = Span("the same", "dim")
+KEY_COLUMN = Column("KEY", "keep")
+VALUE_COLUMN = Column("VALUE", "truncate")
 WORKER_COLUMN = Column("WORKER", "keep", hides_repeats=True)
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from tars_settings import ConflictError, Settings, join
 from tars_settings.cli.commands import edit as edit_command
-from tars_settings.cli.commands import push as push_command
+from tars_settings.cli.commands import rollback as rollback_command
 from tars_settings.fleet.push import renames
 from tars_settings.testing import InMemoryFleet
 from tests.support.command_line import Person
@@ -143,8 +143,8 @@ def test_rollback_does_not_take_back_what_somebody_pushes_during_its_question(
         tars_fleet.push("app", {"rate": 5}, by="ben")
         return True
 
-    monkeypatch.setattr(push_command, "is_interactive", lambda: True)
-    monkeypatch.setattr(push_command, "confirm", answer)
+    monkeypatch.setattr(rollback_command, "is_interactive", lambda: True)
+    monkeypatch.setattr(rollback_command, "confirm", answer)
     output = Person("ann", tmp_path).type("rollback", "app", exit_code=1)
     assert "ben (test) has changed rate of app since you loaded it. Nothing was pushed" in output
     assert tars_fleet.values("app") == {"rate": 5, "volume": 4}

@@ -1,19 +1,16 @@
-"""`export` and `import`: backup and restore."""
+"""`import`: restores a backup."""
 
-import json
 import re
 from collections.abc import Sequence
-from pathlib import Path
 
 import tars_settings
-from tars_settings.cli.command import argument, command
+from tars_settings.cli.command import command
 from tars_settings.cli.formats.budget import Budget
-from tars_settings.cli.terminal.output import Result, is_standard_output
+from tars_settings.cli.options import backup_file_argument
+from tars_settings.cli.terminal.output import Result
 from tars_settings.errors import StorageError
 from tars_settings.fleet.admin import ScopeComparison, compare_export
 from tars_settings.limits import MAX_EXPANDED_BYTES
-from tars_settings.protocol.names import ALL, service_of
-from tars_settings.storage.private_files import write_private_file
 from tars_settings.storage.text_file import read_text_file
 from tars_settings.text import list_names, plural
 
@@ -21,37 +18,13 @@ MAX_NAMES = 10
 _REMEDY = "It does not look like a backup: pass a file that `tars-settings export` wrote"
 _BACKUP_START = re.compile(r'\s*\[?\s*\{\s*"(topic|line)"\s*:')
 
-_file_argument = argument("file", metavar="FILE", help="The backup file, or - for stdout or stdin.")
-
-
-@command("export", example="tars-settings export fleet.jsonl")
-@_file_argument
-def export(file: str) -> Result:
-    """Write a backup to a file or to stdout."""
-    with tars_settings.Fleet() as fleet:
-        lines, snapshot, notes = fleet.export(), fleet.snapshot(), list(fleet.problems)
-    service = fleet.config.require_fleet_key().service
-    if service != ALL:
-        notes.append(f"This fleet key reads only {service}. To back up all services, use the fleet-wide key.")
-    if is_standard_output(file):
-        return Result([json.loads(line) for line in lines], lines, notes, is_verbatim=True)
-    write_private_file(Path(file), b"".join(line + b"\n" for line in lines))
-    # The services are named because a broker's ACL can hide others without any error.
-    services = sorted({service_of(scope) for scope in snapshot.scopes()})
-    if services:
-        names = list_names(services, MAX_NAMES)
-        text = f"{file} contains the settings of {names}, including secrets in plain text: store it securely."
-    else:
-        text = f"{file} contains the list of operators, but no settings: no push was found."
-    return Result({"file": file, "lines": len(lines)}, [text], notes)
-
 
 @command(
     "import",
     details="Changes pushed after the export are kept.",
     example="tars-settings import fleet.jsonl",
 )
-@_file_argument
+@backup_file_argument
 def import_(file: str) -> Result:
     """Restore a backup to the broker."""
     content = _read_backup(file)

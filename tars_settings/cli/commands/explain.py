@@ -1,0 +1,175 @@
+"""`explain`: where a value comes from, and which workers override it."""
+
+from collections.abc import Collection, Sequence
+from functools import partial
+
+from msgspec.structs import replace
+
+import tars_settings
+from tars_settings.cli.command import command, is_json
+from tars_settings.cli.options import (
+    key_argument,
+    reveal_option,
+    service_argument,
+)
+from tars_settings.cli.terminal.output import Result, Table, format_time, is_terminal
+from tars_settings.cli.terminal.style import Line, Span, styled
+from tars_settings.cli.terminal.table import Column
+from tars_settings.cli.usage import UsageError
+from tars_settings.cli.views.common import KEY_COLUMN, VALUE_COLUMN, describe_push, format_cell, notes_table
+from tars_settings.cli.views.settings import (
+    class_warnings,
+    disconnected_warnings,
+    format_setting,
+    rejection_warnings,
+    style_setting,
+    unreported_warnings,
+)
+from tars_settings.fleet.display import WorkerNames, format_key, format_reason, format_user
+from tars_settings.fleet.fleet import ask_worker, focused, require_snapshot
+from tars_settings.fleet.queries import format_source
+from tars_settings.fleet.snapshot import (
+    FleetSnapshot,
+    Note,
+    Setting,
+    application_of,
+    format_value,
+    local_notes,
+    mask_secrets,
+    masked_settings,
+    worker_views,
+)
+from tars_settings.protocol.merge import Assignment, effective, sets_value_at, without_removed
+from tars_settings.protocol.names import overlap
+from tars_settings.protocol.query import InUse
+
+
+@command(
+    "explain",
+    details="For SERVICE@WORKER, query that worker for its effective values. Without a KEY, show all of its settings.",
+    example="tars-settings explain stt-worker threshold",
+)
+@service_argument()
+@key_argument(default="")
+@reveal_option
+def explain(service: str, key: str, reveal: bool) -> Result:
+    """Return the provenance of a value, from the journals or from a live worker."""
+    with focused(tars_settings.Fleet(), service) as fleet:
+        keys = list(fleet.find_keys(service, [key] if key else []).values())
+        snapshot = require_snapshot(fleet, service, *keys)
+        in_use = ask_worker(fleet, service, keys)
+        if not (key or in_use):
+            if not fleet.config.writer_key:
+                raise UsageError("missing KEY: querying a worker requires a writer key")
+            raise UsageError(f"missing KEY: {service} is not an online worker that responds to queries")
+    settings = masked_settings(snapshot, service, *keys, in_use=in_use, reveal=reveal)
+    if key and reveal:  # A worker never reveals its secrets.
+        in_use = {}
+    pushes = _list_layers(snapshot, service, keys[0], reveal=reveal) if key else []
+    notes = _find_notes(snapshot, service, keys[0] if key else "")
+    data = {
+        "values": {s.key: s.value for s in in_use.values()} or {s.info.key: s.value for s in settings},
+        "set_by": [{"key": push.key, "value": push.value, **describe_push(push)} for push in pushes],
+        "workers": [{"worker": note.worker, "note": str(note)} for note in notes],
+        "in_use": list(in_use.values()),
+        "outliers": {setting.info.key: setting.outliers for setting in settings},
+    }
+    if in_use:
+        # The table has the worker's own values, so only what it cannot show needs a note.
+        remarks = notes_table("NOTE", (note for note in notes if note.kind not in ("hidden", "local")))
+        lines = [*_describe_in_use(snapshot, service, in_use.values(), is_whole=not key), remarks]
+        return Result(data, lines, list(disconnected_warnings(snapshot, service, settings)))
+    is_rejection_in_view = is_terminal() and not is_json() and any(note.kind == "refused" for note in notes)
+    return Result(
+        data,
+        [
+            *(Line(f"{s.info.key} = ", style_setting(snapshot, service, s)) for s in settings),
+            _layers_table(snapshot, service, pushes, settings),
+            notes_table("NOTE", notes, WorkerNames(snapshot.workers(service))),
+        ],
+        [
+            *class_warnings(settings),
+            *(() if is_rejection_in_view else rejection_warnings(service, settings)),
+            *unreported_warnings(settings),
+            *disconnected_warnings(snapshot, service, settings),
+        ],
+    )
+
+
+def _list_layers(snapshot: FleetSnapshot, scope: str, key: str, *, reveal: bool) -> list[Assignment]:
+    """Return the pushed values at a key in all scopes of a scope's workers, highest precedence first."""
+    application, layers = application_of(snapshot, scope), []
+    for other in snapshot.scopes(scope):
+        for push in without_removed(effective(application.rename(snapshot.pushes.assignments([other])))):
+            if sets_value_at(push, key):
+                masked = mask_secrets(snapshot, scope, push.key, push.value, is_secret=push.is_secret)
+                layers.append(push if reveal else replace(push, value=masked))
+    return layers[::-1]
+
+
+def _find_notes(snapshot: FleetSnapshot, scope: str, key: str) -> list[Note]:
+    """Return the notes of a scope's workers that concern a key, or any key if it is empty."""
+    notes = []
+    for worker in snapshot.workers(scope):
+        view = worker_views(snapshot).of(worker)
+        if not key:
+            notes += [note for note in snapshot.notes(worker) if note.key or note.kind == "refused"]
+            continue
+        name = view.own_name(key)
+        # A rejection of a whole push names no key.
+        rejected = {(change.scope, change.epoch) for change in view.rejected_at(name)}
+        for note in snapshot.notes(worker):
+            if overlap(note.key, name) or (not note.key and (note.scope, note.epoch) in rejected):
+                notes.append(note)
+        notes += local_notes(worker, view, key)
+    return notes
+
+
+def _describe_in_use(
+    snapshot: FleetSnapshot, scope: str, in_use: Collection[InUse], *, is_whole: bool
+) -> list[Table | Line]:
+    """Return a worker's response as a table, followed by the values that its sources override."""
+    rows, overridden = [], []
+    for used in in_use:
+        text = format_cell(snapshot, scope, used.key, used.value)
+        rows.append((used.key, text, Span(format_source(used.source), "dim")))
+        for other in used.hides:
+            overridden.append(
+                styled(f"{used.key} overrides {_format_overridden(snapshot, scope, used.key, other)}", "warning")
+            )
+    return [Table((KEY_COLUMN, VALUE_COLUMN if is_whole else "VALUE", "FROM"), rows), *overridden]
+
+
+def _layers_table(
+    snapshot: FleetSnapshot, scope: str, pushes: Sequence[Assignment], settings: Sequence[Setting]
+) -> Table:
+    """Return the table of `explain`: the pushes, and then the defaults."""
+    text = partial(format_cell, snapshot, scope)
+    columns = [Column("SCOPE", "keep"), KEY_COLUMN, VALUE_COLUMN, Column("BY", "keep"), Column("TIME", "keep")]
+    rows: list[list[str | Span]] = [
+        [
+            Span(push.scope, "active"),
+            format_key(snapshot, scope, push.key),
+            Span(text(push.key, push.value), "strong"),
+            Span(format_user(snapshot, push), "dim"),
+            Span(format_time(push.at), "dim"),
+            format_reason(push.reason),
+        ]
+        for push in pushes
+    ]
+    for setting in settings:
+        if not setting.required:
+            default = format_setting(snapshot, scope, Setting(setting.info, setting.info.default))
+            rows.append(["default", setting.info.key, default, "", "", ""])
+    if is_terminal() and len({row[1] for row in rows} | {s.info.key for s in settings}) == 1:
+        del columns[1]  # The line above the table has the key.
+        rows = [[first, *rest] for first, _, *rest in rows]
+    return Table([*columns, "REASON"], rows)
+
+
+def _format_overridden(snapshot: FleetSnapshot, scope: str, key: str, text: str) -> str:
+    """Format an item of `InUse.hides`, which is a JSON value followed by its source."""
+    value, separator, source = text.partition(" from ")
+    unquoted = value.strip('"')
+    short = format_value(snapshot, scope, key, unquoted)
+    return format_source(f"{value if short == unquoted else short}{separator}{source}")

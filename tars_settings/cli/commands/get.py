@@ -1,0 +1,86 @@
+"""`get`: the value of one setting."""
+
+from collections.abc import Sequence
+from typing import Any
+
+from msgspec import UNSET
+
+import tars_settings
+from tars_settings.cli.command import command
+from tars_settings.cli.options import (
+    key_argument,
+    reveal_option,
+    service_argument,
+)
+from tars_settings.cli.terminal.output import Result, Table, is_terminal
+from tars_settings.cli.views.common import (
+    KEY_COLUMN,
+)
+from tars_settings.cli.views.settings import (
+    default_warnings,
+    disconnected_warnings,
+    format_setting,
+    override_warnings,
+    rejection_warnings,
+    restart_warnings,
+    value_warnings,
+)
+from tars_settings.errors import ObjectionError
+from tars_settings.fleet.fleet import ask_worker, focused, require_snapshot
+from tars_settings.fleet.snapshot import (
+    FleetSnapshot,
+    Setting,
+    classes_of,
+    masked_settings,
+)
+from tars_settings.mask import MASK
+from tars_settings.protocol.merge import look_up
+from tars_settings.protocol.names import is_at_or_above, overlap, quote_name
+from tars_settings.schema.lookup import suggest
+from tars_settings.text import to_text
+
+
+@command("get", example="tars-settings get stt-worker threshold")
+@service_argument()
+@key_argument()
+@reveal_option
+def get(service: str, key: str, reveal: bool) -> Result:
+    """Return one value or dict entry, or a table of the fields of a nested model."""
+    with focused(tars_settings.Fleet(), service, discovers_scopes=False) as fleet:
+        (key,) = fleet.find_keys(service, [key]).values()
+        snapshot = require_snapshot(fleet, service, key)
+        keys = [other for other in classes_of(snapshot, service).settings if overlap(other, key)]
+        in_use = ask_worker(fleet, service, keys or [key])
+        settings = masked_settings(snapshot, service, key, in_use=in_use, reveal=reveal)
+    # A worker's response settles what it holds, except for a secret, which it never reveals.
+    unconfirmed = [s for s in settings if s.info.key not in in_use or in_use[s.info.key].value != s.value]
+    notes = [*value_warnings(snapshot, service, unconfirmed), *override_warnings(snapshot, service, unconfirmed)]
+    notes += default_warnings(unconfirmed)
+    notes += rejection_warnings(service, [s for s in settings if s not in unconfirmed])
+    notes += restart_warnings(settings)
+    notes += disconnected_warnings(snapshot, service, settings)
+    for setting in settings:
+        if is_at_or_above(setting.info.key, key):
+            value = setting.value if setting.info.key == key else _get_entry(snapshot, service, setting, key, notes)
+            text = '""' if value == "" and is_terminal() else to_text(value)
+            return Result(value, [text.encode()], notes)  # Bytes are not escaped when redirected.
+    rows = []
+    for s in settings:
+        text = format_setting(snapshot, service, s) if s in unconfirmed else to_text(s.value)
+        rows.append((s.info.key, text or '""'))
+    return Result({s.info.key: s.value for s in settings}, [Table((KEY_COLUMN, "VALUE"), rows)], notes)
+
+
+def _get_entry(snapshot: FleetSnapshot, scope: str, setting: Setting, key: str, notes: Sequence[str]) -> Any:
+    """Return the entry of a dict at *key*. Raises ObjectionError, which includes the *notes*, if there is none."""
+    parent = setting.info.key
+    path = key.removeprefix(f"{parent}.")
+    if setting.value == MASK:  # The whole dict is masked. A worker does not say which entries its own one has.
+        revealed = masked_settings(snapshot, scope, parent, reveal=True)
+        if setting.source or any(look_up(other.value, path) is not UNSET for other in revealed):
+            return MASK
+    elif (value := look_up(setting.value, path)) is not UNSET:
+        return value
+    names = [f"{parent}.{quote_name(name)}" for name in setting.value] if isinstance(setting.value, dict) else []
+    kind = "entry" if setting.source else "pushed or default entry"
+    raise ObjectionError(" ".join([f"{scope} has no {kind} {key}.{suggest(key, names)}", *notes]), is_mistake=True)

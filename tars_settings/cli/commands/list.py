@@ -1,0 +1,182 @@
+"""`list`: the settings of a service as a table or for `--json`, the list of services, and `--save`."""
+
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Any
+
+from msgspec import UNSET
+from msgspec.structs import asdict, replace
+
+import tars_settings
+from tars_settings.cli.command import argument, command, is_json, option
+from tars_settings.cli.options import (
+    reveal_option,
+    service_argument,
+)
+from tars_settings.cli.terminal.output import Result, Table, is_terminal
+from tars_settings.cli.terminal.style import Span, styled
+from tars_settings.cli.terminal.table import Column, Overflow
+from tars_settings.cli.usage import UsageError
+from tars_settings.cli.views.common import (
+    KEY_COLUMN,
+    VALUE_COLUMN,
+    describe_push,
+    format_description,
+    format_type,
+)
+from tars_settings.cli.views.settings import (
+    MAX_NAMES,
+    disconnected_warnings,
+    format_overrides,
+    format_set_by,
+    rejection_hints,
+    rejection_warnings,
+    style_setting,
+    unreported_warnings,
+)
+from tars_settings.fleet.display import format_key
+from tars_settings.fleet.fleet import ask_worker, focused, require_snapshot
+from tars_settings.fleet.snapshot import (
+    USAGE_FIELDS,
+    FleetSnapshot,
+    Override,
+    Setting,
+    classes_of,
+    list_overrides,
+    masked_settings,
+)
+from tars_settings.mask import MASK
+from tars_settings.protocol.merge import look_up
+from tars_settings.protocol.names import ALL, is_at_or_above, top_level_field
+from tars_settings.text import list_names, plural
+
+
+@command(
+    "list", details="Without a SERVICE, show all services and their groups.", example="tars-settings list stt-worker"
+)
+@service_argument(default="")
+@argument("terms", metavar="TERM", nargs=-1, help="Show only settings that contain these search terms.")
+@option("--all", "show_all", is_flag=True, help="Include advanced settings.")
+@reveal_option
+@option(
+    "--save",
+    metavar="FILE",
+    default="",
+    help="Write the fleet's values to a YAML, TOML, JSON or .env file, or to - (stdout).",
+)
+def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bool, save: str) -> Result:
+    """List the settings of a service, or all services, or save the values to a file."""
+    with focused(tars_settings.Fleet(), ALL if save else service) as fleet:
+        snapshot = require_snapshot(fleet, service) if service else fleet.snapshot()
+        if save:
+            return _save(snapshot, service, terms, save, reveal=reveal)
+        if not service:
+            services = {name: len(snapshot.workers(name)) for name in snapshot.services()}
+            groups = Counter(scope for worker in snapshot.workers() for scope in worker.group_scopes)
+            unused = {
+                scope: 0 for scope in filter(snapshot.has_values, snapshot.scopes()) if not snapshot.workers(scope)
+            }
+            table = Table((Column("SERVICE", "keep"), "WORKERS"), sorted({**unused, **services, **groups}.items()))
+            return Result(services, [table if services else "There are no services yet."])
+        settings = masked_settings(snapshot, service, in_use=ask_worker(fleet, service), reveal=reveal)
+    settings = _search(settings, terms)
+    if terms and not settings:
+        return Result([], [f"No setting of {service} matches {' '.join(terms)}."])
+    simple = [s for s in settings if show_all or terms or s.assignment or not s.info.advanced]
+    is_table_in_view = is_terminal() and not is_json()
+    hints = []
+    if hidden_count := len(settings) - len(simple):
+        hints.append(f"Use --all to show {plural(hidden_count, 'advanced setting')}.")
+    if not classes_of(snapshot, service).schemas and any(setting.value == MASK for setting in simple) and not reveal:
+        hints.append("Values are masked until a worker reports which are secret. Use --reveal.")
+    return Result(
+        [
+            {
+                **asdict(s.info),
+                "value": s.value,
+                "is_secret": s.info.secret,
+                "services": s.services,
+                "set_by": describe_push(s.assignment) if s.assignment else None,
+                "source": s.source,
+                **{name: getattr(s, name) for name in USAGE_FIELDS},
+            }
+            for s in simple
+        ],
+        [_settings_table(snapshot, service, simple, reveal=reveal, is_search=bool(terms))],
+        [
+            *(rejection_hints(service, simple) if is_table_in_view else rejection_warnings(service, simple)),
+            *unreported_warnings(simple),
+            *disconnected_warnings(snapshot, service, simple),
+            *(styled(hint, "dim") for hint in hints),
+        ],
+    )
+
+
+def _settings_table(
+    snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting], *, reveal: bool, is_search: bool
+) -> Table:
+    """Return the table of `list`. A terminal shows types and descriptions if they fit, or for search results."""
+    is_compact = is_terminal()
+    overrides = defaultdict[str, list[Override]](list)
+    for override in list_overrides(snapshot, scope):
+        overrides[top_level_field(override.assignment.key)].append(override)
+    details: Overflow = "wrap" if is_search else "drop"
+    kind, set_by, description = Column("TYPE", details), Column("SET BY"), Column("DESCRIPTION", details)
+    services = Column("SERVICES")
+    if is_compact:
+        columns = [KEY_COLUMN, VALUE_COLUMN, set_by, services, kind, description]
+    else:
+        columns = [services, KEY_COLUMN, VALUE_COLUMN, kind, set_by, description]
+    if scope != ALL:
+        columns.remove(services)
+    rows = []
+    for s in settings:
+        others = format_overrides(snapshot, scope, s, overrides[top_level_field(s.info.key)], reveal=reveal)
+        cells = {
+            services: ", ".join(s.services),
+            KEY_COLUMN: format_key(snapshot, scope, s.info.key),
+            VALUE_COLUMN: style_setting(snapshot, scope, s),
+            kind: Span(format_type(s.info), "dim"),
+            set_by: format_set_by(snapshot, scope, s, others, is_compact=is_compact),
+            description: Span(format_description(s.info), "dim"),
+        }
+        rows.append([cells[column] for column in columns])
+    return Table(columns, rows)
+
+
+def _search(settings: Sequence[Setting], terms: Sequence[str]) -> list[Setting]:
+    """Return the settings whose key or description contains all search terms."""
+    texts = (f"{setting.info.key} {format_description(setting.info)}".lower() for setting in settings)
+    return [s for s, text in zip(settings, texts, strict=True) if all(term.lower() in text for term in terms)]
+
+
+def _save(snapshot: FleetSnapshot, service: str, terms: Sequence[str], name: str, *, reveal: bool) -> Result:
+    """Save the pushed values that match the search terms, and warn where workers hold other values."""
+    from tars_settings.cli.formats.dump import save_values  # Rarely needed, so imported lazily.
+
+    settings = {
+        scope: _search(snapshot.settings(scope), terms) for scope in ([service] if service else snapshot.services())
+    }
+    keys = [setting.info.key for setting in settings.get(service, ())]
+    if terms and not keys:
+        raise UsageError(f"{name} was not written, because no setting of {service} matches {' '.join(terms)}")
+    result = save_values(snapshot, service, name, reveal=reveal, select=partial(_select, keys) if terms else dict)
+    notes = list(result.notes)
+    for scope, some in settings.items():
+        if local := [setting.info.key for setting in some if setting.set_locally]:
+            notes.append(f"Workers of {scope} set {list_names(local, MAX_NAMES)} locally. Local values are not saved.")
+        notes += rejection_warnings(scope, some)
+    return replace(result, notes=notes)
+
+
+def _select(keys: Sequence[str], values: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the parts of pushed values that belong to the settings with these keys."""
+    selected = {}
+    for pushed, value in values.items():
+        for key in keys:
+            if is_at_or_above(key, pushed):
+                selected[pushed] = value
+            elif is_at_or_above(pushed, key) and (part := look_up(value, key.removeprefix(f"{pushed}."))) is not UNSET:
+                selected[key] = part
+    return selected

@@ -1,0 +1,71 @@
+"""`rollback`: undoes a push, restores a revision, or aborts a canary rollout."""
+
+from collections.abc import Iterator
+
+import tars_settings
+from tars_settings.cli.command import argument, command, option
+from tars_settings.cli.options import (
+    dry_run_option,
+    service_argument,
+)
+from tars_settings.cli.pushing import plan_changes, preview_signable, push_and_wait
+from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, is_interactive, warn
+from tars_settings.cli.usage import UsageError
+from tars_settings.fleet.fleet import focused
+from tars_settings.fleet.snapshot import FleetSnapshot
+
+
+@command("rollback", example="tars-settings rollback stt-worker")
+@service_argument()
+@argument(
+    "epoch",
+    metavar="REVISION",
+    required=False,
+    type=int,
+    help="The revision to roll back, as shown by `history`. [default: latest]",
+)
+@option("--to", metavar="REVISION", type=int, help="Restore all values to their state at this revision.")
+@dry_run_option
+@option("--yes", is_flag=True, help="Skip the confirmation prompt.")
+def rollback(service: str, epoch: int | None, to: int | None, dry_run: bool, yes: bool) -> Iterator[Result]:
+    """Roll back one push, or restore the values of an earlier revision."""
+    if epoch is not None and to is not None:
+        raise UsageError(f"{epoch} and --to {to} cannot be combined: pass only one")
+    with focused(tars_settings.Fleet(), service) as fleet:
+        snapshot = fleet.snapshot(service)
+        undo, last = snapshot.plan_rollback(service, epoch, to), snapshot.history(service)[0]
+        if undo.for_s:
+            from tars_settings.cli.rollout import abort_rollout, find_rollout_to_abort, preview_abort  # Rarely needed.
+
+            if rollout := find_rollout_to_abort(snapshot, service, undo):
+                if dry_run:
+                    yield preview_abort(fleet, service, rollout)
+                else:
+                    yield from abort_rollout(fleet, service, rollout, yes=yes)
+                return
+        is_repeated = epoch is None and to is None and last.is_rollback
+        plan = plan_changes(fleet, service, undo, force=True)
+        if dry_run:
+            yield preview_signable(fleet, plan)
+            return
+        if is_interactive() and not yes and not is_repeated:
+            yield preview_signable(fleet, plan)
+            if not confirm("Push these values?"):
+                yield Result(None, [UNCHANGED])
+                return
+        yield from push_and_wait(fleet, plan, seen_epoch=snapshot.last_epoch(service))
+        if is_repeated:
+            warn(
+                f"The latest revision, {last.epoch}, is already a rollback. To undo it, run: "
+                f"tars-settings rollback {service} {last.epoch}"
+            )
+        elif epoch is None and to is None and _values(fleet.snapshot(service), service) == _values(snapshot, service):
+            warn(
+                "No values changed, because the latest revision had no effect. To roll back another revision, "
+                f"pass its number from `tars-settings history {service}`."
+            )
+
+
+def _values(snapshot: FleetSnapshot, scope: str) -> object:
+    """Return a scope's pushed values, and its effective ones: the same entries can extend a default or replace it."""
+    return snapshot.values(scope), [setting.value for setting in snapshot.settings(scope)]

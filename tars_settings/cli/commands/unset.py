@@ -1,0 +1,75 @@
+"""`unset`: removes pushed values."""
+
+from collections.abc import Iterator, Sequence
+from itertools import chain
+
+import tars_settings
+from tars_settings.cli.command import argument, command, option
+from tars_settings.cli.formats.key_value import (
+    parse_ttl,
+    reject_values,
+)
+from tars_settings.cli.options import (
+    complete_keys,
+    dry_run_option,
+    force_option,
+    reason_option,
+    service_argument,
+)
+from tars_settings.cli.pushing import plan_changes, preview_signable, push_and_wait, require_scope
+from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, is_interactive
+from tars_settings.cli.usage import UsageError
+from tars_settings.fleet.fleet import focused, require_signable
+from tars_settings.fleet.push import Changes, PlannedPush, with_current_names
+from tars_settings.fleet.snapshot import FleetSnapshot, application_of
+from tars_settings.protocol.names import KeySet
+
+
+@command("unset", example="tars-settings unset stt-worker threshold")
+@service_argument()
+@argument(
+    "keys", metavar="KEY", nargs=-1, shell_complete=complete_keys, help="The settings to unset, as shown by `list`."
+)
+@option("--all", "all_", is_flag=True, help="Remove all values that were pushed to this service or group.")
+@option("--for", "for_", metavar="DURATION", default="", help="Restore the values after this TTL, e.g. 10m or 2h.")
+@dry_run_option
+@reason_option
+@force_option
+def unset(
+    service: str, keys: Sequence[str], all_: bool, for_: str, dry_run: bool, reason: str, force: bool
+) -> Iterator[Result]:
+    """Remove pushed values from a scope."""
+    reject_values(service, keys)
+    if bool(keys) == all_:
+        raise UsageError("expected either KEY arguments or --all")
+    with focused(tars_settings.Fleet(), service) as fleet:
+        snapshot = fleet.snapshot(service)
+        current = [assignment.key for assignment in snapshot.assignments(service) if not assignment.is_unset]
+        keys = current if all_ else list(snapshot.find_keys(service, keys).values())
+        for_s = parse_ttl(for_)
+        if not keys:
+            if not force:
+                require_scope(fleet, service)
+            yield Result(None, [f"Nothing to do: {service} does not set anything."])
+            return
+        plan = plan_changes(fleet, service, Changes({}, keys, reason, for_s), force=force)
+        if not _removes_any(snapshot, plan, current):
+            require_signable(fleet, plan)
+            yield Result(None, [f"Nothing to do: {service} does not set {', '.join(keys)}."])
+            return
+        if dry_run:
+            yield preview_signable(fleet, plan)
+            return
+        if all_ and is_interactive() and not force:
+            yield preview_signable(fleet, plan)
+            if not confirm("Remove these values?"):
+                yield Result(None, [UNCHANGED])
+                return
+        yield from push_and_wait(fleet, plan)
+
+
+def _removes_any(snapshot: FleetSnapshot, plan: PlannedPush, current: Sequence[str]) -> bool:
+    """Return whether a plan unsets one of the *current* keys, under any name that the workers read it by."""
+    application, unset = application_of(snapshot, plan.scope), with_current_names(snapshot, plan).unset
+    present = KeySet([*current, *chain.from_iterable(map(application.own_names, current))])
+    return any(map(present.overlaps, [*unset, *chain.from_iterable(map(application.own_names, unset))]))
