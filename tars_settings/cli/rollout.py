@@ -69,8 +69,8 @@ def run_rollout(
         raise result.error
     if result.problems:
         data = {"problems": [{"worker": note.worker, "problem": str(note)} for note in result.problems]}
-        roster = WorkerNames(fleet.snapshot(service).workers(service))
-        text = _describe_abort(service), notes_table("PROBLEM", result.problems, roster)
+        worker_names = WorkerNames(fleet.snapshot(service).workers(service))
+        text = _describe_abort(service), notes_table("PROBLEM", result.problems, worker_names)
         yield _with_rollout(fleet, Result(data, text, exit_code=1), result.rollout)
         return
     for outcome in report_push(fleet, promotion, result.push):

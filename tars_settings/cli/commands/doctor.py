@@ -108,8 +108,8 @@ def _worker_findings(snapshot: FleetSnapshot, *, is_grouped: bool) -> list[Diagn
     names = defaultdict[str, list[str]](list)
     for finding in findings:
         names[finding.text].append(finding.subject)
-    roster = WorkerNames(snapshot.workers())
-    return [Diagnosis(name_workers(roster, some, MAX_NAMES), False, text) for text, some in names.items()]
+    worker_names = WorkerNames(snapshot.workers())
+    return [Diagnosis(name_workers(worker_names, some, MAX_NAMES), False, text) for text, some in names.items()]
 
 
 def _check_variables() -> Iterator[Diagnosis]:

@@ -80,8 +80,8 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
     shown = [worker | {"state": "frozen"} if worker["worker"] in frozen else worker for worker in workers]
     is_listed = len(workers) <= MAX_LISTED_WORKERS
     no_workers = "There are no workers yet." if service == ALL else f"{service} has no workers."
-    rollouts, roster = active_rollouts(snapshot, service), WorkerNames(snapshot.workers(service))
-    tables = [_worker_table(shown)] if is_listed else _problem_tables(shown, roster)
+    rollouts, worker_names = active_rollouts(snapshot, service), WorkerNames(snapshot.workers(service))
+    tables = [_worker_table(shown)] if is_listed else _problem_tables(shown, worker_names)
     return Result(
         {"workers": workers, "temporary_values": temporary, "problems": problems}
         | {"rollouts": [describe_rollout(snapshot, rollout) for rollout in rollouts]}
@@ -90,8 +90,8 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
             *removal.lines,
             _summarise(workers) if workers else no_workers,
             *tables,
-            *([] if is_listed else _list_restarts(snapshot, service, roster)),
-            *_list_advice([it for it in advice if it.text and (is_listed or it.note.is_problem)], roster),
+            *([] if is_listed else _list_restarts(snapshot, service, worker_names)),
+            *_list_advice([it for it in advice if it.text and (is_listed or it.note.is_problem)], worker_names),
             *format_temporary_values(snapshot, without_stages(temporary, rollouts)),
             *format_rollouts(snapshot, rollouts),
         ],
@@ -155,14 +155,14 @@ def _summarise(workers: Sequence[Mapping[str, Any]]) -> Line:
     )
 
 
-def _list_advice(advice: Sequence[Advice], roster: WorkerNames) -> list[Line]:
+def _list_advice(advice: Sequence[Advice], worker_names: WorkerNames) -> list[Line]:
     """Return how to clear the listed notes: one line for each remedy, with the workers that it applies to."""
     names = defaultdict[str, set[str]](set)
     for note, text in sorted(advice, key=lambda it: not it.note.is_problem):
         names[text].add(note.worker)
     lines = []
     for text, some in names.items():
-        lines.append(Line(Span(f"{name_workers(roster, some, MAX_NAMES)}:", "strong"), f" {text}."))
+        lines.append(Line(Span(f"{name_workers(worker_names, some, MAX_NAMES)}:", "strong"), f" {text}."))
     if is_terminal() and len(lines) > MAX_ADVICE:
         return [*lines[:MAX_ADVICE], styled(f"and {len(lines) - MAX_ADVICE} more. {PIPE_HINT}", "dim")]
     return lines
@@ -197,12 +197,12 @@ def _worker_rows(worker: Mapping[str, Any]) -> Iterator[tuple[str, Span, Span]]:
     return ((worker["worker"], state, note) for note in notes or [Span("")])
 
 
-def _problem_tables(workers: Sequence[Mapping[str, Any]], roster: WorkerNames) -> list[Table]:
+def _problem_tables(workers: Sequence[Mapping[str, Any]], worker_names: WorkerNames) -> list[Table]:
     """Return a table of problems by worker, and a table of the affected groups."""
     rows = []
     for worker in workers:
         rows += [(worker["worker"], _state(worker), Span(problem, "bad")) for problem in worker["problems"]]
-    problems = group_notes(rows, roster)
+    problems = group_notes(rows, worker_names)
     groups = [(f"{service_of(worker['worker'])}@{group}", worker) for worker in workers for group in worker["groups"]]
     numbers, affected = Counter(name for name, _ in groups), Counter(name for name, w in groups if w["problems"])
     return [
@@ -214,14 +214,14 @@ def _problem_tables(workers: Sequence[Mapping[str, Any]], roster: WorkerNames) -
     ]
 
 
-def _list_restarts(snapshot: FleetSnapshot, service: str, roster: WorkerNames) -> list[Line]:
+def _list_restarts(snapshot: FleetSnapshot, service: str, worker_names: WorkerNames) -> list[Line]:
     """Return a line for each set of keys that workers use only after a restart."""
     names = defaultdict[str, list[str]](list)
     for worker in snapshot.workers(service):
         if worker.is_online and worker.status.restart:
             names[list_names(worker.status.restart, MAX_NAMES)].append(worker.name)
     return [
-        styled(f"Restart pending for {keys} on {name_workers(roster, some, MAX_NAMES)}.", "warning")
+        styled(f"Restart pending for {keys} on {name_workers(worker_names, some, MAX_NAMES)}.", "warning")
         for keys, some in names.items()
     ]
 

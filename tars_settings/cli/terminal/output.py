@@ -109,9 +109,14 @@ def _to_plain(value: Any) -> object:
     return asdict(value) if isinstance(value, Struct) else list(value)
 
 
+def to_local_time(unix_s: float) -> datetime:
+    """Convert a Unix timestamp to local time. One that is too large for a date becomes the latest date."""
+    return datetime.fromtimestamp(min(unix_s, LATEST_UNIX_S))
+
+
 def format_time(unix_s: float) -> str:
     """Format a Unix timestamp in local time."""
-    return datetime.fromtimestamp(min(unix_s, LATEST_UNIX_S)).strftime("%Y-%m-%d %H:%M")
+    return to_local_time(unix_s).strftime("%Y-%m-%d %H:%M")
 
 
 def format_duration(seconds: float) -> str:

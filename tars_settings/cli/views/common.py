@@ -31,10 +31,10 @@ VALUE_COLUMN = Column("VALUE", "truncate")
 WORKER_COLUMN = Column("WORKER", "keep", hides_repeats=True)
 
 
-def notes_table(title: str, notes: Iterable[Note], roster: WorkerNames | None = None) -> Table:
+def notes_table(title: str, notes: Iterable[Note], worker_names: WorkerNames | None = None) -> Table:
     """Return a table of notes by worker. *title* is the heading of the note column."""
     rows = dict.fromkeys((note.worker, Span(str(note), note_style(is_problem=note.is_problem))) for note in notes)
-    return Table((WORKER_COLUMN, title), group_notes(rows, roster))
+    return Table((WORKER_COLUMN, title), group_notes(rows, worker_names))
 
 
 def impact_lines(impacts: Iterable[ImpactLine]) -> list[Line]:
@@ -54,7 +54,7 @@ def note_style(*, is_problem: bool) -> Style:
 
 
 def group_notes(
-    notes: Iterable[tuple[str, *tuple[Span, ...]]], roster: WorkerNames | None = None
+    notes: Iterable[tuple[str, *tuple[Span, ...]]], worker_names: WorkerNames | None = None
 ) -> list[tuple[str | Span, ...]]:
     """Return `(worker, *note)` rows. Workers with the same note share a row if they are many, or fill a group."""
     workers: defaultdict[tuple[Span, ...], list[str]] = defaultdict(list)
@@ -63,7 +63,7 @@ def group_notes(
     rows: list[tuple[str | Span, ...]] = []
     for shared, names in workers.items():
         first, *others = names
-        if roster and others and (members := roster.describe_members(names)):
+        if worker_names and others and (members := worker_names.describe_members(names)):
             rows.append((members, *shared))
             continue
         rows.append((first, *shared))
@@ -76,11 +76,11 @@ def group_notes(
     return rows
 
 
-def name_workers(roster: WorkerNames, names: Collection[str], limit: int) -> str:
+def name_workers(worker_names: WorkerNames, names: Collection[str], limit: int) -> str:
     """Return up to *limit* workers by name, and more by group, such as `23 workers in lyon`."""
     if len(names) <= limit:
         return ", ".join(sorted(names))
-    subject = roster.describe(names)
+    subject = worker_names.describe(names)
     if subject.is_by_group:
         return f"{subject.detail} in {subject.text}"
     return str(subject)

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from datetime import date, timedelta
 from itertools import groupby
 
-from tars_settings.cli.terminal.output import format_time
+from tars_settings.cli.terminal.output import format_time, to_local_time
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.terminal.wrapping import escape, measure
 from tars_settings.cli.views.diff import style_lines
@@ -35,10 +35,10 @@ _STATE_STYLES: dict[str, Style] = {
 
 def format_records(snapshot: FleetSnapshot, entries: Iterable[TimelineEntry], width: int) -> Iterator[Line]:
     """Yield the lines of a record for each entry, under a heading for each day."""
-    for number, (day, some) in enumerate(groupby(entries, lambda entry: format_time(entry.at).split()[0])):
+    for number, (day, some) in enumerate(groupby(entries, lambda entry: to_local_time(entry.at).date())):
         if number:
             yield Line()
-        yield Line(Span(_format_day(date.fromisoformat(day)), "strong"))
+        yield Line(Span(_format_day(day), "strong"))
         for entry in some:
             yield from _format_record(snapshot, entry, min(width, MAX_WIDTH))
 
@@ -65,23 +65,33 @@ def format_line(snapshot: FleetSnapshot, entry: TimelineEntry) -> Line:
 
 
 def _format_record(snapshot: FleetSnapshot, entry: TimelineEntry, width: int) -> Iterator[Line]:
-    time = Span(format_time(entry.at).split()[1], "dim")
+    """Yield a head with the revision at its right edge, then the details. A reason that does not fit comes last."""
+    time = Span(f"{to_local_time(entry.at):%H:%M}", "dim")
     head = Line(time, "  ", Span(entry.scope, "active"), f"  {format_author(entry, format_user(snapshot, entry))}")
-    revision = Span(f"revision {entry.epoch}" if entry.epoch else "", "dim")
-    room = width - len(revision.text) - 2
-    has_reason_inline = measure(escape(with_reason := Line(head, f": {entry.reason}"))) <= room
-    head = with_reason if entry.reason and has_reason_inline else head
-    gap = " " * max(2, room + 2 - measure(escape(head))) if entry.epoch else ""
-    yield Line(head, gap, revision, indent=MARGIN)
+    revision = f"revision {entry.epoch}" if entry.epoch else ""
+    room = width - len(revision) - 2
+
+    head_with_reason = Line(head, f": {entry.reason}")
+    does_reason_fit = measure(escape(head_with_reason)) <= room
+    if entry.reason and does_reason_fit:
+        head = head_with_reason
+    gap = ""
+    if revision:
+        gap = " " * max(2, room + 2 - measure(escape(head)))
+    yield Line(head, gap, Span(revision, "dim"), indent=MARGIN)
+
     details = [*_change_lines(snapshot, entry, is_aligned=True), _label(entry)]
     if entry.for_s:
         details.append(Line(Span(f"Temporary, {format_ttl(entry)}", "warning")))
-    if rollout := entry.rollout:
-        scope_width = max(len(stage.scope) for stage in rollout.stages)
-        details += [Line("  ", _format_stage(stage, scope_width)) for stage in rollout.stages]
-    yield from (Line(" " * MARGIN, line, indent=MARGIN + 4) for line in details if str(line))
-    if entry.reason and not has_reason_inline:
-        yield Line(" " * MARGIN, f"Reason: {entry.reason}", indent=MARGIN + 4)
+    if entry.rollout:
+        scope_width = max(len(stage.scope) for stage in entry.rollout.stages)
+        for stage in entry.rollout.stages:
+            details.append(Line("  ", _format_stage(stage, scope_width)))
+    if entry.reason and not does_reason_fit:
+        details.append(Line(f"Reason: {entry.reason}"))
+    for line in details:
+        if str(line):
+            yield Line(" " * MARGIN, line, indent=MARGIN + 4)
 
 
 def _change_lines(snapshot: FleetSnapshot, entry: TimelineEntry, *, is_aligned: bool) -> list[Line]:
@@ -97,7 +107,12 @@ def _unwrap(lines: Iterable[Line]) -> Line:
 
 
 def _join(lines: Iterable[Line], separator: str) -> Line:
-    return Line(*[part for line in lines for part in (separator, line)][1:])
+    parts: list[str | Line] = []
+    for line in lines:
+        if parts:
+            parts.append(separator)
+        parts.append(line)
+    return Line(*parts)
 
 
 def _label(entry: TimelineEntry) -> Line:
@@ -118,7 +133,7 @@ def _format_stage(stage: Stage, scope_width: int = 0) -> Line:
     state = Span(stage.state, _STATE_STYLES.get(stage.state, "dim"))
     if not scope_width:
         return Line(f"{stage.scope} ", f"revision {stage.epoch} " if stage.epoch else "", state)
-    start = f"{' ' * (9 - len(stage.state))}{format_time(stage.started_at).split()[1]}  revision {stage.epoch}"
+    start = f"{' ' * (9 - len(stage.state))}{to_local_time(stage.started_at):%H:%M}  revision {stage.epoch}"
     return Line(f"{stage.scope:{scope_width}}  ", state, Span(start if stage.epoch else "", "dim"))
 
 

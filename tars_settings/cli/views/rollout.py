@@ -2,19 +2,17 @@
 
 import sys
 from collections.abc import Sequence
-from datetime import datetime
 from shutil import get_terminal_size
 from typing import Any, TextIO
 
 from msgspec import to_builtins
 
-from tars_settings.cli.terminal.output import format_duration
+from tars_settings.cli.terminal.output import format_duration, to_local_time
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.views.common import format_cell
 from tars_settings.fleet.display import format_key, format_user, mask_rollout
 from tars_settings.fleet.history import Rollout, Stage, StageState
 from tars_settings.fleet.snapshot import FleetSnapshot
-from tars_settings.limits import LATEST_UNIX_S
 from tars_settings.protocol.reasons import is_canary
 from tars_settings.text import plural
 
@@ -89,7 +87,7 @@ def _describe(stage: Stage, rollout: Rollout, starts_at: float) -> str:
         case "running":
             return "waiting for workers"
         case "pending":
-            return f"at {datetime.fromtimestamp(min(starts_at, LATEST_UNIX_S)):%H:%M}"
+            return f"at {to_local_time(starts_at):%H:%M}"
         case "skipped":
             return "not reached"
         case _:
