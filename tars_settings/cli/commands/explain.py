@@ -58,42 +58,75 @@ def explain(service: str, key: str, reveal: bool) -> Result:
         keys = list(fleet.find_keys(service, [key] if key else []).values())
         snapshot = require_snapshot(fleet, service, *keys)
         in_use = ask_worker(fleet, service, keys)
-        if not (key or in_use):
+        if not key and not in_use:
             if not fleet.config.writer_key:
                 raise UsageError("missing KEY: querying a worker requires a writer key")
             raise UsageError(f"missing KEY: {service} is not an online worker that responds to queries")
     settings = masked_settings(snapshot, service, *keys, in_use=in_use, reveal=reveal)
     if key and reveal:  # A worker never reveals its secrets.
         in_use = {}
-    pushes = _list_layers(snapshot, service, keys[0], reveal=reveal) if key else []
-    notes = _find_notes(snapshot, service, keys[0] if key else "")
-    data = {
-        "values": {s.key: s.value for s in in_use.values()} or {s.info.key: s.value for s in settings},
+    if key:
+        pushes = _list_layers(snapshot, service, keys[0], reveal=reveal)
+        notes = _find_notes_at(snapshot, service, keys[0])
+    else:
+        pushes = []
+        notes = _find_notes_on_any_key(snapshot, service)
+
+    data = _describe_provenance(settings, in_use.values(), pushes, notes)
+    if not in_use:
+        text = _format_journals(snapshot, service, settings, pushes, notes)
+        return Result(data, text, _list_warnings(snapshot, service, settings, notes))
+    # The table has the worker's own values, so only what it cannot show needs a note.
+    remarks = [note for note in notes if note.kind not in ("hidden", "local")]
+    response = _describe_in_use(snapshot, service, in_use.values(), is_whole=not key)
+    warnings = list(disconnected_warnings(snapshot, service, settings))
+    return Result(data, [*response, notes_table("NOTE", remarks)], warnings)
+
+
+def _describe_provenance(
+    settings: Sequence[Setting], in_use: Collection[InUse], pushes: Sequence[Assignment], notes: Sequence[Note]
+) -> dict[str, object]:
+    """Return the fields of `explain --json`. The values are the worker's own, if it has responded."""
+    if in_use:
+        values = {used.key: used.value for used in in_use}
+    else:
+        values = {setting.info.key: setting.value for setting in settings}
+    return {
+        "values": values,
         "set_by": [{"key": push.key, "value": push.value, **describe_push(push)} for push in pushes],
         "workers": [{"worker": note.worker, "note": str(note)} for note in notes],
-        "in_use": list(in_use.values()),
+        "in_use": list(in_use),
         "outliers": {setting.info.key: setting.outliers for setting in settings},
     }
-    if in_use:
-        # The table has the worker's own values, so only what it cannot show needs a note.
-        remarks = notes_table("NOTE", (note for note in notes if note.kind not in ("hidden", "local")))
-        lines = [*_describe_in_use(snapshot, service, in_use.values(), is_whole=not key), remarks]
-        return Result(data, lines, list(disconnected_warnings(snapshot, service, settings)))
+
+
+def _format_journals(
+    snapshot: FleetSnapshot,
+    scope: str,
+    settings: Sequence[Setting],
+    pushes: Sequence[Assignment],
+    notes: Sequence[Note],
+) -> list[Line | Table]:
+    """Return the values according to the journals, the pushes behind them, and what workers report about them."""
+    values = [Line(f"{setting.info.key} = ", style_setting(snapshot, scope, setting)) for setting in settings]
+    return [
+        *values,
+        _layers_table(snapshot, scope, pushes, settings),
+        notes_table("NOTE", notes, WorkerNames(snapshot.workers(scope))),
+    ]
+
+
+def _list_warnings(
+    snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting], notes: Sequence[Note]
+) -> list[str]:
+    """Return the reasons why workers may not hold the values of the journals."""
+    warnings = list(class_warnings(settings))
     is_rejection_in_view = is_terminal() and not is_json() and any(note.kind == "refused" for note in notes)
-    return Result(
-        data,
-        [
-            *(Line(f"{s.info.key} = ", style_setting(snapshot, service, s)) for s in settings),
-            _layers_table(snapshot, service, pushes, settings),
-            notes_table("NOTE", notes, WorkerNames(snapshot.workers(service))),
-        ],
-        [
-            *class_warnings(settings),
-            *(() if is_rejection_in_view else rejection_warnings(service, settings)),
-            *unreported_warnings(settings),
-            *disconnected_warnings(snapshot, service, settings),
-        ],
-    )
+    if not is_rejection_in_view:
+        warnings += rejection_warnings(scope, settings)
+    warnings += unreported_warnings(settings)
+    warnings += disconnected_warnings(snapshot, scope, settings)
+    return warnings
 
 
 def _list_layers(snapshot: FleetSnapshot, scope: str, key: str, *, reveal: bool) -> list[Assignment]:
@@ -107,19 +140,25 @@ def _list_layers(snapshot: FleetSnapshot, scope: str, key: str, *, reveal: bool)
     return layers[::-1]
 
 
-def _find_notes(snapshot: FleetSnapshot, scope: str, key: str) -> list[Note]:
-    """Return the notes of a scope's workers that concern a key, or any key if it is empty."""
+def _find_notes_on_any_key(snapshot: FleetSnapshot, scope: str) -> list[Note]:
+    """Return the notes of a scope's workers that concern a key or a rejected push."""
+    notes = []
+    for worker in snapshot.workers(scope):
+        notes += [note for note in snapshot.notes(worker) if note.key or note.kind == "refused"]
+    return notes
+
+
+def _find_notes_at(snapshot: FleetSnapshot, scope: str, key: str) -> list[Note]:
+    """Return the notes of a scope's workers that concern one key."""
     notes = []
     for worker in snapshot.workers(scope):
         view = worker_views(snapshot).of(worker)
-        if not key:
-            notes += [note for note in snapshot.notes(worker) if note.key or note.kind == "refused"]
-            continue
         name = view.own_name(key)
-        # A rejection of a whole push names no key.
         rejected = {(change.scope, change.epoch) for change in view.rejected_at(name)}
         for note in snapshot.notes(worker):
-            if overlap(note.key, name) or (not note.key and (note.scope, note.epoch) in rejected):
+            # A rejection of a whole push names no key.
+            is_push_rejected = not note.key and (note.scope, note.epoch) in rejected
+            if is_push_rejected or overlap(note.key, name):
                 notes.append(note)
         notes += local_notes(worker, view, key)
     return notes

@@ -52,23 +52,42 @@ def get(service: str, key: str, reveal: bool) -> Result:
         keys = [other for other in classes_of(snapshot, service).settings if overlap(other, key)]
         in_use = ask_worker(fleet, service, keys or [key])
         settings = masked_settings(snapshot, service, key, in_use=in_use, reveal=reveal)
+
     # A worker's response settles what it holds, except for a secret, which it never reveals.
-    unconfirmed = [s for s in settings if s.info.key not in in_use or in_use[s.info.key].value != s.value]
-    notes = [*value_warnings(snapshot, service, unconfirmed), *override_warnings(snapshot, service, unconfirmed)]
-    notes += default_warnings(unconfirmed)
-    notes += rejection_warnings(service, [s for s in settings if s not in unconfirmed])
-    notes += restart_warnings(settings)
-    notes += disconnected_warnings(snapshot, service, settings)
+    confirmed, unconfirmed = [], []
     for setting in settings:
+        response = in_use.get(setting.info.key)
+        if response is not None and response.value == setting.value:
+            confirmed.append(setting)
+        else:
+            unconfirmed.append(setting)
+    notes = [
+        *value_warnings(snapshot, service, unconfirmed),
+        *override_warnings(snapshot, service, unconfirmed),
+        *default_warnings(unconfirmed),
+        *rejection_warnings(service, confirmed),
+        *restart_warnings(settings),
+        *disconnected_warnings(snapshot, service, settings),
+    ]
+
+    for setting in settings:
+        if setting.info.key == key:
+            return _show_value(setting.value, notes)
         if is_at_or_above(setting.info.key, key):
-            value = setting.value if setting.info.key == key else _get_entry(snapshot, service, setting, key, notes)
-            text = '""' if value == "" and is_terminal() else to_text(value)
-            return Result(value, [text.encode()], notes)  # Bytes are not escaped when redirected.
+            return _show_value(_get_entry(snapshot, service, setting, key, notes), notes)
+
     rows = []
-    for s in settings:
-        text = format_setting(snapshot, service, s) if s in unconfirmed else to_text(s.value)
-        rows.append((s.info.key, text or '""'))
-    return Result({s.info.key: s.value for s in settings}, [Table((KEY_COLUMN, "VALUE"), rows)], notes)
+    for setting in settings:
+        text = format_setting(snapshot, service, setting) if setting in unconfirmed else to_text(setting.value)
+        rows.append((setting.info.key, text or '""'))
+    values = {setting.info.key: setting.value for setting in settings}
+    return Result(values, [Table((KEY_COLUMN, "VALUE"), rows)], notes)
+
+
+def _show_value(value: Any, notes: Sequence[str]) -> Result:
+    """Return a bare value for scripts. Only a terminal shows an empty string in quotes."""
+    text = '""' if value == "" and is_terminal() else to_text(value)
+    return Result(value, [text.encode()], notes)  # Bytes are not escaped when redirected.
 
 
 def _get_entry(snapshot: FleetSnapshot, scope: str, setting: Setting, key: str, notes: Sequence[str]) -> Any:

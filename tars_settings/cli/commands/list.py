@@ -15,7 +15,7 @@ from tars_settings.cli.options import (
     service_argument,
 )
 from tars_settings.cli.terminal.output import Result, Table, is_terminal
-from tars_settings.cli.terminal.style import Span, styled
+from tars_settings.cli.terminal.style import Line, Span, styled
 from tars_settings.cli.terminal.table import Column, Overflow
 from tars_settings.cli.usage import UsageError
 from tars_settings.cli.views.common import (
@@ -72,45 +72,68 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
         if save:
             return _save(snapshot, service, terms, save, reveal=reveal)
         if not service:
-            services = {name: len(snapshot.workers(name)) for name in snapshot.services()}
-            groups = Counter(scope for worker in snapshot.workers() for scope in worker.group_scopes)
-            unused = {
-                scope: 0 for scope in filter(snapshot.has_values, snapshot.scopes()) if not snapshot.workers(scope)
-            }
-            table = Table((Column("SERVICE", "keep"), "WORKERS"), sorted({**unused, **services, **groups}.items()))
-            return Result(services, [table if services else "There are no services yet."])
+            return _list_services(snapshot)
         settings = masked_settings(snapshot, service, in_use=ask_worker(fleet, service), reveal=reveal)
-    settings = _search(settings, terms)
-    if terms and not settings:
+
+    matches = _search(settings, terms)
+    if terms and not matches:
         return Result([], [f"No setting of {service} matches {' '.join(terms)}."])
-    simple = [s for s in settings if show_all or terms or s.assignment or not s.info.advanced]
-    is_table_in_view = is_terminal() and not is_json()
-    hints = []
-    if hidden_count := len(settings) - len(simple):
-        hints.append(f"Use --all to show {plural(hidden_count, 'advanced setting')}.")
-    if not classes_of(snapshot, service).schemas and any(setting.value == MASK for setting in simple) and not reveal:
-        hints.append("Values are masked until a worker reports which are secret. Use --reveal.")
+    if show_all or terms:
+        shown = matches
+    else:
+        shown = [setting for setting in matches if setting.assignment or not setting.info.advanced]
     return Result(
-        [
-            {
-                **asdict(s.info),
-                "value": s.value,
-                "is_secret": s.info.secret,
-                "services": s.services,
-                "set_by": describe_push(s.assignment) if s.assignment else None,
-                "source": s.source,
-                **{name: getattr(s, name) for name in USAGE_FIELDS},
-            }
-            for s in simple
-        ],
-        [_settings_table(snapshot, service, simple, reveal=reveal, is_search=bool(terms))],
-        [
-            *(rejection_hints(service, simple) if is_table_in_view else rejection_warnings(service, simple)),
-            *unreported_warnings(simple),
-            *disconnected_warnings(snapshot, service, simple),
-            *(styled(hint, "dim") for hint in hints),
-        ],
+        data=[_describe_setting(setting) for setting in shown],
+        text=[_settings_table(snapshot, service, shown, reveal=reveal, is_search=bool(terms))],
+        notes=_list_notes(snapshot, service, shown, hidden_count=len(matches) - len(shown), reveal=reveal),
     )
+
+
+def _list_services(snapshot: FleetSnapshot) -> Result:
+    """Return the number of workers by service. The table also has groups, and scopes with values but no workers."""
+    services = {name: len(snapshot.workers(name)) for name in snapshot.services()}
+    if not services:
+        return Result(services, ["There are no services yet."])
+    groups = Counter[str]()
+    for worker in snapshot.workers():
+        groups.update(worker.group_scopes)
+    unused = {scope: 0 for scope in snapshot.scopes() if snapshot.has_values(scope) and not snapshot.workers(scope)}
+    rows = sorted({**unused, **services, **groups}.items())
+    return Result(services, [Table((Column("SERVICE", "keep"), "WORKERS"), rows)])
+
+
+def _describe_setting(setting: Setting) -> dict[str, Any]:
+    """Return the fields of one setting in `list --json`."""
+    return {
+        **asdict(setting.info),
+        "value": setting.value,
+        "is_secret": setting.info.secret,
+        "services": setting.services,
+        "set_by": describe_push(setting.assignment) if setting.assignment else None,
+        "source": setting.source,
+        **{name: getattr(setting, name) for name in USAGE_FIELDS},
+    }
+
+
+def _list_notes(
+    snapshot: FleetSnapshot, scope: str, shown: Sequence[Setting], *, hidden_count: int, reveal: bool
+) -> list[str | Line]:
+    """Return the warnings about the settings that are shown, and then hints on how to see more."""
+    notes: list[str | Line] = []
+    is_table_in_view = is_terminal() and not is_json()
+    if is_table_in_view:
+        notes += rejection_hints(scope, shown)
+    else:
+        notes += rejection_warnings(scope, shown)
+    notes += unreported_warnings(shown)
+    notes += disconnected_warnings(snapshot, scope, shown)
+
+    if hidden_count:
+        notes.append(styled(f"Use --all to show {plural(hidden_count, 'advanced setting')}.", "dim"))
+    has_masked_values = any(setting.value == MASK for setting in shown)
+    if has_masked_values and not reveal and not classes_of(snapshot, scope).schemas:
+        notes.append(styled("Values are masked until a worker reports which are secret. Use --reveal.", "dim"))
+    return notes
 
 
 def _settings_table(
@@ -147,8 +170,12 @@ def _settings_table(
 
 def _search(settings: Sequence[Setting], terms: Sequence[str]) -> list[Setting]:
     """Return the settings whose key or description contains all search terms."""
-    texts = (f"{setting.info.key} {format_description(setting.info)}".lower() for setting in settings)
-    return [s for s, text in zip(settings, texts, strict=True) if all(term.lower() in text for term in terms)]
+    matches = []
+    for setting in settings:
+        text = f"{setting.info.key} {format_description(setting.info)}".lower()
+        if all(term.lower() in text for term in terms):
+            matches.append(setting)
+    return matches
 
 
 def _save(snapshot: FleetSnapshot, service: str, terms: Sequence[str], name: str, *, reveal: bool) -> Result:
@@ -177,6 +204,8 @@ def _select(keys: Sequence[str], values: Mapping[str, Any]) -> dict[str, Any]:
         for key in keys:
             if is_at_or_above(key, pushed):
                 selected[pushed] = value
-            elif is_at_or_above(pushed, key) and (part := look_up(value, key.removeprefix(f"{pushed}."))) is not UNSET:
-                selected[key] = part
+            elif is_at_or_above(pushed, key):
+                part = look_up(value, key.removeprefix(f"{pushed}."))
+                if part is not UNSET:
+                    selected[key] = part
     return selected
