@@ -59,23 +59,35 @@ def fit(table: Table, width: int, ellipsis: str = "…") -> tuple[list[Line], st
     """Return the lines of a table for a terminal, and a note on what they omit, which may be empty."""
     columns = _columns(table)
     rows = list(_hide_repeats(columns, _cells(table)))
-    sizes = [max(map(measure, cells)) for cells in zip(*rows, strict=True)]
-    shown = [index for index, size in enumerate(sizes) if size or not index]
-    full = {index: max(sizes[index], measure(columns[index].heading)) for index in shown}
+    full_widths = _measure_columns(columns, rows)
 
-    dropped: list[str] = []
-    for index in reversed(shown.copy()):
-        if columns[index].overflow == "drop" and _total([full[other] for other in shown]) > width:
-            shown.remove(index)
-            dropped.insert(0, columns[index].heading)
-    widths = _share_width(columns, {index: full[index] for index in shown}, width)
+    omitted: list[str] = []
+    for index in reversed(list(full_widths)):
+        if columns[index].overflow == "drop" and _total(list(full_widths.values())) > width:
+            del full_widths[index]
+            omitted.insert(0, columns[index].heading)
+    widths = _share_width(columns, full_widths, width)
 
-    lines = [_join([Line(Span(columns[index].heading, "strong")) for index in widths], list(widths.values()))]
+    headings = [Line(Span(columns[index].heading, "strong")) for index in widths]
+    lines = [_join(headings, list(widths.values()))]
     for row in rows:
-        lines += _fit_row({index: row[index] for index in shown}, columns, widths, width, ellipsis)
-    is_cut = any(columns[index].overflow == "truncate" and size < full[index] for index, size in widths.items())
-    omitted = [*dropped, *(["the end of long values"] if is_cut else [])]
-    return lines, f"Not shown: {', '.join(omitted)}. {PIPE_HINT}" if omitted else ""
+        lines += _fit_row({index: row[index] for index in full_widths}, columns, widths, width, ellipsis)
+
+    if any(columns[index].overflow == "truncate" and widths[index] < full_widths[index] for index in widths):
+        omitted.append("the end of long values")
+    if not omitted:
+        return lines, ""
+    return lines, f"Not shown: {', '.join(omitted)}. {PIPE_HINT}"
+
+
+def _measure_columns(columns: Sequence[Column], rows: Sequence[Sequence[Line]]) -> dict[int, int]:
+    """Return the full width of each column by its index. Empty columns are left out, except for the first."""
+    widths = {}
+    for index, cells in enumerate(zip(*rows, strict=True)):
+        widest = max(map(measure, cells))
+        if widest or index == 0:
+            widths[index] = max(widest, measure(columns[index].heading))
+    return widths
 
 
 def _columns(table: Table) -> list[Column]:

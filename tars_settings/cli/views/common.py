@@ -157,15 +157,24 @@ def describe_loss(snapshot: FleetSnapshot, lost: Assignment, replacement: Replac
 
 def format_loss(snapshot: FleetSnapshot, lost: Assignment, replacement: Replacement) -> tuple[str, str]:
     """Format a value that no longer applies, and its replacement with its origin. Secrets are masked."""
-    data, source = describe_loss(snapshot, lost, replacement), replacement.source
-    old = ("(cancelled)" if lost.for_s else "(unset)") if lost.is_unset else to_text(data["value"]) or '""'
-    old += " (temporary)" if lost.for_s and not lost.is_unset else ""
+    masked = describe_loss(snapshot, lost, replacement)
+    if lost.is_unset:
+        old = "(cancelled)" if lost.for_s else "(unset)"
+    else:
+        old = to_text(masked["value"]) or '""'
+        if lost.for_s:
+            old += " (temporary)"
+
+    source = replacement.source
     if source is None:
         return old, "default"
-    kind = "canary, " if is_canary(source) else "temporary, " if source.for_s else ""
     origin = f"by {format_user(snapshot, source)}" if source.scope == lost.scope else f"from {source.scope}"
-    new = to_text(data["replacement"]["value"]) or '""'
-    return old, f"{new} ({kind}{origin})"
+    if is_canary(source):
+        origin = f"canary, {origin}"
+    elif source.for_s:
+        origin = f"temporary, {origin}"
+    new = to_text(masked["replacement"]["value"]) or '""'
+    return old, f"{new} ({origin})"
 
 
 def _promoted_at(snapshot: FleetSnapshot, value: Assignment) -> int:

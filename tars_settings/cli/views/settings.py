@@ -74,20 +74,45 @@ def format_set_by(
     """
     if setting.source:
         return Line(Span(format_source(setting.source), "warning"))
+
+    spans = [Span(_format_fleet_origin(snapshot, scope, setting, is_compact=is_compact), "dim"), *overrides]
+    spans.append(Span(_format_local_origin(setting), "warning"))
+    for outliers in setting.outliers:
+        if outliers.reason in _SUMMARIES:
+            spans.append(Span(_summarize(outliers), "warning"))
+    indirect = _find_outliers(setting, "override")
+    if indirect and not overrides:
+        spans.append(Span(f"changed by {list_names(indirect.sources, MAX_OVERRIDES)}", "warning"))
+    if setting.refused:
+        spans.append(Span(f"rejected by {_share(setting.refused, setting)}", "bad"))
+
+    parts: list[Span] = []
+    for span in spans:
+        if not span.text:
+            continue
+        if parts:
+            parts.append(Span("; ", "dim"))
+        parts.append(span)
+    return Line(*parts)
+
+
+def _format_fleet_origin(snapshot: FleetSnapshot, scope: str, setting: Setting, *, is_compact: bool) -> str:
+    """Format the push or the default behind a value. Empty if there is neither, or if no worker uses the default."""
     push = setting.assignment
-    origin = "" if setting.required and not push else format_origin(snapshot, push)
-    if is_compact:
-        origin = _format_recent_origin(snapshot, scope, push) if push else ""
-    local = describe_local_count(setting.set_locally, setting.local_sources) if setting.set_locally else ""
-    if not push and _is_local_everywhere(setting):
-        origin, local = "", ", ".join(setting.local_sources) or "local configuration"
-    rejected = f"rejected by {_share(setting.refused, setting)}" if setting.refused else ""
-    others = [Span(_summarize(it), "warning") for it in setting.outliers if it.reason in _SUMMARIES]
-    if not overrides and (indirect := _find_outliers(setting, "override")):
-        others.append(Span(f"changed by {list_names(indirect.sources, MAX_OVERRIDES)}", "warning"))
-    spans = [Span(origin, "dim"), *overrides, Span(local, "warning"), *others, Span(rejected, "bad")]
-    spans = [span for span in spans if span.text]
-    return Line(*(Line(Span("; " if index else "", "dim"), span) for index, span in enumerate(spans)))
+    if push and is_compact:
+        return _format_recent_origin(snapshot, scope, push)
+    if not push and (is_compact or setting.required or _is_local_everywhere(setting)):
+        return ""
+    return format_origin(snapshot, push)
+
+
+def _format_local_origin(setting: Setting) -> str:
+    """Format where workers set a value locally. Empty if none does."""
+    if not setting.set_locally:
+        return ""
+    if not setting.assignment and _is_local_everywhere(setting):
+        return ", ".join(setting.local_sources) or "local configuration"
+    return describe_local_count(setting.set_locally, setting.local_sources)
 
 
 def _summarize(outliers: Outliers) -> str:
@@ -109,39 +134,65 @@ def _format_recent_origin(snapshot: FleetSnapshot, scope: str, push: Assignment)
 def format_overrides(
     snapshot: FleetSnapshot, scope: str, setting: Setting, overrides: Sequence[Override], *, reveal: bool
 ) -> list[Span]:
-    """Format the values that groups and workers have for a setting. *overrides* are from `list_overrides`."""
+    """Format the values that groups and workers have for a setting. *overrides* are from `list_overrides`.
+
+    Only their scopes are named if the values are many or long, or if one is pushed under another key.
+    """
     key = setting.info.key
     # A later value of a scope replaces an earlier one, unless its workers reject it.
     latest = {(it.assignment.scope, it.assignment.key, it.is_rejected): it for it in overrides}
-    pushes = [it for it in latest.values() if sets_value_at(it.assignment, key)]
-    names = {push.scope: push.scope.removeprefix(f"{service_of(scope)}@") for push, *_ in pushes}
-    counts = _count_overridden(snapshot, scope, setting) if pushes else Counter[str]()
+    relevant = [override for override in latest.values() if sets_value_at(override.assignment, key)]
+    if not relevant:
+        return []
+    scopes = [override.assignment.scope for override in relevant]
+    names = {other: other.removeprefix(f"{service_of(scope)}@") for other in scopes}
+    summary = Span(f"other values pushed to {list_names(list(names.values()), MAX_OVERRIDES)}", "warning")
+    if len(relevant) > MAX_OVERRIDES:
+        return [summary]
+
+    holder_counts = _count_overridden(snapshot, scope, setting)
     spans = []
-    for push, is_in_effect, is_rejected in pushes[:MAX_OVERRIDES]:
+    for override in relevant:
+        push = override.assignment
         value = push.value if reveal else mask_secrets(snapshot, push.scope, key, push.value, is_secret=push.is_secret)
         text = MASK if setting.info.secret and not reveal else format_cell(snapshot, push.scope, key, value)
         if push.key != key or len(text) > MAX_OVERRIDE_LENGTH:
-            continue
-        name, count = names[push.scope], counts[push.scope]
-        if is_rejected:
-            spans.append(Span(f"{name} sets {text} ({'rejected by some' if is_in_effect else 'rejected'})", "bad"))
-            continue
-        is_same_value = value != MASK and text != MASK and is_same(value, setting.value)
-        verb = "also sets" if is_same_value else "keeps"
-        details = ["temporary"] if push.for_s else []
-        if not is_in_effect:
-            verb = "sets"
-            details.append("overridden")
-        elif not count:  # No online worker is known to hold it.
-            verb = "also sets" if is_same_value else "sets"
-            details.append("unconfirmed")
-        elif not _is_worker(snapshot, push.scope):
-            details.append(plural(count, "worker"))
-        detail = f" ({', '.join(details)})" if details else ""
-        spans.append(Span(f"{name} {verb} {text}{detail}", "warning"))
-    if len(spans) < len(pushes):
-        return [Span(f"other values pushed to {list_names(list(names.values()), MAX_OVERRIDES)}", "warning")]
+            return [summary]
+        is_masked = MASK in (value, text)
+        span = _format_override(
+            snapshot,
+            override,
+            name=names[push.scope],
+            text=text,
+            is_same_value=not is_masked and is_same(value, setting.value),
+            holder_count=holder_counts[push.scope],
+        )
+        spans.append(span)
     return spans
+
+
+def _format_override(
+    snapshot: FleetSnapshot, override: Override, *, name: str, text: str, is_same_value: bool, holder_count: int
+) -> Span:
+    """Format one override, such as `berlin keeps 0.7 (3 workers)`. *text* is its masked value."""
+    if override.is_rejected:
+        state = "rejected by some" if override.is_in_effect else "rejected"
+        return Span(f"{name} sets {text} ({state})", "bad")
+
+    push = override.assignment
+    details = ["temporary"] if push.for_s else []
+    if not override.is_in_effect:
+        verb = "sets"
+        details.append("overridden")
+    elif not holder_count:  # No online worker is known to hold it.
+        verb = "also sets" if is_same_value else "sets"
+        details.append("unconfirmed")
+    else:
+        verb = "also sets" if is_same_value else "keeps"
+        if not _is_worker(snapshot, push.scope):
+            details.append(plural(holder_count, "worker"))
+    detail = f" ({', '.join(details)})" if details else ""
+    return Span(f"{name} {verb} {text}{detail}", "warning")
 
 
 def _count_overridden(snapshot: FleetSnapshot, scope: str, setting: Setting) -> Counter[str]:
@@ -188,10 +239,14 @@ def restart_warnings(settings: Sequence[Setting]) -> Iterator[str]:
 
 def unreported_warnings(settings: Sequence[Setting]) -> Iterator[str]:
     """Yield a warning if some workers do not report whether they use the values that are shown."""
-    found = [it for setting in settings if not setting.source and (it := _find_outliers(setting, "unreported"))]
-    if largest := max(found, key=lambda it: it.count, default=None):
-        count = plural(largest.count, "worker")
-        yield f"Local or rejected values are unknown for {count} (an older version, or too many to report)."
+    counts = []
+    for setting in settings:
+        unreported = _find_outliers(setting, "unreported")
+        if unreported and not setting.source:
+            counts.append(unreported.count)
+    if counts:
+        workers = plural(max(counts), "worker")
+        yield f"Local or rejected values are unknown for {workers} (an older version, or too many to report)."
 
 
 def disconnected_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:
@@ -284,15 +339,28 @@ def class_warnings(settings: Sequence[Setting]) -> Iterator[str]:
 def override_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:
     """Yield warnings that name the groups and workers whose own pushed values apply instead of these settings."""
     printed = [setting for setting in settings if not setting.source]
-    found = list_overrides(snapshot, scope, [setting.info.key for setting in printed]) if printed else []
-    overrides = [override.assignment for override in found if override.is_in_effect]
-    for subject, is_pushed in (("default", False), ("pushed value", True)):
-        some = [setting for setting in printed if bool(setting.assignment) is is_pushed]
-        scopes = dict.fromkeys(it.scope for it in overrides if any(sets_value_at(it, s.info.key) for s in some))
-        for outliers in filter(None, (_find_outliers(setting, "override") for setting in some)):
-            scopes.update(dict.fromkeys(outliers.sources))  # These include a scope that sets a neighbouring field.
-        if scopes:
-            yield f"The {subject} is overridden for {list_names(list(scopes), MAX_NAMES)}."
+    if not printed:
+        return
+    overrides = list_overrides(snapshot, scope, [setting.info.key for setting in printed])
+    defaults = [setting for setting in printed if not setting.assignment]
+    pushed = [setting for setting in printed if setting.assignment]
+    if scopes := _list_overriding_scopes(defaults, overrides):
+        yield f"The default is overridden for {list_names(scopes, MAX_NAMES)}."
+    if scopes := _list_overriding_scopes(pushed, overrides):
+        yield f"The pushed value is overridden for {list_names(scopes, MAX_NAMES)}."
+
+
+def _list_overriding_scopes(settings: Sequence[Setting], overrides: Sequence[Override]) -> list[str]:
+    """Return each scope whose values apply instead of one of these settings, once."""
+    scopes = []
+    for override in overrides:
+        push = override.assignment
+        if override.is_in_effect and any(sets_value_at(push, setting.info.key) for setting in settings):
+            scopes.append(push.scope)
+    for setting in settings:
+        if outliers := _find_outliers(setting, "override"):
+            scopes += outliers.sources  # These include a scope that sets a neighbouring field.
+    return list(dict.fromkeys(scopes))
 
 
 def default_warnings(settings: Sequence[Setting]) -> Iterator[str]:
