@@ -16,6 +16,7 @@ from tars_settings.cli.command import emit, is_json
 from tars_settings.cli.pushing import plan_changes, report, report_push, suggest_force
 from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, format_duration, is_interactive, warn
 from tars_settings.cli.terminal.style import Line, Span, has_colour
+from tars_settings.cli.terminal.table import Table
 from tars_settings.cli.views.common import notes_table
 from tars_settings.cli.views.preview import format_plan, preview
 from tars_settings.cli.views.rollout import describe_rollout, format_stages
@@ -50,7 +51,9 @@ def run_rollout(
             )
     except KeyboardInterrupt:
         rollout = find_rollout(fleet, service, display.latest.rollout.id) if display.latest else None
-        push = rollout and rollout.state == "completed" and fleet.follow_push(service, rollout.stages[-1].epoch)
+        push = None
+        if rollout and rollout.state == "completed":
+            push = fleet.follow_push(service, rollout.stages[-1].epoch)
         if not (rollout and push):
             display.finish(rollout)
             warn(_describe_abort(service))
@@ -205,8 +208,12 @@ class _Display:
 def find_rollout_to_abort(snapshot: FleetSnapshot, scope: str, undo: Changes) -> Rollout | None:
     """Return the active rollout with the stage that a planned rollback undoes, if there is one."""
     rollback = marked_rollback(undo.reason)
-    rollouts = snapshot.rollouts(scope) if rollback and undo.for_s else []
-    return next((it for it in rollouts if rollback and it.is_active and (scope, rollback.undo) in it.pushes), None)
+    if not rollback or not undo.for_s:
+        return None
+    for rollout in snapshot.rollouts(scope):
+        if rollout.is_active and (scope, rollback.undo) in rollout.pushes:
+            return rollout
+    return None
 
 
 def preview_abort(fleet: Fleet, scope: str, rollout: Rollout) -> Result:
@@ -223,21 +230,31 @@ def preview_abort(fleet: Fleet, scope: str, rollout: Rollout) -> Result:
 
 
 def abort_rollout(fleet: Fleet, scope: str, rollout: Rollout, *, yes: bool) -> Iterator[Result]:
-    """Abort a rollout, and yield the result of each stage's rollback. The result for *scope* comes last."""
-    service, scopes = rollout.service, [stage.scope for stage in rollout.stages if stage.epoch]
+    """Abort a rollout, and yield one result for the rollbacks of all stages. That of *scope* comes last in it."""
+    service = rollout.service
     if is_interactive() and not yes:
+        started = [stage.scope for stage in rollout.stages if stage.epoch]
         warn(f"{scope} is a stage of a rollout of {_describe_change(fleet, rollout)}.")
-        if not confirm(f"Abort the rollout, and roll back {', '.join(scopes)}?"):
+        if not confirm(f"Abort the rollout, and roll back {', '.join(started)}?"):
             yield Result(None, [UNCHANGED])
             return
+
     aborted = fleet.abort_rollout(service, rollout.id)
-    last = {other: epoch for other, epoch in sorted(aborted.pushes) if (other, epoch) not in rollout.pushes}
-    results = []
-    for other in sorted(last, key=scope.__eq__):
-        if push := fleet.follow_push(other, last[other]):
-            results.append(report(push, snapshot=fleet.snapshot(service)))
+    rollbacks = [push for push in aborted.pushes if push not in rollout.pushes]
+    rollback_epochs = dict(sorted(rollbacks))  # The latest of each scope.
+
     # `rollback --json` prints a single object.
-    text = [*(part for result in results for part in result.text), _describe_abort(service)]
-    notes = list(dict.fromkeys(note for result in results for note in result.notes))
-    exit_code = max((result.exit_code for result in results), default=0)
-    yield _with_rollout(fleet, Result(results[-1].data if results else {}, text, notes, exit_code), aborted)
+    data: object = {}
+    text: list[str | bytes | Line | Table] = []
+    notes: list[str | Line] = []
+    exit_code = 0
+    for stage_scope in sorted(rollback_epochs, key=lambda other: other == scope):
+        push = fleet.follow_push(stage_scope, rollback_epochs[stage_scope])
+        if push:
+            result = report(push, snapshot=fleet.snapshot(service))
+            data = result.data
+            text += result.text
+            notes += result.notes
+            exit_code = max(exit_code, result.exit_code)
+    text.append(_describe_abort(service))
+    yield _with_rollout(fleet, Result(data, text, list(dict.fromkeys(notes)), exit_code=exit_code), aborted)

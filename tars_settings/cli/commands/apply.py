@@ -43,7 +43,8 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, forc
     with retrying_fleet(timeout_s) as fleet:
         desired, files = _read_scopes(fleet.snapshot(), path)
         snapshot = fleet.snapshot(*desired)
-        differences, notes = dict[str, Changes](), list[str]()
+        differences: dict[str, Changes] = {}
+        notes: list[str] = []
         for scope in snapshot.sort_scopes(desired):
             changes, kept = _compare(snapshot, scope, desired[scope], prune=prune)
             if changes.keys:
@@ -53,9 +54,12 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, forc
                     f"{scope} keeps {', '.join(sorted(kept))}: --prune skips secrets and unknown settings. "
                     "Use `unset` to remove them."
                 )
+        compared = path
         unlisted = _find_unlisted_scopes(snapshot, desired)
         if unlisted:
+            compared = f"{path} in the scopes that it lists"
             notes.append(f"Not compared, because {path} has no section for them: the values of {', '.join(unlisted)}.")
+
         plans = _plan_scopes(fleet, files, differences, force=force, ask=not dry_run)
         if dry_run and plans:
             yield _preview_plans(fleet, plans, notes)
@@ -63,19 +67,28 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, forc
         for plan in plans:
             yield from _publish(fleet, plan, seen_epoch=snapshot.last_epoch(plan.scope), timeout_s=timeout_s)
         rejections = _find_rejections(fleet.snapshot(), desired)
+    yield _report_match(compared, rejections, notes, dry_run=dry_run, has_pushed=bool(plans))
 
-    coverage = " in the scopes that it lists" if unlisted else ""
+
+def _report_match(
+    compared: str, rejections: Sequence[Note], notes: Sequence[str], *, dry_run: bool, has_pushed: bool
+) -> Result:
+    """Return the last result, once the pushed values match the files. It fails if workers reject any of them."""
     if rejections:
-        text = f"The pushed values match {path}{coverage}, but workers reject some of them."
-    elif plans or dry_run:
-        text = f"The fleet matches {path}{coverage}."
+        summary = f"The pushed values match {compared}, but workers reject some of them."
+    elif has_pushed or dry_run:
+        summary = f"The fleet matches {compared}."
     else:
-        text = f"Nothing to do: the fleet matches {path}{coverage}."
-    workers = list(dict.fromkeys(note.worker for note in rejections))
-    if dry_run and rejections and is_json():  # The JSON of a dry run has no field for them.
-        notes += [f"{note.worker} {note}" for note in rejections]
-    data = [] if dry_run else {"refused": workers}
-    yield Result(data, [text, notes_table("PROBLEM", rejections)], notes, exit_code=1 if rejections else 0)
+        summary = f"Nothing to do: the fleet matches {compared}."
+    text = (summary, notes_table("PROBLEM", rejections))
+    exit_code = 1 if rejections else 0
+
+    if not dry_run:
+        workers = list(dict.fromkeys(note.worker for note in rejections))
+        return Result({"refused": workers}, text, notes, exit_code=exit_code)
+    if is_json():  # The JSON of a dry run has no field for rejections.
+        notes = [*notes, *(f"{note.worker} {note}" for note in rejections)]
+    return Result([], text, notes, exit_code=exit_code)
 
 
 def _plan_scopes(
@@ -177,20 +190,9 @@ def _read_scopes(snapshot: FleetSnapshot, path: str) -> tuple[dict[str, dict[str
     names: defaultdict[str, set[str]] = defaultdict(set)
     files: defaultdict[str, dict[str, list[str]]] = defaultdict(dict)
     for file in _find_files(path):
-        contents = read_object_file(file)
-        if contents.get("type") == "object" and "properties" in contents:
-            continue  # A JSON Schema for these files may be stored next to them.
-        for scope, content in contents.items():
-            if scope.startswith(("x-", ".")) and scope not in snapshot.services():
-                continue  # An extension key that only holds YAML anchors, as in Compose files.
-            if not is_scope(scope) or not isinstance(content, dict | None):
-                raise StorageError(
-                    f"{file}: {scope!r} is not a service with values. Expected `SERVICE:` followed by `KEY: VALUE`"
-                )
-            if repeated := find_repeated_keys(snapshot, scope, content or {}):
-                raise StorageError(f"{file} sets {repeated[0]} of {scope} under two names: remove one of the two")
+        for scope, section in _read_sections(snapshot, file):
             files[scope][file] = []
-            for key, value in read_values(snapshot, scope, content or {}).items():
+            for key, value in read_values(snapshot, scope, section).items():
                 if known[scope].overlaps(key):
                     other = next(other for other, keys in files[scope].items() if KeySet(keys).overlaps(key))
                     places = f"{other} and {file} both set" if other != file else f"{file} repeats"
@@ -198,9 +200,28 @@ def _read_scopes(snapshot: FleetSnapshot, path: str) -> tuple[dict[str, dict[str
                 known[scope].add(key)
                 scopes[scope][key] = value
                 files[scope][file].append(key)
-            names[scope] |= list_names_in(content or {})  # Also for an empty section, which `--prune` covers too.
+            names[scope] |= list_names_in(section)  # Also for an empty section, which `--prune` covers too.
     desired = {scope: Renames(snapshot, scope).keep_aliases(scopes[scope], names[scope]) for scope in names}
     return desired, files
+
+
+def _read_sections(snapshot: FleetSnapshot, file: str) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield each scope of a file with its section, which may be empty. Raises StorageError."""
+    contents = read_object_file(file)
+    if contents.get("type") == "object" and "properties" in contents:
+        return  # A JSON Schema for these files may be stored next to them.
+    for scope, content in contents.items():
+        if scope.startswith(("x-", ".")) and scope not in snapshot.services():
+            continue  # An extension key that only holds YAML anchors, as in Compose files.
+        if not is_scope(scope) or not isinstance(content, dict | None):
+            raise StorageError(
+                f"{file}: {scope!r} is not a service with values. Expected `SERVICE:` followed by `KEY: VALUE`"
+            )
+        section = content or {}
+        repeated = find_repeated_keys(snapshot, scope, section)
+        if repeated:
+            raise StorageError(f"{file} sets {repeated[0]} of {scope} under two names: remove one of the two")
+        yield scope, section
 
 
 def _find_files(path: str) -> Iterable[str]:

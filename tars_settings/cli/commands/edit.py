@@ -49,24 +49,13 @@ def edit(service: str, reason: str) -> Iterator[Result]:
         seen_epoch = snapshot.last_epoch(service)
         settings = masked_settings(snapshot, service, in_use=ask_worker(fleet, service))
         shown = {setting.info.key: setting.value for setting in settings}
-        # A dict always goes through `parse_edits`, which does not copy its temporary and inherited entries.
-        quoted = {key: _quote(value) for key, value in shown.items() if not isinstance(value, dict)}
         text = _render(settings, service)
         before = dict(_parse_lines(text))
         with _temporary_file(text) as file:
             while True:
                 text = _run_editor(file)
                 try:
-                    lines = _parse_lines(text) if text.strip() else [*before.items()]  # An empty file changes nothing.
-                    keys = fleet.find_keys(service, [name for name, _ in lines])
-                    unset = [key for key in before if key not in keys.values()]
-                    changed = _diff_lines(before, [(keys[name], value) for name, value in lines])
-                    # A line that was only uncommented keeps its current value, which needs no parsing.
-                    kept = {key: shown[key] for key, value in changed.items() if value == quoted.get(key)}
-                    typed = {key: _unquote(key, value) for key, value in changed.items() if key not in kept}
-                    values, removed = parse_edits(fleet.snapshot(), service, typed, shown)
-                    values = Renames(fleet.snapshot(), service).keep_aliases(kept | values, keys)
-                    changes = Changes(values, [*unset, *removed], reason)
+                    changes = _read_changes(fleet, service, text, before=before, shown=shown, reason=reason)
                     if not changes.keys:
                         yield Result(None, [UNCHANGED])
                         return
@@ -82,6 +71,38 @@ def edit(service: str, reason: str) -> Iterator[Result]:
                     seen_epoch = fleet.last_epoch(service)  # The user has now seen the conflicting changes.
         yield with_differences(first, snapshot, plan)
         yield from results
+
+
+def _read_changes(
+    fleet: tars_settings.Fleet,
+    scope: str,
+    text: str,
+    *,
+    before: Mapping[str, str],
+    shown: Mapping[str, Any],
+    reason: str,
+) -> Changes:
+    """Return the changes in an edited *text*. Raises PushError.
+
+    *before* has the text of each line that was not commented out, and *shown* has the value of each setting.
+    """
+    lines = _parse_lines(text) if text.strip() else list(before.items())  # An empty file changes nothing.
+    keys = fleet.find_keys(scope, [name for name, _ in lines])
+    deleted = [key for key in before if key not in keys.values()]
+    changed = _diff_lines(before, [(keys[name], value) for name, value in lines])
+
+    kept: dict[str, Any] = {}
+    typed: dict[str, str | None] = {}
+    for key, value in changed.items():
+        # A line that was only uncommented keeps its current value, which needs no parsing.
+        # A dict always goes through `parse_edits`, which does not copy its temporary and inherited entries.
+        if key in shown and not isinstance(shown[key], dict) and value == _quote(shown[key]):
+            kept[key] = shown[key]
+        else:
+            typed[key] = _unquote(key, value)
+    parsed, removed = parse_edits(fleet.snapshot(), scope, typed, shown)
+    values = Renames(fleet.snapshot(), scope).keep_aliases(kept | parsed, keys)
+    return Changes(values, unset=[*deleted, *removed], reason=reason)
 
 
 @contextmanager

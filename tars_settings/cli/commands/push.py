@@ -1,6 +1,6 @@
 """`push`: changes settings, directly or as a canary rollout."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Any
 
@@ -103,17 +103,15 @@ def push(
         if is_interactive() and not force:  # Reject unknown keys before prompting for their values.
             _check_prompted_keys(fleet, service, parts)
         values = _read_values(fleet.snapshot(), service, file, parts)
-        if not values and not file:
-            raise UsageError("there is nothing to change: pass KEY=VALUE or --file")
         if not values:
-            yield Result(None, [f"Nothing to do: {name} has no value for {service}." for name in file])
+            yield _report_empty_files(service, file)
             return
+
         new = Changes(values, reason=reason, for_s=for_s)
         is_rollout = bool(groups and Renames(fleet.snapshot(service), service).diff(values))
         # A rollout exposes only its first group to unchecked values, and validates before each later stage.
         plan = plan_changes(fleet, service, new, force=force, ask=not (dry_run or is_rollout))
-        for key in [key for key, value in values.items() if isinstance(value, str) and value.lower() == "null"]:
-            warn(f"{key} is set to the string '{values[key]}'. For a null value, use {key}:=null")
+        _warn_of_null_strings(values)
         if dry_run:
             check_expected(fleet.snapshot(service).pushes, service, expect_epoch)
             if is_rollout:
@@ -125,6 +123,19 @@ def push(
             yield from run_rollout(fleet, new, plan, timeout_s, canary=groups, bake_s=after_s, force=force)
         else:
             yield from push_and_wait(fleet, plan, expect_epoch=expect_epoch, timeout_s=timeout_s)
+
+
+def _report_empty_files(service: str, files: Sequence[str]) -> Result:
+    """Return the result of a push without values. Raises UsageError if no file was given either."""
+    if not files:
+        raise UsageError("there is nothing to change: pass KEY=VALUE or --file")
+    return Result(None, [f"Nothing to do: {name} has no value for {service}." for name in files])
+
+
+def _warn_of_null_strings(values: Mapping[str, Any]) -> None:
+    for key, value in values.items():
+        if isinstance(value, str) and value.lower() == "null":
+            warn(f"{key} is set to the string '{value}'. For a null value, use {key}:=null")
 
 
 def _read_values(

@@ -12,6 +12,7 @@ from tars_settings.cli.pushing import plan_changes, preview_signable, push_and_w
 from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, is_interactive, warn
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.fleet import focused
+from tars_settings.fleet.history import PastPush
 from tars_settings.fleet.snapshot import FleetSnapshot
 
 
@@ -33,37 +34,47 @@ def rollback(service: str, epoch: int | None, to: int | None, dry_run: bool, yes
         raise UsageError(f"{epoch} and --to {to} cannot be combined: pass only one")
     with focused(tars_settings.Fleet(), service) as fleet:
         snapshot = fleet.snapshot(service)
-        undo, last = snapshot.plan_rollback(service, epoch, to), snapshot.history(service)[0]
+        undo = snapshot.plan_rollback(service, epoch, to)
+        latest = snapshot.history(service)[0]
         if undo.for_s:
             from tars_settings.cli.rollout import abort_rollout, find_rollout_to_abort, preview_abort  # Rarely needed.
 
-            if rollout := find_rollout_to_abort(snapshot, service, undo):
-                if dry_run:
-                    yield preview_abort(fleet, service, rollout)
-                else:
-                    yield from abort_rollout(fleet, service, rollout, yes=yes)
+            rollout = find_rollout_to_abort(snapshot, service, undo)
+            if rollout and dry_run:
+                yield preview_abort(fleet, service, rollout)
                 return
-        is_repeated = epoch is None and to is None and last.is_rollback
+            if rollout:
+                yield from abort_rollout(fleet, service, rollout, yes=yes)
+                return
+
         plan = plan_changes(fleet, service, undo, force=True)
         if dry_run:
             yield preview_signable(fleet, plan)
             return
+        targets_latest = epoch is None and to is None
+        is_repeated = targets_latest and latest.is_rollback
         if is_interactive() and not yes and not is_repeated:
             yield preview_signable(fleet, plan)
             if not confirm("Push these values?"):
                 yield Result(None, [UNCHANGED])
                 return
         yield from push_and_wait(fleet, plan, seen_epoch=snapshot.last_epoch(service))
-        if is_repeated:
-            warn(
-                f"The latest revision, {last.epoch}, is already a rollback. To undo it, run: "
-                f"tars-settings rollback {service} {last.epoch}"
-            )
-        elif epoch is None and to is None and _values(fleet.snapshot(service), service) == _values(snapshot, service):
-            warn(
-                "No values changed, because the latest revision had no effect. To roll back another revision, "
-                f"pass its number from `tars-settings history {service}`."
-            )
+        if targets_latest:
+            _warn_if_ineffective(fleet, service, before=snapshot, latest=latest)
+
+
+def _warn_if_ineffective(fleet: tars_settings.Fleet, scope: str, *, before: FleetSnapshot, latest: PastPush) -> None:
+    """Say how to name a revision, if rolling back the *latest* one has changed nothing."""
+    if latest.is_rollback:
+        warn(
+            f"The latest revision, {latest.epoch}, is already a rollback. To undo it, run: "
+            f"tars-settings rollback {scope} {latest.epoch}"
+        )
+    elif _values(fleet.snapshot(scope), scope) == _values(before, scope):
+        warn(
+            "No values changed, because the latest revision had no effect. To roll back another revision, "
+            f"pass its number from `tars-settings history {scope}`."
+        )
 
 
 def _values(snapshot: FleetSnapshot, scope: str) -> object:
