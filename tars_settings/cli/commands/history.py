@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from operator import itemgetter
+from typing import Any, NamedTuple
 
 from msgspec.structs import asdict
 
@@ -15,7 +16,7 @@ from tars_settings.cli.options import (
     reveal_option,
     service_argument,
 )
-from tars_settings.cli.terminal.output import Result, Table
+from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.terminal.style import Line, Span, terminal_width
 from tars_settings.cli.usage import UsageError
 from tars_settings.cli.views.history import format_line, format_records
@@ -29,6 +30,19 @@ from tars_settings.text import plural
 MAX_GAPS = 5
 MAX_RECORDS = 50
 """The number of records on a terminal without `--since`. More would scroll the latest ones out of reach."""
+
+
+class _Filters(NamedTuple):
+    """The options that select pushes."""
+
+    since_s: float | None
+    by: str
+    search: str
+
+    @property
+    def is_set(self) -> bool:
+        """Whether any of the options was given."""
+        return self.since_s is not None or bool(self.by or self.search)
 
 
 @command(
@@ -51,35 +65,61 @@ MAX_RECORDS = 50
 @reveal_option
 def history(service: str, since: str, by: str, search: str, reveal: bool) -> Result:
     """Return the timeline as text, and the pushes to the scope itself as data. Both are filtered, latest first."""
-    since_s = _parse_since(since) if since else 0
+    since_s = _parse_since(since) if since else None
     with focused(tars_settings.Fleet(), service) as fleet:
         snapshot = require_snapshot(fleet, service) if service else fleet.snapshot()
         problems = fleet.problems  # For example, an older push may have replaced a later one.
     timeline = Timeline(snapshot, service or ALL, reveal=reveal)
+    filters = _Filters(since_s=since_s, by=by, search=search)
+    pushes = _describe_pushes(snapshot, timeline, service, filters, reveal=reveal)
 
-    def format_text() -> Iterator[str | Line | Table]:
-        """Yield the text. It is a generator so that `--json` does not pay for the diffs."""
-        width = terminal_width(sys.stdout)
-        page = timeline.page(since_s=since_s, by=by, search=search, limit=MAX_RECORDS if width and not since else None)
-        if width:
-            yield from format_records(snapshot, page.entries, width)
-        else:
-            yield from (format_line(snapshot, entry) for entry in page.entries)
-        if not page.entries and (since or by or search or not service):
-            yield "No pushes found."
-        footer = [*_describe_older(page.older), *(_describe_scope(snapshot, service) if service else ())]
-        yield from ["", *footer] if width and page.entries and footer else footer
+    gaps: list[str] = []
+    for scope in sorted(timeline.scopes, key=lambda scope: scope != service):  # The service's own gaps come first.
+        gaps += snapshot.history_gaps(scope)
+    notes = [_describe_gaps(gaps)] if gaps else []
+    return Result(pushes, _format_timeline(snapshot, timeline, service, filters), [*notes, *problems])
 
+
+def _describe_pushes(
+    snapshot: FleetSnapshot, timeline: Timeline, service: str, filters: _Filters, *, reveal: bool
+) -> list[dict[str, Any]]:
+    """Return the matching pushes to *service* itself for `--json`, or those to all scopes if it is empty."""
+    scopes = [service] if service else snapshot.scopes()
+    since_s = filters.since_s or 0
     pushes = []
-    for scope in [service] if service else snapshot.scopes():
+    for scope in scopes:
         last_epoch = snapshot.last_epoch(scope)
-        for push, shown in zip(snapshot.history(scope), masked_history(snapshot, scope, reveal), strict=True):
-            if push.at >= since_s and is_by(push, by) and (shown.contains(search) or timeline.matches(push, search)):
-                pushes.append(asdict(shown) | {"last_epoch": last_epoch})
+        for push, masked in zip(snapshot.history(scope), masked_history(snapshot, scope, reveal), strict=True):
+            if push.at < since_s or not is_by(push, filters.by):
+                continue
+            if masked.contains(filters.search) or timeline.matches(push, filters.search):
+                pushes.append(asdict(masked) | {"last_epoch": last_epoch})
     if not service:
         pushes.sort(key=itemgetter("at"), reverse=True)
-    gaps = [gap for scope in sorted(timeline.scopes, key=service.__ne__) for gap in snapshot.history_gaps(scope)]
-    return Result(pushes, format_text(), [*([_describe_gaps(gaps)] if gaps else []), *problems])
+    return pushes
+
+
+def _format_timeline(
+    snapshot: FleetSnapshot, timeline: Timeline, service: str, filters: _Filters
+) -> Iterator[str | Line]:
+    """Yield records for a terminal, or else lines. It is a generator so that `--json` does not pay for the diffs."""
+    width = terminal_width(sys.stdout)
+    limit = MAX_RECORDS if width and filters.since_s is None else None
+    page = timeline.page(since_s=filters.since_s or 0, by=filters.by, search=filters.search, limit=limit)
+    if width:
+        yield from format_records(snapshot, page.entries, width)
+    else:
+        for entry in page.entries:
+            yield format_line(snapshot, entry)
+    if not page.entries and (filters.is_set or not service):
+        yield "No pushes found."
+
+    footer: list[str | Line] = list(_describe_older(page.older))
+    if service:
+        footer += _describe_scope(snapshot, service)
+    if width and page.entries and footer:
+        yield ""
+    yield from footer
 
 
 def _describe_older(count: int) -> Iterator[str]:

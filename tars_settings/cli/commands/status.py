@@ -73,31 +73,53 @@ def status(service: str, forget: bool, prometheus: bool) -> Result:
     if prometheus:
         metrics = format_metrics(snapshot, service, problems)
         return replace(metrics, notes=[*metrics.notes, *removal.lines])
+
     advice = _suggest_doctor(list(advise(snapshot, snapshot.workers(service))))
-    workers, temporary = _describe_workers(snapshot, service, advice), describe_temporary_values(snapshot, service)
-    is_ok = not (problems or any(worker["problems"] for worker in workers))
+    workers = _describe_workers(snapshot, service, advice)
+    temporary = describe_temporary_values(snapshot, service)
+    rollouts = active_rollouts(snapshot, service)
+    data: dict[str, object] = {
+        "workers": workers,
+        "temporary_values": temporary,
+        "problems": problems,
+        "rollouts": [describe_rollout(snapshot, rollout) for rollout in rollouts],
+    }
+    if forget:
+        data["forgotten"] = removal.removed
+    text = [
+        *removal.lines,
+        *_format_workers(snapshot, service, workers, advice),
+        *format_temporary_values(snapshot, without_stages(temporary, rollouts)),
+        *format_rollouts(snapshot, rollouts),
+    ]
+    has_problems = bool(problems) or any(worker["problems"] for worker in workers)
+    return Result(data, text, notes=problems, exit_code=1 if has_problems else 0)
+
+
+def _format_workers(
+    snapshot: FleetSnapshot, service: str, workers: Sequence[dict[str, Any]], advice: Sequence[Advice]
+) -> list[str | Line | Table]:
+    """Return a summary, the workers and the remedies. A large fleet shows only its problems and pending restarts."""
+    if not workers:
+        return ["There are no workers yet." if service == ALL else f"{service} has no workers."]
+
     frozen = {worker.name for worker in snapshot.workers(service) if is_frozen(worker.status)}
-    shown = [worker | {"state": "frozen"} if worker["worker"] in frozen else worker for worker in workers]
-    is_listed = len(workers) <= MAX_LISTED_WORKERS
-    no_workers = "There are no workers yet." if service == ALL else f"{service} has no workers."
-    rollouts, worker_names = active_rollouts(snapshot, service), WorkerNames(snapshot.workers(service))
-    tables = [_worker_table(shown)] if is_listed else _problem_tables(shown, worker_names)
-    return Result(
-        {"workers": workers, "temporary_values": temporary, "problems": problems}
-        | {"rollouts": [describe_rollout(snapshot, rollout) for rollout in rollouts]}
-        | ({"forgotten": removal.removed} if forget else {}),
-        [
-            *removal.lines,
-            _summarise(workers) if workers else no_workers,
-            *tables,
-            *([] if is_listed else _list_restarts(snapshot, service, worker_names)),
-            *_list_advice([it for it in advice if it.text and (is_listed or it.note.is_problem)], worker_names),
-            *format_temporary_values(snapshot, without_stages(temporary, rollouts)),
-            *format_rollouts(snapshot, rollouts),
-        ],
-        problems,
-        exit_code=0 if is_ok else 1,
-    )
+    shown = []
+    for worker in workers:
+        if worker["worker"] in frozen:
+            shown.append(worker | {"state": "frozen"})
+        else:
+            shown.append(worker)
+    worker_names = WorkerNames(snapshot.workers(service))
+    remedies = [it for it in advice if it.text]
+    if len(workers) <= MAX_LISTED_WORKERS:
+        return [_summarise(workers), _worker_table(shown), *_list_advice(remedies, worker_names)]
+    return [
+        _summarise(workers),
+        *_problem_tables(shown, worker_names),
+        *_list_restarts(snapshot, service, worker_names),
+        *_list_advice([it for it in remedies if it.note.is_problem], worker_names),
+    ]
 
 
 def _read(service: str, focus: str, *, forget: bool = False) -> tuple[FleetSnapshot, list[str], Forgotten]:
@@ -200,17 +222,19 @@ def _worker_rows(worker: Mapping[str, Any]) -> Iterator[tuple[str, Span, Span]]:
 def _problem_tables(workers: Sequence[Mapping[str, Any]], worker_names: WorkerNames) -> list[Table]:
     """Return a table of problems by worker, and a table of the affected groups."""
     rows = []
+    sizes = Counter[str]()
+    affected = Counter[str]()
     for worker in workers:
-        rows += [(worker["worker"], _state(worker), Span(problem, "bad")) for problem in worker["problems"]]
-    problems = group_notes(rows, worker_names)
-    groups = [(f"{service_of(worker['worker'])}@{group}", worker) for worker in workers for group in worker["groups"]]
-    numbers, affected = Counter(name for name, _ in groups), Counter(name for name, w in groups if w["problems"])
+        for problem in worker["problems"]:
+            rows.append((worker["worker"], _state(worker), Span(problem, "bad")))
+        groups = [f"{service_of(worker['worker'])}@{group}" for group in worker["groups"]]
+        sizes.update(groups)
+        if worker["problems"]:
+            affected.update(groups)
+    group_rows = [(name, sizes[name], Span(str(affected[name]), "bad")) for name in sorted(affected)]
     return [
-        Table((WORKER_COLUMN, STATE_COLUMN, "PROBLEM"), problems),
-        Table(
-            (Column("GROUP", "keep"), "WORKERS", "WITH PROBLEMS"),
-            [(name, numbers[name], Span(str(affected[name]), "bad")) for name in sorted(affected)],
-        ),
+        Table((WORKER_COLUMN, STATE_COLUMN, "PROBLEM"), group_notes(rows, worker_names)),
+        Table((Column("GROUP", "keep"), "WORKERS", "WITH PROBLEMS"), group_rows),
     ]
 
 
@@ -255,4 +279,8 @@ def _state(worker: Mapping[str, Any]) -> Span:
     state = worker["state"]
     if worker["problems"]:
         return Span("unhealthy" if state == "ready" else state, "bad")
-    return Span(state, "good" if state == "ready" else "dim" if state == "offline" else "warning")
+    if state == "ready":
+        return Span(state, "good")
+    if state == "offline":
+        return Span(state, "dim")
+    return Span(state, "warning")

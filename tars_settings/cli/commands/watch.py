@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -27,57 +28,79 @@ MIN_INTERVAL_S = 0.1
 """The pause between reads in `watch`, which batches a burst of acknowledgements."""
 
 
+class _Subject(NamedTuple):
+    """A push or a worker, which is printed when it is new or its state has changed."""
+
+    identity: object
+    state: object
+    describe: Callable[[], Result]
+
+
 @command("watch", example="tars-settings watch stt-worker")
 @service_argument(default="_all")
 def watch(service: str) -> Iterator[Result]:
     """Yield pushes, expiries, revoked values and worker status changes as they happen, until interrupted."""
     with tars_settings.Fleet() as fleet:
         snapshot = require_snapshot(fleet, service)
-        news, seen = None, {subject: state for subject, state, _ in _read_events(snapshot, service)}
+        seen = {subject.identity: subject.state for subject in _list_subjects(snapshot, service)}
         yield Result({"workers": len(snapshot.workers(service))}, notes=["Waiting for changes. Press Ctrl-C to stop."])
-        is_connected = True
+        news = None
+        was_connected = True
         while True:
             news = fleet.wait_for_news(news)
             require_current_key(fleet)  # Otherwise it would keep running, but neither show nor repair anything.
-            was_connected, is_connected = is_connected, not fleet.disconnected_at
+            is_connected = not fleet.disconnected_at
             if was_connected and not is_connected:
                 warn("Lost the connection to the broker. No changes are shown until it is back.")
             elif is_connected and not was_connected:
                 warn("Connected to the broker again.")
-            previous, snapshot = snapshot, fleet.snapshot()
+            was_connected = is_connected
+
+            previous = snapshot
+            snapshot = fleet.snapshot()
             for event, lost in _find_losses(previous, snapshot, service):
                 yield _describe_event(snapshot, event, lost)
-            events = list(_read_events(snapshot, service))
+            subjects = _list_subjects(snapshot, service)
             if previous.pushes.store.trust != snapshot.pushes.store.trust:
                 # Forget revoked pushes, so that those which `--since` keeps are shown when they apply again.
-                seen = {subject: seen.get(subject) for subject, _, _ in events}
-            for subject, state, describe in events:
-                if seen.get(subject) != state:
-                    seen[subject] = state
-                    yield describe()
+                seen = {subject.identity: seen.get(subject.identity) for subject in subjects}
+            for subject in subjects:
+                if seen.get(subject.identity) != subject.state:
+                    seen[subject.identity] = subject.state
+                    yield subject.describe()
             time.sleep(MIN_INTERVAL_S)
 
 
-def _read_events(snapshot: FleetSnapshot, service: str) -> Iterator[tuple[object, object, Callable[[], Result]]]:
-    """Yield `(identity, state, describe)` for every push and worker. `watch` prints those whose state changed."""
+def _list_subjects(snapshot: FleetSnapshot, service: str) -> list[_Subject]:
+    """Return the pushes of each scope that are not revoked, oldest first, and then the workers."""
     timeline = Timeline(snapshot, ALL)
+    subjects = []
     for scope in snapshot.scopes(service):
-        for push in (push for push in reversed(snapshot.history(scope)) if not push.is_revoked):
-            yield (scope, push.epoch, push.writer), push.at, partial(_describe_push, snapshot, timeline, push)
+        for push in reversed(snapshot.history(scope)):
+            if not push.is_revoked:
+                describe = partial(_describe_push, snapshot, timeline, push)
+                subjects.append(_Subject(identity=(scope, push.epoch, push.writer), state=push.at, describe=describe))
     for worker in snapshot.workers(service):
-        yield worker.name, replace(worker.status, at=0), partial(_describe_worker, snapshot, worker)
+        describe = partial(_describe_worker, snapshot, worker)
+        subjects.append(_Subject(identity=worker.name, state=replace(worker.status, at=0), describe=describe))
+    return subjects
 
 
 def _find_losses(previous: FleetSnapshot, snapshot: FleetSnapshot, service: str) -> Iterator[tuple[str, Assignment]]:
     """Yield the values that have stopped applying without a push, each after its cause: `expired` or `revoked`."""
     old, new = previous.pushes, snapshot.pushes
-    removed = sorted(old.store.trust.writers.keys() - new.store.trust.writers.keys())
-    for scope in previous.scopes(service) if removed or old.ended != new.ended else ():
-        before, after = old.assignments([scope]), new.assignments([scope])
+    removed_writers = sorted(old.store.trust.writers.keys() - new.store.trust.writers.keys())
+    if not removed_writers and old.ended == new.ended:
+        return
+    for scope in previous.scopes(service):
+        before = old.assignments([scope])
+        after = new.assignments([scope])
         for value in effective(before):
             if Period(scope, value.at, value.for_s) in new.ended:
                 yield "expired", value
-        yield from (("revoked", lost) for writer_id in removed for lost in find_lost(before, after, writer_id))
+        for writer_id in removed_writers:
+            for lost in find_lost(before, after, writer_id):
+                yield "revoked", lost
 
 
 def _describe_event(snapshot: FleetSnapshot, event: str, lost: Assignment) -> Result:
