@@ -54,20 +54,27 @@ def check(classes: Sequence[str]) -> Iterator[Result]:
 
 
 def _report(service: str, workers: Mapping[str, Sequence[Finding]], exit_code: int) -> Result:
-    found = [(worker, finding) for worker, findings in workers.items() for finding in findings]
-    kinds = {finding.kind for _, finding in found}
+    """Return the findings of one service by kind. *exit_code* is that of all services."""
+    by_kind: dict[Kind, list[tuple[str, Finding]]] = {}
+    for worker, findings in workers.items():
+        for finding in findings:
+            by_kind.setdefault(finding.kind, []).append((worker, finding))
+
     data: dict[str, object] = {"service": service}
     text: list[Line | Table] = []
     for kind, (field, heading, style) in _SECTIONS.items():
-        rows = [(worker, finding) for worker, finding in found if finding.kind == kind]
+        rows = by_kind.get(kind, [])
         data[field] = [{"worker": worker, "key": finding.key, "note": finding.text} for worker, finding in rows]
-        notes = group_notes((worker, Span(finding.text, style)) for worker, finding in rows)
-        text.append(Table((WORKER_COLUMN, heading), notes))
-    data["not_set"] = sorted({finding.key for _, finding in found if finding.kind == "not set"})
-    has_passed = kinds.isdisjoint(_EXIT_CODES)
-    if has_passed and "old problem" in kinds:
+        grouped = group_notes((worker, Span(finding.text, style)) for worker, finding in rows)
+        text.append(Table((WORKER_COLUMN, heading), grouped))
+    data["not_set"] = sorted({finding.key for _, finding in by_kind.get("not set", [])})
+
+    has_passed = by_kind.keys().isdisjoint(_EXIT_CODES)
+    if has_passed and "old problem" in by_kind:
         text.append(styled(f"This release adds no problem to {service}, but still rejects some values.", "warning"))
     elif has_passed:
         text.append(styled(f"This release accepts the values of {service}.", "good"))
-    hint = "Start the release on one worker first. To deploy without that proof, tolerate exit code 5."
-    return Result(data, text, [hint] if exit_code == EXIT_UNVERIFIED and "unverified" in kinds else [], exit_code)
+    notes = []
+    if exit_code == EXIT_UNVERIFIED and "unverified" in by_kind:
+        notes.append("Start the release on one worker first. To deploy without that proof, tolerate exit code 5.")
+    return Result(data, text, notes, exit_code=exit_code)

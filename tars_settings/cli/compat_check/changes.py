@@ -159,20 +159,54 @@ def _includes(new: Schema, old: Schema) -> bool:
 
 
 def _includes_option(new: Schema, old: Schema) -> bool:
+    """Return whether one member of a union allows every value that another allows."""
+    if new.type != old.type or new.format != old.format:
+        return False
+    if new.pattern and new.pattern != old.pattern:
+        return False
+    if new.choices and not old.choices:
+        return False
+    if new.choices and any(choice not in new.choices for choice in old.choices):
+        return False
+    return _includes_bounds(new, old) and _includes_items(new, old) and _includes_properties(new, old)
+
+
+def _includes_bounds(new: Schema, old: Schema) -> bool:
+    """Return whether *new* neither adds nor tightens a bound."""
     for name in (*_LOWER_BOUNDS, *_UPPER_BOUNDS):
-        bound, before = getattr(new, name), getattr(old, name)
-        if bound is not None and (before is None or (bound > before if name in _LOWER_BOUNDS else bound < before)):
+        new_bound = getattr(new, name)
+        old_bound = getattr(old, name)
+        if new_bound is None:
+            continue
+        if old_bound is None:
             return False
-    parts = [(new.items, old.items), *zip(new.prefix_items, old.prefix_items, strict=False)]
-    parts += [(part, old.properties.get(name)) for name, part in new.properties.items() if name in old.properties]
-    extra, old_extra = new.additional_properties, old.additional_properties
-    if isinstance(extra, Schema):
-        parts.append((extra, old_extra if isinstance(old_extra, Schema) else None))
-    return (
-        (new.type, new.format, len(new.prefix_items)) == (old.type, old.format, len(old.prefix_items))
-        and new.pattern in ("", old.pattern)
-        and (not new.choices or (bool(old.choices) and all(choice in new.choices for choice in old.choices)))
-        and set(new.required) <= set(old.required)
-        and (extra is not False or (old_extra is False and old.properties.keys() <= new.properties.keys()))
-        and all(part is None or _includes(part, other or Schema()) for part, other in parts)
-    )
+        is_tighter = new_bound > old_bound if name in _LOWER_BOUNDS else new_bound < old_bound
+        if is_tighter:
+            return False
+    return True
+
+
+def _includes_items(new: Schema, old: Schema) -> bool:
+    """Return whether *new* allows all items of the lists and tuples that *old* allows."""
+    if len(new.prefix_items) != len(old.prefix_items):
+        return False
+    if new.items is not None and not _includes(new.items, old.items or Schema()):
+        return False
+    return all(map(_includes, new.prefix_items, old.prefix_items))
+
+
+def _includes_properties(new: Schema, old: Schema) -> bool:
+    """Return whether *new* allows all fields and entries of the models and dicts that *old* allows."""
+    if not set(new.required) <= set(old.required):
+        return False
+    for name, part in new.properties.items():
+        if name in old.properties and not _includes(part, old.properties[name]):
+            return False
+
+    new_extra = new.additional_properties
+    old_extra = old.additional_properties
+    if new_extra is False:
+        return old_extra is False and old.properties.keys() <= new.properties.keys()
+    if isinstance(new_extra, Schema):
+        return _includes(new_extra, old_extra if isinstance(old_extra, Schema) else Schema())
+    return True

@@ -77,11 +77,16 @@ class _Resolver(Resolver[Settings]):
 def keys_set_by(model: type[Settings], inputs: Iterable[LocalInput]) -> list[tuple[str, LocalInput]]:
     """Return each of a worker's local values with the key that it sets in *model*, which is empty if it sets none."""
     keys = variable_keys(model)
-
-    def key_of(it: LocalInput) -> str:
-        return key_of_variable(model, keys, it.variable) if it.variable else it.key if path_to(model, it.key) else ""
-
-    return [(key_of(it), it) for it in inputs]
+    keyed = []
+    for local in inputs:
+        if local.variable:
+            key = key_of_variable(model, keys, local.variable)
+        elif path_to(model, local.key):
+            key = local.key
+        else:
+            key = ""
+        keyed.append((key, local))
+    return keyed
 
 
 def dry_run(
@@ -92,36 +97,50 @@ def dry_run(
 ) -> DryRun:
     """Validate a class with a worker's local values and the fleet's, and with nothing from this host's environment.
 
-    A setting that fails validation is exempted if *may_skip* returns True for its key. Raises whatever the sources of
-    the class raise.
+    A setting that fails validation gets its next placeholder. It is exempted if none is left, or if its value is known
+    and *may_skip* returns True for its key. Raises whatever the sources of the class raise.
     """
-    model, keyed = release.model, keys_set_by(release.model, inputs)
-    options = {key: _placeholders(model, key) for key, it in keyed if key and it.value is UNSET}
+    model = release.model
+    keyed = keys_set_by(model, inputs)
+    placeholders = {key: _placeholders(model, key) for key, it in keyed if key and it.value is UNSET}
     named = use_field_names(model, resolve_shared_names(model, assignments))
-    values: dict[str, Any] = {}
+    exempted_values: dict[str, Any] = {}
     skipped: dict[str, str] = {}
     with _as_on_worker(model, keyed):
         known = _read_sources(release, keyed)
         while True:
-            placeholders = [_nest(model, key, candidates[0]) for key, candidates in options.items()]
-            local = replace(
-                known,
-                values=reduce(overlay, placeholders, dict(known.values)),
-                above=reduce(overlay, placeholders, dict(known.above or {})),
-            )
-            resolver = _Resolver(model, local, values)
-            attempt, is_done = resolver.attempt(named), True
-            for key, problem in {p.key: p for p in attempt.problems if p.key}.items():
+            local = _with_placeholders(model, known, placeholders)
+            resolver = _Resolver(model, local, exempted_values)
+            attempt = resolver.attempt(named)
+            last_problems = {problem.key: problem for problem in attempt.problems if problem.key}
+            needs_retry = False
+            for key, problem in last_problems.items():
                 name = top_level_field(key)
-                unknown = [other for other in options if overlap(other, key)]
-                if more := [other for other in unknown if len(options[other]) > 1]:
-                    del options[more[0]][0]
-                    is_done = False
-                elif name not in skipped and (unknown or (not problem.is_missing and may_skip(key))):
-                    values[name], skipped[name] = _unvalidated(model, name, attempt.input.values), problem.message
-                    is_done = False
-            if is_done:
+                withheld = [other for other in placeholders if overlap(other, key)]
+                replaceable = [other for other in withheld if len(placeholders[other]) > 1]
+                if replaceable:
+                    placeholders[replaceable[0]].pop(0)
+                    needs_retry = True
+                    continue
+                if name in skipped:
+                    continue
+                if withheld or (not problem.is_missing and may_skip(key)):
+                    exempted_values[name] = _unvalidated(model, name, attempt.input.values)
+                    skipped[name] = problem.message
+                    needs_retry = True
+            if not needs_retry:
                 return DryRun(*select(model, resolver, assignments), skipped, local)
+
+
+def _with_placeholders(model: type[Settings], known: LocalValues, placeholders: Mapping[str, list[Any]]) -> LocalValues:
+    """Return the local values with the first remaining placeholder of each withheld one, which overrides the fleet."""
+    values = dict(known.values)
+    above = dict(known.above or {})
+    for key, candidates in placeholders.items():
+        placeholder = _nest(model, key, candidates[0])
+        values = overlay(values, placeholder)
+        above = overlay(above, placeholder)
+    return replace(known, values=values, above=above)
 
 
 def _placeholders(model: type[Settings], key: str) -> list[Any]:
@@ -147,34 +166,44 @@ def _unvalidated(model: type[Settings], name: str, values: Mapping[str, Any]) ->
 @contextmanager
 def _as_on_worker(model: type[Settings], keyed: Sequence[tuple[str, LocalInput]]) -> Iterator[None]:
     """Replace this host's environment, dotenv files, secrets directories and command line with a worker's."""
-    configs: list[Any] = [
-        type_.model_config
-        for type_ in all_types_in(model)
-        if isinstance(type_, type) and issubclass(type_, BaseSettings)
-    ]
-    saved, environ = [dict(config) for config in configs], dict(os.environ)
-    variables = [(key, it) for key, it in keyed if it.variable and not (key and it.value is UNSET)]
-    # The variable of a removed field still reaches the enclosing model, which may forbid it.
-    exported = [it for key, it in variables if (key or it.key) and it.source == ENVIRONMENT]
+    configs: list[Any] = []
+    for type_ in all_types_in(model):
+        if isinstance(type_, type) and issubclass(type_, BaseSettings):
+            configs.append(type_.model_config)
+    saved_configs = [dict(config) for config in configs]
+    saved_environment = dict(os.environ)
     with TemporaryDirectory() as directory:
         dotenv = Path(directory, ".env")
-        entries = {
-            it.variable: "unknown" if it.value is UNSET else it.value for _, it in variables if it.source == DOTENV
-        }
-        dotenv.write_text("".join(f"{name}={_quote(str(value))}\n" for name, value in entries.items()), "utf-8")
+        lines = [f"{name}={_quote(text)}\n" for name, text in _variables_from(DOTENV, keyed).items()]
+        dotenv.write_text("".join(lines), "utf-8")
         try:
             os.environ.clear()
-            os.environ.update({it.variable: "unknown" if it.value is UNSET else str(it.value) for it in exported})
+            os.environ.update(_variables_from(ENVIRONMENT, keyed))
             for config in configs:
                 env_file = dotenv if config is model.model_config or config.get("env_file") else None
                 config.update(env_file=env_file, env_file_encoding="utf-8", secrets_dir=None, cli_parse_args=None)
             yield
         finally:
             os.environ.clear()
-            os.environ.update(environ)
-            for config, before in zip(configs, saved, strict=True):
+            os.environ.update(saved_environment)
+            for config, before in zip(configs, saved_configs, strict=True):
                 config.clear()
                 config.update(before)
+
+
+def _variables_from(source: str, keyed: Sequence[tuple[str, LocalInput]]) -> dict[str, str]:
+    """Return the variables to reproduce from a worker's environment or dotenv file."""
+    variables = {}
+    for new_key, local in keyed:
+        if local.source != source or not local.variable:
+            continue
+        if new_key and local.value is UNSET:
+            continue  # It gets a placeholder.
+        # The variable of a removed field still reaches the enclosing model, which may forbid it.
+        if source == ENVIRONMENT and not new_key and not local.key:
+            continue
+        variables[local.variable] = "unknown" if local.value is UNSET else str(local.value)
+    return variables
 
 
 def _quote(text: str) -> str:

@@ -33,45 +33,80 @@ class Finding(NamedTuple):
 def judge(releases: Sequence[Release], evidence: Evidence) -> list[Finding]:
     """Return the findings for one worker, given all classes of its service."""
     startups = [Startup(release, evidence) for release in releases]
-    findings = [finding for startup in startups for finding in startup.findings()]
-    known = startups[0].changes.before
-    if all(startup.run for startup in startups):
-        unused = set.intersection(*(startup.unused_pushes() for startup in startups))
-        # A value in `_all` may be meant for another service.
-        for key in sorted(unused):
-            if known(key) or key in evidence.aliases:
-                findings.append(Finding("lost", key, str(Note("", "unknown", key))))
-    for it, *keys in zip(evidence.inputs, *([key for key, _ in s.keyed] for s in startups), strict=False):
-        if it.key and not any(keys) and not any(startup.has_replacement(it.key) for startup in startups):
-            text = f"no longer reads {it.variable}, which sets {it.key}" if it.variable else f"has no setting {it.key}"
-            findings.append(Finding("lost", it.key, text))
+    findings: list[Finding] = []
+    for startup in startups:
+        findings += startup.findings()
+    findings += _lost_pushes(startups, evidence)
+    findings += _lost_local_values(startups, evidence)
     if evidence.obstacle:
         findings.append(Finding("assumed", "", f"its environment: {evidence.obstacle}"))
     return list(dict.fromkeys(findings))
+
+
+def _lost_pushes(startups: Sequence["Startup"], evidence: Evidence) -> Iterator[Finding]:
+    """Yield the pushed keys that the worker knows, but no class of the release uses. Needs a dry run of every class."""
+    if not all(startup.run for startup in startups):
+        return
+    unused_by_all = set.intersection(*(startup.unused_pushes() for startup in startups))
+    for key in sorted(unused_by_all):
+        # A value in `_all` may be meant for another service.
+        is_known_to_worker = bool(startups[0].changes.before(key)) or key in evidence.aliases
+        if is_known_to_worker:
+            yield Finding("lost", key, str(Note("", "unknown", key)))
+
+
+def _lost_local_values(startups: Sequence["Startup"], evidence: Evidence) -> Iterator[Finding]:
+    """Yield the worker's local values that no class of the release reads, or replaces with another local value."""
+    for position, local in enumerate(evidence.inputs):
+        if not local.key:
+            continue
+        if any(startup.reads_input(position) or startup.has_replacement(local.key) for startup in startups):
+            continue
+        if local.variable:
+            yield Finding("lost", local.key, f"no longer reads {local.variable}, which sets {local.key}")
+        else:
+            yield Finding("lost", local.key, f"has no setting {local.key}")
 
 
 class Startup:
     """The startup of one class on one worker."""
 
     def __init__(self, release: Release, evidence: Evidence) -> None:
-        self._model, self._evidence = release.model, evidence
+        self._model = release.model
+        self._evidence = evidence
         self.changes = ReleaseChanges(release.model, evidence.schemas)
-        self._pushed = KeySet(a.key for a in effective(evidence.assignments) if not a.is_unset)
-        inputs = list(evidence.inputs)
-        if not evidence.has_all_keys:  # The worker has started, so it has a value for each of its required settings.
-            required = (key for key, _ in self.changes.schema.settings() if self.changes.was_required(key))
-            own = (key for key in required if "." not in key and not self._pushed.overlaps(key))
-            inputs += [LocalInput(UNKNOWN_SOURCE, key) for key in own if all(it.key != key for it in inputs)]
-        self.keyed = keys_set_by(release.model, inputs)
-        self._withheld = {key: it for key, it in self.keyed if key and it.value is UNSET}
-        self._moved = KeySet(other for key, it in self.keyed if key != it.key for other in (key, it.key) if other)
+        self._pushed = KeySet(push.key for push in effective(evidence.assignments) if not push.is_unset)
+        inputs = [*evidence.inputs, *self._infer_unreported_inputs()]
+        self._keyed = keys_set_by(release.model, inputs)
+        """Each local value, after the key that it sets in the release. That key is empty if it sets none."""
+        self._withheld: dict[str, LocalInput] = {}
+        """The local values that the release reads, but that the worker did not disclose."""
+        self._moved = KeySet()
         """The settings that gain or lose a local value."""
+        for new_key, local in self._keyed:
+            if new_key and local.value is UNSET:
+                self._withheld[new_key] = local
+            if new_key and new_key != local.key:
+                self._moved.add(new_key)
+            if local.key and new_key != local.key:
+                self._moved.add(local.key)
         self.run: DryRun | None = None
         self._error: Exception | None = None
         try:
             self.run = dry_run(release, inputs, evidence.assignments, self._may_skip)
         except Exception as error:  # The class's sources can raise anything.
             self._error = error
+
+    def _infer_unreported_inputs(self) -> Iterator[LocalInput]:
+        """Yield the local values that the worker must have: it has started, so each required setting has a value."""
+        if self._evidence.has_all_keys:
+            return
+        reported = {local.key for local in self._evidence.inputs}
+        for key, _ in self.changes.schema.settings():
+            if "." in key or key in reported or self._pushed.overlaps(key):
+                continue
+            if self.changes.was_required(key):
+                yield LocalInput(UNKNOWN_SOURCE, key)
 
     def findings(self) -> Iterator[Finding]:
         """Yield everything but the lost values, which depend on the service's other classes."""
@@ -80,11 +115,15 @@ class Startup:
         elif not self.run:
             yield Finding("unverified", "", f"all settings: a source raised {type(self._error).__name__} on this host")
         else:
-            yield from self._failures(self.run)
-            yield from self._unchecked_values()
-            yield from self._unchecked_on_this_host(self.run)
+            yield from self._rejections(self.run)
+            yield from self._startup_failures(self.run)
+            yield from self._withheld_values()
+            yield from self._unreported_values()
+            yield from self._unchecked_paths(self.run)
+            yield from self._skipped_fields(self.run)
             yield from self._unchecked_validators(self.run)
             yield from self._unchecked_sources()
+            yield from self._unchecked_dotenv_entries()
             yield from self._unchecked_pins()
 
     def unused_pushes(self) -> set[str]:
@@ -93,9 +132,14 @@ class Startup:
         hidden = (key for key in self.run.snapshot.hidden if any(f.is_local for f in path_to(self._model, key)))
         return {*self.run.snapshot.unknown, *hidden}
 
+    def reads_input(self, position: int) -> bool:
+        """Return whether the class reads the local value at this position of `Evidence.inputs`."""
+        new_key, _ = self._keyed[position]
+        return bool(new_key)
+
     def has_replacement(self, key: str) -> bool:
         """Return whether the release reads a local value for a setting."""
-        return any(other and overlap(other, key) for other, _ in self.keyed)
+        return any(other and overlap(other, key) for other, _ in self._keyed)
 
     def _may_skip(self, key: str) -> bool:
         """Return whether an error must be caused by this host, because the worker accepts the same value."""
@@ -113,20 +157,27 @@ class Startup:
         unknown = {*map(top_level_field, self._withheld), *run.skipped}
         return sorted(key for key in self.changes.code[validator].reads if key in unknown or self._may_be_local(key))
 
-    def _failures(self, run: DryRun) -> Iterator[Finding]:
-        now = {(refusal.scope, refusal.epoch, refusal.key) for refusal in self._evidence.refused}
+    def _rejections(self, run: DryRun) -> Iterator[Finding]:
+        """Yield the pushed values that the release rejects. It is an old problem if the worker rejects one today."""
+        rejected_today = {(refusal.scope, refusal.epoch, refusal.key) for refusal in self._evidence.refused}
         for refusal in run.snapshot.refused:
-            is_old = (refusal.scope, refusal.epoch, refusal.key) in now
-            text = str(Note("", "still refused" if is_old else "refused", refusal.key, refusal.message))
-            if is_old or refusal.key:
-                yield Finding("old problem" if is_old else "problem", refusal.key, text)
+            if (refusal.scope, refusal.epoch, refusal.key) in rejected_today:
+                yield Finding("old problem", refusal.key, str(Note("", "still refused", refusal.key, refusal.message)))
+                continue
+            text = str(Note("", "refused", refusal.key, refusal.message))
+            if refusal.key:
+                yield Finding("problem", refusal.key, text)
             elif run.attempt.is_valid_so_far:  # Otherwise the push is not the cause.
                 yield self._model_failure(run, text, refusal.message)
+
+    def _startup_failures(self, run: DryRun) -> Iterator[Finding]:
+        """Yield the errors that remain without the rejected values."""
         for problem in run.attempt.problems:
             if problem.is_missing:
                 yield self._missing(problem.key)
             elif problem.id:
-                key = problem.key or ".".join(map(str, problem.id[1]))
+                location = problem.id[1]
+                key = problem.key or ".".join(map(str, location))
                 yield Finding("problem", key, f"would not start: {key}: {problem.message}")
             else:
                 yield self._model_failure(run, f"would not start: {problem.message}", problem.message)
@@ -143,47 +194,72 @@ class Startup:
     def _model_failure(self, run: DryRun, text: str, message: str) -> Finding:
         """Judge the failure of a model validator. Placeholders or this host can be the cause."""
         validators = self.changes.model_validators
-        reads = {key for name in validators for key in self.changes.code[name].reads}
+        reads: set[str] = set()
+        unknown: set[str] = set()
+        for name in validators:
+            reads.update(self.changes.code[name].reads)
+            unknown.update(self._unknown_inputs(run, name))
         has_same_inputs = not any(map(self._moved.overlaps, reads))
         is_unchanged = self.changes.has_digests and not any(map(self.changes.is_validator_changed, validators))
         if validators and is_unchanged and has_same_inputs:
             return Finding("assumed", "", f"an unchanged model validator, which fails on this host: {message}")
-        if unknown := sorted({key for name in validators for key in self._unknown_inputs(run, name)}):
-            text = f"a model validator, which fails without {', '.join(unknown)}: {message}"
+        if unknown:
+            text = f"a model validator, which fails without {', '.join(sorted(unknown))}: {message}"
             return Finding("unverified", "", text + self._name_other_defaults(validators))
         return Finding("problem", "", text)
 
-    def _unchecked_values(self) -> Iterator[Finding]:
-        changes, obstacle = self.changes, self._evidence.obstacle
-        for key, it in self._withheld.items():
-            reason = obstacle or ("it stays on the worker" if it.key else f"the worker does not read {it.variable} yet")
-            if (it.variable and changes.accepts_any_string(key)) or (it.key == key and changes.accepts_old_values(key)):
+    def _withheld_values(self) -> Iterator[Finding]:
+        """Yield the local values that the worker has, but did not disclose."""
+        for key, local in self._withheld.items():
+            if self._evidence.obstacle:
+                reason = self._evidence.obstacle
+            elif local.key:
+                reason = "it stays on the worker"
+            else:
+                reason = f"the worker does not read {local.variable} yet"
+
+            is_always_valid = bool(local.variable) and self.changes.accepts_any_string(key)
+            is_still_valid = local.key == key and self.changes.accepts_old_values(key)
+            if is_always_valid or is_still_valid:
                 yield Finding("assumed", key, f"the value of {key}: {reason}")
             else:
                 text = f"the value of {key}, whose definition is new or changed: {reason}"
                 yield Finding("unverified", key, text + self._name_other_defaults([f"field:{top_level_field(key)}"]))
-            if (info := path_to(self._model, key)[-1].info) and info.is_required():
-                yield Finding("not set", key)
-        for key in filter(self._may_be_local, fields_of(self._model)):
-            if key not in self._withheld and not (
-                changes.accepts_old_values(key) and changes.reads_same_variables(key)
-            ):
-                yield Finding("unverified", key, f"any local value of {key}, whose definition changed: {obstacle}")
 
-    def _unchecked_on_this_host(self, run: DryRun) -> Iterator[Finding]:
-        changes = self.changes
-        for key, _ in changes.schema.settings():
-            if changes.needs_files(key) and key not in self._withheld and self._has_path(run, key):
-                kind: Kind = "assumed" if changes.is_unchanged(key) else "unverified"
+            info = path_to(self._model, key)[-1].info
+            if info and info.is_required():
+                yield Finding("not set", key)
+
+    def _unreported_values(self) -> Iterator[Finding]:
+        """Yield the changed settings for which the worker may have a local value that it has not reported."""
+        for key in fields_of(self._model):
+            if key in self._withheld or not self._may_be_local(key):
+                continue
+            if self.changes.accepts_old_values(key) and self.changes.reads_same_variables(key):
+                continue
+            text = f"any local value of {key}, whose definition changed: {self._evidence.obstacle}"
+            yield Finding("unverified", key, text)
+
+    def _unchecked_paths(self, run: DryRun) -> Iterator[Finding]:
+        """Yield the settings that need a file or directory, which only the worker's host can confirm."""
+        for key, _ in self.changes.schema.settings():
+            if self.changes.needs_files(key) and key not in self._withheld and self._has_path(run, key):
+                kind: Kind = "assumed" if self.changes.is_unchanged(key) else "unverified"
                 defaults = self._name_other_defaults([f"field:{top_level_field(key)}"], key)
                 yield Finding(kind, key, f"whether the path in {key} exists on the worker{defaults}")
+
+    def _skipped_fields(self, run: DryRun) -> Iterator[Finding]:
+        """Yield the top-level fields that the dry run exempted from validation."""
         for name, message in run.skipped.items():
-            inner = [key for key, _ in changes.schema.settings() if overlap(key, name)]
-            if not any(changes.needs_files(key) or key in self._withheld for key in inner):
+            inner = [key for key, _ in self.changes.schema.settings() if overlap(key, name)]
+            has_other_finding = any(self.changes.needs_files(key) or key in self._withheld for key in inner)
+            if not has_other_finding:
                 yield Finding("assumed", name, f"{name}, which is unchanged but fails on this host: {message}")
+            if len(inner) <= 1:
+                continue
             # The whole top-level field was exempted, including any changed settings next to the one that failed.
-            for key in inner if len(inner) > 1 else ():
-                if not changes.accepts_old_values(key):
+            for key in inner:
+                if not self.changes.accepts_old_values(key):
                     yield Finding("unverified", key, f"{key}, whose definition changed: {name} is invalid on this host")
 
     def _has_path(self, run: DryRun, key: str) -> bool:
@@ -208,27 +284,40 @@ class Startup:
 
     def _unchecked_pins(self) -> Iterator[Finding]:
         """Yield the newly required settings that rely on a push, which a frozen worker may never have received."""
-        for key in self.changes.schema.required if self._evidence.is_frozen else ():
+        if not self._evidence.is_frozen:
+            return
+        for key in self.changes.schema.required:
             if self._pushed.overlaps(key) and not self.changes.was_required(key):
                 yield Finding("unverified", key, f"whether {key}, which has no default, is set: the worker is frozen")
 
     def _unchecked_sources(self) -> Iterator[Finding]:
+        """Yield the changes to how local values are read, where the worker's own sources are not known."""
         if self.changes.are_files_changed:
             yield Finding("unverified", "", "the files in env_file or secrets_dir, because the release changes them")
-        if not (obstacle := self._evidence.obstacle):
+        obstacle = self._evidence.obstacle
+        if not obstacle:
             return
-        for key, _ in self.keyed:
+        for key, _ in self._keyed:
             if key and not self.changes.reads_same_variables(key):
                 name = "".join(variables(self._model, key)[:1])
                 yield Finding("unverified", key, f"whether {name} still sets {key}: {obstacle}")
-        for key in (it.key for _, it in self.keyed if self.changes.forbids(it.key)):
-            yield Finding("unverified", key, f"the local value of {key}, which the release forbids: {obstacle}")
+        for _, local in self._keyed:
+            if self.changes.forbids(local.key):
+                text = f"the local value of {local.key}, which the release forbids: {obstacle}"
+                yield Finding("unverified", local.key, text)
+
+    def _unchecked_dotenv_entries(self) -> Iterator[Finding]:
+        """Yield the entries that the release forbids in a dotenv file, if the worker's file is not known."""
+        obstacle = self._evidence.obstacle
         config = self._model.model_config
-        if config.get("env_file") and config.get("extra") == "forbid":
-            if self.changes.allowed_extra:
-                text = f"whether a dotenv file has other entries, which the release forbids: {obstacle}"
-                yield Finding("unverified", "", text)
-            removed = [it.key for key, it in self.keyed if not key]
-            for key in (*removed, *filter(self._may_be_local, self.changes.removed())):
-                text = f"whether a dotenv file still sets {key}, which the release forbids: {obstacle}"
-                yield Finding("unverified", key, text)
+        forbids_extra_entries = config.get("env_file") and config.get("extra") == "forbid"
+        if not obstacle or not forbids_extra_entries:
+            return
+        if self.changes.allowed_extra:
+            text = f"whether a dotenv file has other entries, which the release forbids: {obstacle}"
+            yield Finding("unverified", "", text)
+        reported = [local.key for new_key, local in self._keyed if not new_key]
+        possible = [key for key in self.changes.removed() if self._may_be_local(key)]
+        for key in (*reported, *possible):
+            text = f"whether a dotenv file still sets {key}, which the release forbids: {obstacle}"
+            yield Finding("unverified", key, text)
