@@ -133,40 +133,58 @@ def _check_files(config: FleetConfig) -> Diagnosis:
 
 
 def _check_servers(config: CompleteConfig, address: BrokerAddress) -> Generator[Diagnosis, None, list[BrokerAddress]]:
-    """Probe each server, and compare the fresh ones. Return those that are reachable and not known to be stale."""
-    runtime, topics, scope = resolve_runtime(config.broker), Topics(config.prefix), config.fleet_key.service
+    """Probe each server, and compare the fresh ones. Return those, or else the ones that could not be checked."""
+    runtime = resolve_runtime(config.broker)
+    topics = Topics(config.prefix)
+    scope = config.fleet_key.service
     verdicts: dict[BrokerAddress, ProbeResult] = {}
     for host in address.hosts:
-        errors, families = {}, set[bool]()
-        for server in resolve_servers(host):
-            if families and not server.shows_endpoint:
-                continue  # The other address of a dual-stack server.
-            try:
-                with closing(Connection(server, f"doctor-{os.urandom(4).hex()}")) as connection:
-                    connection.open(CONNECT_TIMEOUT_S)  # To the probe, a rejected login looks like a denied topic.
-                verdicts[server] = verdict = probe(server, runtime, topics, scope)
-            except BrokerError as error:
-                errors[server] = str(error)
-                continue
-            families.add(_is_ipv6(server))
-            text = {
-                ProbeResult.FRESH: f"{server} returns newly retained messages",
-                ProbeResult.STALE: describe_stale(server),
-                ProbeResult.ABSENT: describe_unchecked(server, topics),
-            }
-            yield Diagnosis("broker", verdict is ProbeResult.FRESH, text[verdict])
-        # Many servers listen on only one of IPv4 and IPv6, and many clients can reach only one.
-        failures = [text for it, text in errors.items() if not families or _is_ipv6(it) in families]
-        yield from (Diagnosis("broker", False, text) for text in dict.fromkeys(failures))
+        verdicts |= yield from _probe_host(host, runtime, topics, scope)
+
     fresh = [server for server, verdict in verdicts.items() if verdict is ProbeResult.FRESH]
+    if not fresh:
+        return [server for server, verdict in verdicts.items() if verdict is ProbeResult.ABSENT]
     if len(fresh) > 1:
-        problems = [
-            text for source in fresh for text in _find_unshared(source, fresh, runtime, new_topic(topics, scope))
-        ]
-        yield from (Diagnosis("broker", False, text) for text in problems)
+        problems: list[str] = []
+        for source in fresh:
+            problems += _find_unshared(source, fresh, runtime, new_topic(topics, scope))
+        for problem in problems:
+            yield Diagnosis("broker", False, problem)
         if not problems:
             yield Diagnosis("broker", True, f"{len(fresh)} servers share retained messages")
-    return fresh or [server for server, verdict in verdicts.items() if verdict is ProbeResult.ABSENT]
+    return fresh
+
+
+def _probe_host(
+    host: BrokerAddress, runtime: Runtime, topics: Topics, scope: str
+) -> Generator[Diagnosis, None, dict[BrokerAddress, ProbeResult]]:
+    """Probe the servers behind one host name, and return the result of each that is reachable."""
+    verdicts: dict[BrokerAddress, ProbeResult] = {}
+    errors: dict[BrokerAddress, str] = {}
+    for server in resolve_servers(host):
+        if verdicts and not server.shows_endpoint:
+            continue  # The other address of a dual-stack server.
+        try:
+            with closing(Connection(server, f"doctor-{os.urandom(4).hex()}")) as connection:
+                connection.open(CONNECT_TIMEOUT_S)  # To the probe, a rejected login looks like a denied topic.
+            verdict = probe(server, runtime, topics, scope)
+        except BrokerError as error:
+            errors[server] = str(error)
+            continue
+        verdicts[server] = verdict
+        texts = {
+            ProbeResult.FRESH: f"{server} returns newly retained messages",
+            ProbeResult.STALE: describe_stale(server),
+            ProbeResult.ABSENT: describe_unchecked(server, topics),
+        }
+        yield Diagnosis("broker", verdict is ProbeResult.FRESH, texts[verdict])
+
+    # Many servers listen on only one of IPv4 and IPv6, and many clients can reach only one.
+    reachable_families = {_is_ipv6(server) for server in verdicts}
+    failures = [text for server, text in errors.items() if not verdicts or _is_ipv6(server) in reachable_families]
+    for text in dict.fromkeys(failures):
+        yield Diagnosis("broker", False, text)
+    return verdicts
 
 
 def _check_contents(config: CompleteConfig, servers: Sequence[BrokerAddress]) -> Iterator[Diagnosis]:

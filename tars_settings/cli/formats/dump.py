@@ -13,6 +13,7 @@ from tars_settings.fleet.snapshot import FleetSnapshot, masked_keys, values_to_s
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment, look_up, merge
 from tars_settings.protocol.names import is_at_or_above, keys_above, service_of
+from tars_settings.schema.model import Schema
 from tars_settings.schema.parsing import parse_value
 from tars_settings.storage.private_files import write_private_file
 from tars_settings.text import plural
@@ -36,34 +37,48 @@ def save_values(
     """
     is_output = is_standard_output(name)
     suffix = ".yaml" if is_output else Path(name).suffix.lower()
-    if suffix not in SUFFIXES and not scope:
+    is_dotenv = suffix not in SUFFIXES
+    if is_dotenv and not scope:
         raise StorageError(f"{name} cannot hold several services: specify one, or use a .yaml file")
-    content, notes = {}, []
-    # Sorted, because the snapshot's order depends on the current workers.
-    for saved in [scope] if scope else sorted(snapshot.scopes()):
-        pushed = values_to_save(snapshot.assignments(saved), snapshot.report(service_of(saved)).schemas)
-        values = dict(sorted(select(pushed).items()))
-        secret = set() if reveal else masked_keys(snapshot, saved, values)
-        notes += [f"{saved} {key} was omitted, because it is secret or no worker defines it." for key in sorted(secret)]
-        if scope or len(values) > len(secret):  # Skip groups and workers that no longer have values.
-            content[saved] = {key: value for key, value in values.items() if key not in secret}
-    if suffix in SUFFIXES:
-        text = _write(suffix, content)
-        read = parse_value([], parse_object(suffix, text))
-        round_trips = {name: values or {} for name, values in read.items()} == content  # An empty YAML section is null.
-    else:
+    content, notes = _collect_values(snapshot, scope, reveal=reveal, select=select)
+
+    if is_dotenv:
         variables = _key_by_variable(snapshot, scope, content[scope], reveal=reveal)
         text = "".join(write_variable(variable, value) + "\n" for variable, value in variables.items())
         round_trips = parse_dotenv(text) == {variable: _to_text(value) for variable, value in variables.items()}
+    else:
+        text = _write(suffix, content)
+        read = parse_value([], parse_object(suffix, text))
+        round_trips = {name: values or {} for name, values in read.items()} == content  # An empty YAML section is null.
     if not round_trips:
         raise StorageError(
             f"{name} was not written, because its values would not read back unchanged: please report this"
         )
+
     if is_output:
         return Result(content, text.removesuffix("\n").encode().split(b"\n"), notes)
     write_private_file(Path(name), text.encode())
     summary = f"{name} contains {plural(sum(map(len, content.values())), 'value')}."
     return Result({"file": name, "scopes": list(content)}, [summary], notes)
+
+
+def _collect_values(
+    snapshot: FleetSnapshot, scope: str, *, reveal: bool, select: Callable[[Values], Values]
+) -> tuple[dict[str, Values], list[str]]:
+    """Return the values to save by scope, and a note for each one that is omitted. An empty *scope* means all."""
+    # Sorted, because the snapshot's order depends on the current workers.
+    scopes = [scope] if scope else sorted(snapshot.scopes())
+    content: dict[str, Values] = {}
+    notes = []
+    for saved in scopes:
+        pushed = values_to_save(snapshot.assignments(saved), snapshot.report(service_of(saved)).schemas)
+        values = dict(sorted(select(pushed).items()))
+        secret = set() if reveal else masked_keys(snapshot, saved, values)
+        for key in sorted(secret):
+            notes.append(f"{saved} {key} was omitted, because it is secret or no worker defines it.")
+        if scope or len(values) > len(secret):  # Skip groups and workers that no longer have values.
+            content[saved] = {key: value for key, value in values.items() if key not in secret}
+    return content, notes
 
 
 def _write(suffix: str, content: Mapping[str, Values]) -> str:
@@ -82,21 +97,38 @@ def _write(suffix: str, content: Mapping[str, Values]) -> str:
 
 def _key_by_variable(snapshot: FleetSnapshot, scope: str, values: Values, *, reveal: bool) -> Values:
     """Key the values by environment variable. A field without its own is written as part of its parent object."""
-    schema, result = snapshot.schema(scope), {}
-    shown = {setting.info.key: setting.value for setting in snapshot.settings(scope) if not setting.info.secret}
-    secret = set() if reveal else masked_keys(snapshot, scope, shown)
-    # Workers mask secret defaults, so not even --reveal can write those.
-    shown = {key: value for key, value in shown.items() if key not in secret and MASK not in str(value)}
+    schema = snapshot.schema(scope)
+    all_values = {**_writable_settings(snapshot, scope, reveal=reveal), **values}
+    by_variable = {}
     for key, value in values.items():
-        places = [(upper, part.variable) for upper in keys_above(key) for part in schema.find(upper) if part.variable]
-        upper, variable = next(iter(places), (key, ""))
-        if upper != key:
-            fields = {name: other for name, other in {**shown, **values}.items() if is_at_or_above(upper, name)}
-            value = look_up(merge(Assignment("", *field, 0, "", "", 0) for field in fields.items()), upper)
+        owner, variable = _find_variable(schema, key)
+        if owner != key:
+            fields = []
+            for name, other in all_values.items():
+                if is_at_or_above(owner, name):
+                    fields.append(Assignment("", name, other, 0, "", "", 0))
+            value = look_up(merge(fields), owner)
         if not variable or value is None or "${" in _literal(value):
             raise StorageError(f"a .env file cannot express {key}: use a .yaml file")
-        result[variable] = value
-    return result
+        by_variable[variable] = value
+    return by_variable
+
+
+def _writable_settings(snapshot: FleetSnapshot, scope: str, *, reveal: bool) -> Values:
+    """Return the values, including defaults, that may complete a parent object."""
+    values = {setting.info.key: setting.value for setting in snapshot.settings(scope) if not setting.info.secret}
+    secret = set() if reveal else masked_keys(snapshot, scope, values)
+    # Workers mask secret defaults, so not even --reveal can write those.
+    return {key: value for key, value in values.items() if key not in secret and MASK not in str(value)}
+
+
+def _find_variable(schema: Schema, key: str) -> tuple[str, str]:
+    """Return the key, or a parent, that has an environment variable, and that variable. It is empty if none has."""
+    for owner in keys_above(key):
+        for part in schema.find(owner):
+            if part.variable:
+                return owner, part.variable
+    return key, ""
 
 
 def write_variable(name: str, value: Any) -> str:
