@@ -136,7 +136,8 @@ class Connection:
         if skip_own and self._version == MQTTv311:
             return
         # Use QoS 0: with QoS 1, a NATS cluster replicates state for every subscription of every worker.
-        subscriptions: Any = [(topic, SubscribeOptions(noLocal=True) if skip_own else 0) for topic in topics]
+        options = SubscribeOptions(noLocal=True) if skip_own else 0
+        subscriptions: Any = [(topic, options) for topic in topics]
         _, packet_id = self._client.subscribe(subscriptions)
         if packet_id is not None:
             self._subscriptions[packet_id] = tuple(topics)
@@ -310,7 +311,12 @@ class Connection:
 
     def _new_client(self) -> Client:
         address = self.server
-        transport = "unix" if address.scheme == "mqtt+unix" else "websockets" if address.is_websocket else "tcp"
+        if address.scheme == "mqtt+unix":
+            transport = "unix"
+        elif address.is_websocket:
+            transport = "websockets"
+        else:
+            transport = "tcp"
         client = create_client(self._client_id, self._version, transport)
         client.username_pw_set(address.username, address.password)
         client.ws_set_options(address.path, partial(websocket_headers, address))

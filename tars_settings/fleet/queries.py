@@ -106,8 +106,15 @@ def exchange(
     with blocking_step(f"Waiting for a response from {names}"):
         observer.client.signal.wait(is_done, timeout_s)
     with observer.client.signal.lock:
-        answers = {worker: answer for id_, worker in asked.items() if (answer := observer.answers.pop(id_))}
-        observer.unresponsive |= {id_: worker for id_, worker in asked.items() if worker not in answers}
+        answers = {}
+        unresponsive = {}
+        for id_, worker in asked.items():
+            answer = observer.answers.pop(id_)
+            if answer:
+                answers[worker] = answer
+            else:
+                unresponsive[id_] = worker
+        observer.unresponsive |= unresponsive
     return answers
 
 
@@ -144,9 +151,10 @@ def mask_answer(answer: Answer, report: ScopeSchema) -> Answer:
     """Return a response with the service's secrets masked."""
     if answer.local:
         secret = report.secret_keys(it.key for it in answer.local if it.value != "")
-        answer = replace(
-            answer, local=tuple(replace(it, value=UNSET) if it.key in secret else it for it in answer.local)
-        )
+        local = []
+        for local_input in answer.local:
+            local.append(replace(local_input, value=UNSET) if local_input.key in secret else local_input)
+        answer = replace(answer, local=tuple(local))
     return _map_values(answer, lambda key, value, _: report.mask({key: value})[key])
 
 
@@ -173,12 +181,9 @@ def _map_values(answer: Answer, change: Callable[[str, Any, Source], Any]) -> An
             return MASK
         return json.dumps(change(key, value, parse_source(text[end:].removeprefix(" from ")))) + text[end:]
 
-    settings = (
-        replace(
-            s,
-            value=change(s.key, s.value, parse_source(s.source)),
-            hides=tuple(change_hidden(s.key, text) for text in s.hides),
-        )
-        for s in answer.settings
-    )
+    settings = []
+    for setting in answer.settings:
+        value = change(setting.key, setting.value, parse_source(setting.source))
+        hides = tuple(change_hidden(setting.key, text) for text in setting.hides)
+        settings.append(replace(setting, value=value, hides=hides))
     return replace(answer, settings=tuple(settings))

@@ -20,24 +20,43 @@ from tars_settings.protocol.names import is_at_or_above, overlap, top_level_fiel
 
 
 def shadowed_values(assignments: Sequence[Assignment]) -> list[tuple[Assignment, Assignment]]:
-    """Return each shadowed assignment, paired with the assignment that overrides it."""
-    scopes = [list(group) for _, group in groupby(assignments, attrgetter("scope"))]
-    result = []
-    for number, own in enumerate(scopes[:-1]):
-        others = [assignment for scope in scopes[number + 1 :] for assignment in scope]
-        fields = set(map(_field, others))
-        contested = [assignment for assignment in own if _field(assignment) in fields]
-        if not contested:
+    """Return each shadowed assignment, paired with the assignment that overrides it.
+
+    *assignments* are in merge order: scope by scope, from the lowest precedence to the highest.
+    """
+    shadowed = []
+    end = 0
+    for _, group in groupby(assignments, attrgetter("scope")):
+        own = list(group)
+        end += len(own)
+        stronger = assignments[end:]
+        if stronger:
+            shadowed += _find_shadowed(own, stronger)
+    return shadowed
+
+
+def _find_shadowed(own: Sequence[Assignment], stronger: Sequence[Assignment]) -> list[tuple[Assignment, Assignment]]:
+    """Return the assignments of one scope whose value the *stronger* ones change, each with the last that does."""
+    stronger_fields = {top_level_field(assignment.key) for assignment in stronger}
+    contested = [assignment for assignment in own if top_level_field(assignment.key) in stronger_fields]
+    if not contested:
+        return []
+
+    wanted = merge_effective(contested)
+    in_effect = merge_effective([*contested, *stronger])
+    origins = build_origins([*contested, *stronger])
+    positions = {assignment.push: position for position, assignment in enumerate(stronger)}
+    shadowed = []
+    for assignment in contested:
+        key = assignment.key
+        if _contains(look_up(in_effect, key), look_up(wanted, key)):
             continue
-        wanted, in_effect = merge_effective(contested), merge_effective([*contested, *others])
-        origins, places = build_origins([*contested, *others]), {a.push: n for n, a in enumerate(others)}
-        for assignment in contested:
-            if not _contains(look_up(in_effect, assignment.key), look_up(wanted, assignment.key)):
-                winners = [a for a in origins_at(origins, assignment.key).values() if a.push in places]
-                # A dict from a lower scope may have replaced an intermediate null.
-                winners = winners or [a for a in others if overlap(a.key, assignment.key) and not a.is_unset]
-                result.append((assignment, max(winners, key=lambda a: places[a.push])))
-    return result
+        winners = [origin for origin in origins_at(origins, key).values() if origin.push in positions]
+        if not winners:  # A dict from a lower scope may have replaced an intermediate null.
+            winners = [other for other in stronger if overlap(other.key, key) and not other.is_unset]
+        last_winner = max(winners, key=lambda winner: positions[winner.push])
+        shadowed.append((assignment, last_winner))
+    return shadowed
 
 
 def unsets_other_entries(scope: str, key: str, assignments: Sequence[Assignment]) -> bool:
@@ -47,14 +66,18 @@ def unsets_other_entries(scope: str, key: str, assignments: Sequence[Assignment]
     of the scopes over it, including superseded ones. False if they do not show what was removed.
     """
     own = [it for it in assignments if it.scope == scope]
-    latest = [it for it in effective(own) if it.key == key]
-    if not latest or not latest[-1].is_unset:
+    others = [it for it in assignments if it.scope != scope]
+    at_key = [it for it in effective(own) if it.key == key]
+    if not at_key or not at_key[-1].is_unset:
         return False
-    earlier = [it for it in own if it.epoch < latest[-1].epoch]
-    removed = _set_keys(earlier, key)
-    kept = _set_keys([it for it in assignments if it.scope != scope], key)
+
+    unset = at_key[-1]
+    removed = _set_keys([it for it in own if it.epoch < unset.epoch], key)
+    if not removed:
+        return False
+    kept = _set_keys(others, key)
     # A whole object also decides the entries that it omits.
-    if not removed or any(is_at_or_above(other, key) for other in (*removed, *kept)):
+    if any(is_at_or_above(other, key) for other in (*removed, *kept)):
         return False
     return not any(overlap(one, other) for one, other in product(removed, kept))
 
@@ -62,10 +85,6 @@ def unsets_other_entries(scope: str, key: str, assignments: Sequence[Assignment]
 def _set_keys(assignments: Sequence[Assignment], key: str) -> list[str]:
     """Return the keys at, above or below *key* to which the assignments give a value."""
     return [it.key for it in without_removed(effective(assignments)) if overlap(it.key, key)]
-
-
-def _field(assignment: Assignment) -> str:
-    return top_level_field(assignment.key)
 
 
 def _contains(value: Any, part: Any) -> bool:

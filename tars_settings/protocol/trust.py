@@ -35,9 +35,10 @@ class Writer(Struct, frozen=True):
 
     def may_set(self, scope: str, *keys: str) -> bool:
         """Return whether the grants include all these keys in this scope (T5)."""
-        return ALL_GRANTS in self.grants or all(
-            any(_includes(grant, scope, key) for grant in self.grants) for key in keys
-        )
+        return ALL_GRANTS in self.grants or all(self._has_grant(scope, key) for key in keys)
+
+    def _has_grant(self, scope: str, key: str) -> bool:
+        return any(_includes(grant, scope, key) for grant in self.grants)
 
     def may_write_to(self, scope: str) -> bool:
         """Return whether the writer may set anything in this scope."""

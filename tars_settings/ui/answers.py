@@ -263,7 +263,7 @@ def describe_impact(line: ImpactLine) -> ImpactAnswer:
     """Return a line of a preview or result, split so that the page can make a link of its subject."""
     return ImpactAnswer(
         subject=line.subject,
-        text=str(line).removeprefix(line.subject),
+        text=line.after_subject,
         is_problem=line.is_problem,
         keeps_value=line.kind in KEEPING_KINDS,
         count=len(line.workers),

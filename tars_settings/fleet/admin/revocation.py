@@ -114,9 +114,13 @@ def _assignments_in(snapshot: FleetSnapshot, scope: str, writer: Writer, deltas:
     journal = Journal(
         SignedLine("", b"", {}), writer.id, deltas_by_text={encode_delta(delta): delta for delta in deltas}
     )
-    found, now = find_assignments(scope, [journal], {writer.id: writer}, snapshot.pushes.ended), snapshot.pushes.now()
-    # The snapshot does not track the expiry of deltas that have left the writer's journal.
-    return [replace(a, is_ended=True) if a.for_s and ends_at(a) <= now else a for a in found]
+    now_unix_s = snapshot.pushes.now()
+    assignments = []
+    for assignment in find_assignments(scope, [journal], {writer.id: writer}, snapshot.pushes.ended):
+        # The snapshot does not track the expiry of deltas that have left the writer's journal.
+        has_expired = assignment.for_s and ends_at(assignment) <= now_unix_s
+        assignments.append(replace(assignment, is_ended=True) if has_expired else assignment)
+    return assignments
 
 
 def _only_in(assignments: Sequence[Assignment], others: Sequence[Assignment]) -> list[Assignment]:

@@ -119,10 +119,15 @@ class ImpactLine(NamedTuple):
         """Whether the workers need an operator's attention."""
         return self.kind in PROBLEMS
 
-    def __str__(self) -> str:
+    @property
+    def after_subject(self) -> str:
+        """The rest of the sentence, with its leading space."""
         detail = f" ({self.detail})" if self.detail else ""
         message = f": {self.message}" if self.message else ""
-        return f"{self.subject} {self.predicate}{detail}{message}"
+        return f" {self.predicate}{detail}{message}"
+
+    def __str__(self) -> str:
+        return self.subject + self.after_subject
 
 
 def describe_effects(

@@ -12,7 +12,7 @@ from tars_settings.fleet.snapshot.application import Application
 from tars_settings.fleet.snapshot.diff import is_same
 from tars_settings.fleet.snapshot.formatting import mask_secrets
 from tars_settings.fleet.snapshot.holdings import WorkerView
-from tars_settings.fleet.snapshot.settings import build_settings
+from tars_settings.fleet.snapshot.settings import Setting, build_settings
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, application_of
 from tars_settings.protocol.merge import Assignment, build_origins, effective, look_up, merge, origins_at, overlay, put
 from tars_settings.protocol.names import ALL, KeySet, keys_above, quote_name, service_of
@@ -26,33 +26,41 @@ class ScopeValues:
     """
 
     def __init__(self, scope: str, application: Application, pushed: Iterable[Assignment], keys: Iterable[str]) -> None:
-        self._scope, self._own_name = scope, application.own_name
-        service, classes = service_of(scope), application.classes
-        infos: dict[str, SettingInfo] = {}
-        for key in keys:
-            infos.update(application.settings_in(application.field_of(application.own_name(key))))
+        self._scope = scope
+        self._own_name = application.own_name
+        self._classes = application.classes
         current = effective(pushed)
-        settings = build_settings(service, infos, current, {service: classes.ranked_schemas})
-        self._settings = {setting.info.key: setting for setting in settings}
-        self._keys = KeySet(self._settings)
+        self._pushed = merge(current)
         self._origins = build_origins(current)
-        tree = self._pushed = merge(current)
-        self._unpublished = {
-            key for key, it in self._settings.items() if it.info.differs or classes.omits_default(key, tree)
-        }
+        self._settings = _build_settings_of_fields(service_of(scope), application, current, keys)
+        self._keys = KeySet(self._settings)
+
+        self._unpublished = set[str]()
+        """The settings whose default is unknown, because the workers do not publish it or disagree."""
         self._absent = set[str]()
         """The settings whose enclosing model is None. They are shown as null."""
         known: dict[str, Any] = {}
-        for key, setting in sorted(self._settings.items()):
-            if missing_model := classes.find_missing_model(key, tree):
-                put(known, missing_model, None)
-                self._absent.add(key)
-            elif setting.assignment or not (classes.is_required(key) or key in self._unpublished):
-                put(known, key, setting.value)
+        for key in sorted(self._settings):
+            self._add_setting(known, self._settings[key])
+
         # Pushed values that fit no setting, such as null in place of a nested model, are changes too.
         # The setting of one class already has its value, which a push to the shared name may have replaced.
-        plain = {name: value for name, value in tree.items() if application.field_of(name) == name}
-        self._values = overlay(known, plain)
+        under_own_names = {name: value for name, value in self._pushed.items() if application.field_of(name) == name}
+        self._values = overlay(known, under_own_names)
+
+    def _add_setting(self, known: dict[str, Any], setting: Setting) -> None:
+        """Put the value of a setting into the tree of *known* values, or note why it has none."""
+        key = setting.info.key
+        if setting.info.differs or self._classes.omits_default(key, self._pushed):
+            self._unpublished.add(key)
+        missing_model = self._classes.find_missing_model(key, self._pushed)
+        if missing_model:
+            put(known, missing_model, None)
+            self._absent.add(key)
+            return
+        has_known_default = key not in self._unpublished and not self._classes.is_required(key)
+        if setting.assignment or has_known_default:
+            put(known, key, setting.value)
 
     def get(self, key: str) -> Any:
         """Return the value at a key, or UNSET if there is none or the workers do not publish it."""
@@ -81,6 +89,18 @@ class ScopeValues:
         if origin.scope != self._scope:
             return origin.scope
         return TEMPORARY if origin.for_s else ""
+
+
+def _build_settings_of_fields(
+    service: str, application: Application, pushed: list[Assignment], keys: Iterable[str]
+) -> dict[str, Setting]:
+    """Return all settings in the top-level fields that contain *keys*, by key."""
+    infos: dict[str, SettingInfo] = {}
+    for key in keys:
+        field = application.field_of(application.own_name(key))
+        infos.update(application.settings_in(field))
+    settings = build_settings(service, infos, pushed, {service: application.classes.ranked_schemas})
+    return {setting.info.key: setting for setting in settings}
 
 
 class Deviation(NamedTuple):

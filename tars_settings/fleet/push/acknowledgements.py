@@ -52,16 +52,19 @@ def add_acknowledgements(result: PushResult, snapshot: FleetSnapshot, push: Sent
     """Return *result* with every worker of the scope listed by its outcome."""
     workers = _group_by_delivery(snapshot, push)
     obstacles = _find_obstacles(snapshot, push, workers[Delivery.ACKNOWLEDGED])
-    applied, local_sources = [], []
+    applied = []
+    local_sources = []
     found = defaultdict[str, list[WorkerKey]](list)
-    for name, own in obstacles.items():
-        if not own or all(obstacle.kind == "restart" for obstacle in own):
+    for name, worker_obstacles in obstacles.items():
+        # A pending restart does not count against a push: the worker has stored the value.
+        if all(obstacle.kind == "restart" for obstacle in worker_obstacles):
             applied.append(name)
-        for obstacle in own:
+        for obstacle in worker_obstacles:
             kind = "rejected" if obstacle.kind == "old version" else obstacle.kind
             found[kind].append(WorkerKey(name, obstacle.key, obstacle.message))
             if kind == "local" and obstacle.source:
                 local_sources.append(WorkerKey(name, obstacle.key, obstacle.source))
+
     is_in_effect = not result.replaced  # Otherwise an acknowledgement proves only that the worker holds the journal.
     return replace(
         result,
@@ -89,25 +92,24 @@ def _group_by_delivery(snapshot: FleetSnapshot, push: SentPush) -> Mapping[Deliv
     for departure in push.departures:
         if departure.worker.belongs_to(push.scope):
             departures[departure.worker.name].append(departure)
-    has_acknowledged = _Receipts(snapshot, push.journals).has_acknowledged
+    receipts = _Receipts(snapshot, push.journals)
+    listed = {worker.name: worker for worker in snapshot.workers(push.scope)}
+
     groups = defaultdict[Delivery, list[Worker]](list)
-    offline = {}
-    for worker in snapshot.workers(push.scope):
-        if worker.is_online or (worker.is_silent and push.awaits_silent):
-            groups[Delivery.ACKNOWLEDGED if has_acknowledged(worker) else Delivery.WAITING].append(worker)
-            if departures:
-                departures.pop(worker.name, None)
-        else:
-            offline[worker.name] = worker
-    for name, own in departures.items():
-        latest = own[-1]
-        if not all(has_received(departure.worker, push.journals) for departure in own):
-            groups[Delivery.LEFT].append(latest.worker)
-            offline.pop(name, None)
-        elif latest.is_clean and has_acknowledged(latest.worker):
-            groups[Delivery.ACKNOWLEDGED].append(latest.worker)
-            offline.pop(name, None)
-    groups[Delivery.OFFLINE] = list(offline.values())
+    for name in {**listed, **departures}:
+        worker = listed.get(name)
+        if worker and (worker.is_online or (worker.is_silent and push.awaits_silent)):
+            delivery = Delivery.ACKNOWLEDGED if receipts.has_acknowledged(worker) else Delivery.WAITING
+            groups[delivery].append(worker)
+            continue
+
+        gone = departures.get(name, [])
+        if any(not has_received(departure.worker, push.journals) for departure in gone):
+            groups[Delivery.LEFT].append(gone[-1].worker)
+        elif gone and gone[-1].is_clean and receipts.has_acknowledged(gone[-1].worker):
+            groups[Delivery.ACKNOWLEDGED].append(gone[-1].worker)
+        elif worker:  # It was offline all along, or its process may have crashed because of the push.
+            groups[Delivery.OFFLINE].append(worker)
     return groups
 
 
@@ -115,14 +117,17 @@ class _Receipts:
     """Decides whether workers have acknowledged a push. Most of them report the same journals."""
 
     def __init__(self, snapshot: FleetSnapshot, journals: Sequence[Journal]) -> None:
-        self._store, self._journals = snapshot.pushes.store, journals
+        self._store = snapshot.pushes.store
+        self._journals = journals
         self._verdicts: dict[tuple[str, ...], bool] = {}
 
     def has_acknowledged(self, worker: Worker) -> bool:
         ids = worker.status.journals
         if ids not in self._verdicts:
             # A worker may hold journals that the broker lost and that supersede the push, so wait for the repair.
-            known = {journal.id for scope in worker.scopes for journal in self._store.journals(scope)}
+            known = set[str]()
+            for scope in worker.scopes:
+                known.update(journal.id for journal in self._store.journals(scope))
             has_push = bool(self._journals) and has_received(worker, self._journals)
             self._verdicts[ids] = has_push and known.issuperset(ids)
         return self._verdicts[ids]

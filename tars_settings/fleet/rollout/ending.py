@@ -109,7 +109,9 @@ def _own_name(fleet: "Fleet", by: str) -> str:
 
 
 def _choose(rollouts: list[Rollout], service: str, rollout_id: str) -> Rollout:
-    found = [it for it in rollouts if (it.id == rollout_id if rollout_id else it.is_active)]
+    found = [rollout for rollout in rollouts if rollout.is_active]
+    if rollout_id:
+        found = [rollout for rollout in rollouts if rollout.id == rollout_id]
     if len(found) > 1:
         names = ", ".join(it.id for it in found)
         raise PushError(f"{service} has {len(found)} active rollouts", f"pass one of the ids {names}")
