@@ -18,7 +18,7 @@ from tars_settings.config import (
 from tars_settings.protocol.crypto import FleetKey, Signer
 from tars_settings.protocol.names import is_name
 from tars_settings.settings.model import config_of, read_local_values
-from tars_settings.storage.locks import claim_process_number
+from tars_settings.storage.process_number import claim_process_number
 from tars_settings.testing import InMemoryFleet
 from tests.settings.conftest import no_fleet  # noqa: F401 - an autouse fixture
 

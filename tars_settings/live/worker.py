@@ -45,7 +45,7 @@ from tars_settings.settings.stored_values import (
 )
 from tars_settings.settings.validation.local_keys import LocalKey, assigned_keys, group_by_source
 from tars_settings.settings.validation.snapshot import Snapshot
-from tars_settings.storage.locks import claim_process_number
+from tars_settings.storage.process_number import claim_process_number
 from tars_settings.version import VERSION
 
 T = TypeVar("T")

@@ -19,7 +19,7 @@ from tars_settings.fleet.push import preflight
 from tars_settings.fleet.queries import exchange
 from tars_settings.live.binding import Binding
 from tars_settings.protocol.query import Answer
-from tars_settings.protocol.writing.journal_writer import COMPLETE_DELTAS
+from tars_settings.protocol.writing.compaction import COMPLETE_DELTAS
 from tests.support.fleets import WorkerProcess
 from tests.support.runtimes import change_runtime
 from tests.support.waiting import wait_for_worker, wait_until

@@ -7,8 +7,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from tars_settings.storage import locks
-from tars_settings.storage.locks import MAX_RESTART_S, ProcessNumber, claim_process_number, exclusive
+from tars_settings.storage import locks, process_number
+from tars_settings.storage.locks import exclusive
+from tars_settings.storage.process_number import MAX_RESTART_S, ProcessNumber, claim_process_number
 
 
 def run(directory, *, is_clean):
@@ -107,7 +108,7 @@ def test_a_file_system_without_locks_delays_nobody(tmp_path, monkeypatch, clock,
 
 
 def test_the_highest_number_is_used_before_the_process_id(tmp_path, monkeypatch):
-    monkeypatch.setattr(locks, "MAX_PROCESSES", 2)
+    monkeypatch.setattr(process_number, "MAX_PROCESSES", 2)
     processes = [claim_process_number(tmp_path / "new", "stt") for _ in range(3)]
     assert [process.number for process in processes] == [1, 2, os.getpid()]
     for process in processes:

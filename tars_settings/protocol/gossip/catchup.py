@@ -1,4 +1,4 @@
-"""Catch-up: reading all retained messages from the broker (PROTOCOL section 6)."""
+"""Catch-up: reading all retained messages from the broker (PROTOCOL section 6). The guides call it a resync."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from enum import Enum
@@ -13,6 +13,21 @@ TIMEOUT_S = 5.0
 MAX_DURATION_S = 300.0
 """The total time limit of a pass, so that a broker that never stops sending cannot prolong it forever (R4)."""
 TOPICS_PER_PACKET = 8
+CATCH_UP_INTERVAL_S = 600.0
+MAX_CATCH_UP_INTERVAL_S = 7200.0
+KEEPALIVES_PER_CATCH_UP = 20
+RETRY_INTERVAL_S = 60.0
+"""The delay before the next catch-up if the last one was incomplete or was the first of its session.
+
+After a failure, a broker cluster may serve stale data for a while.
+"""
+FIRST_RETRY_S = 5.0
+"""The delay before retrying a truncated catch-up, unless the previous one was truncated too."""
+
+
+def catch_up_interval_s(keepalive_s: int | None) -> float:
+    """Return the time between periodic catch-ups (R5). A long keepalive interval indicates a metered link."""
+    return max(CATCH_UP_INTERVAL_S, min(KEEPALIVES_PER_CATCH_UP * (keepalive_s or 0), MAX_CATCH_UP_INTERVAL_S))
 
 
 class Pass(Enum):

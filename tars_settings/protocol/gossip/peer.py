@@ -42,7 +42,15 @@ from tars_settings.protocol.events import (
     TakenBack,
     Written,
 )
-from tars_settings.protocol.gossip.catchup import CatchUp, Pass, lacks_lines, record_retained
+from tars_settings.protocol.gossip.catchup import (
+    FIRST_RETRY_S,
+    RETRY_INTERVAL_S,
+    CatchUp,
+    Pass,
+    catch_up_interval_s,
+    lacks_lines,
+    record_retained,
+)
 from tars_settings.protocol.gossip.rebroadcast import Rebroadcasts
 from tars_settings.protocol.gossip.repair import Schedule
 from tars_settings.protocol.lines import join_lines
@@ -51,26 +59,11 @@ from tars_settings.protocol.names import Topics
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import TemporaryValues
 
-CATCH_UP_INTERVAL_S = 600.0
-MAX_CATCH_UP_INTERVAL_S = 7200.0
-KEEPALIVES_PER_CATCH_UP = 20
-RETRY_INTERVAL_S = 60.0
-"""The delay before the next catch-up if the last one was incomplete or was the first of its session.
-
-After a failure, a broker cluster may serve stale data for a while.
-"""
-FIRST_RETRY_S = 5.0
-"""The delay before retrying a truncated catch-up, unless the previous one was truncated too."""
 ARRIVAL_TIMES_SUFFIX = "/times"
 """The suffix of the replica key that stores when a journal's temporary values arrived.
 
 No version mistakes such a key for a topic.
 """
-
-
-def catch_up_interval_s(keepalive_s: int | None) -> float:
-    """Return the time between periodic catch-ups (R5). A long keepalive interval indicates a metered link."""
-    return max(CATCH_UP_INTERVAL_S, min(KEEPALIVES_PER_CATCH_UP * (keepalive_s or 0), MAX_CATCH_UP_INTERVAL_S))
 
 
 class ConnectionState:

@@ -10,6 +10,9 @@ from tars_settings.protocol.last_write import LastWriteIndex
 from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import ABSENT
 
+COMPLETE_DELTAS = 10
+"""The number of recent deltas that compaction leaves intact, so that they can be rolled back (W2)."""
+
 EpochAndKey = tuple[int, str]
 
 

@@ -28,11 +28,9 @@ from tars_settings.protocol.names import is_key, join_names, names_in, top_level
 from tars_settings.protocol.reasons import ABSENT
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import Writer
-from tars_settings.protocol.writing.compaction import EpochAndKey, StoredDelta, compact
+from tars_settings.protocol.writing.compaction import COMPLETE_DELTAS, EpochAndKey, StoredDelta, compact
 from tars_settings.protocol.writing.takeover import NO_TAKEOVER, Takeover
 
-COMPLETE_DELTAS = 10
-"""The number of recent deltas that compaction leaves intact, so that they can be rolled back (W2)."""
 REVISION_KEY = "_"
 """A dummy key that cannot collide with a setting, because field names never start with an underscore.
 

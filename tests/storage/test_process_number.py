@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tars_settings.storage.locks import claim_process_number
+from tars_settings.storage.process_number import claim_process_number
 from tests.support.processes import fork, run_as_ordinary_user, run_in_child
 from tests.support.waiting import wait_until
 
