@@ -3,7 +3,6 @@
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
-from itertools import product
 from typing import Any
 
 import msgspec
@@ -48,9 +47,11 @@ class ScopeSchema:
     @cached_property
     def schema(self) -> Schema:
         """The union of all schemas."""
-        properties = {key: part for schema in self.schemas for key, part in schema.properties.items()}
+        properties: dict[str, Schema] = {}
+        for schema in self.schemas:
+            properties.update(schema.properties)
         is_closed = bool(self.schemas) and all(schema.additional_properties is False for schema in self.schemas)
-        env = next((schema.env for schema in self.schemas), None)
+        env = self.schemas[0].env if self.schemas else None
         return Schema("object", properties=properties, additional_properties=not is_closed, env=env)
 
     @cached_property
@@ -69,7 +70,11 @@ class ScopeSchema:
         if self._service == ALL:
             return {key: merge_infos(list(infos.values())) for key, infos in versions.items()}
         ranks = self._ranks
-        return {key: infos[max(infos, key=ranks.__getitem__)] for key, infos in versions.items()}
+        settings = {}
+        for key, infos in versions.items():
+            most_used = max(infos, key=lambda message: ranks[message])
+            settings[key] = infos[most_used]
+        return settings
 
     @cached_property
     def ranked_schemas(self) -> list[Schema]:
@@ -79,8 +84,12 @@ class ScopeSchema:
     @cached_property
     def _ranks(self) -> dict[bytes, int]:
         """The schemas in ascending order of their number of online workers, whatever their order of arrival."""
-        workers = self.workers if len(self._messages) > 1 else ()
-        counts = Counter(hash_ for worker in workers if worker.is_online for hash_ in worker.status.schemas)
+        counts = Counter[str]()
+        if len(self._messages) > 1:
+            for worker in self.workers:
+                if worker.is_online:
+                    for hash_ in worker.status.schemas:
+                        counts[hash_] += 1
         ranked = sorted(self._messages, key=lambda message: (counts[hash_schema(message)], len(message), message))
         return {message: rank for rank, message in enumerate(ranked)}
 
@@ -100,7 +109,8 @@ class ScopeSchema:
 
     def mask(self, values: Mapping[str, Any]) -> dict[str, Any]:
         """Return the values with secrets masked."""
-        secret, masked = self.secret_keys(values), {}
+        secret = self.secret_keys(values)
+        masked = {}
         for key, value in values.items():
             masked[key] = mask_value(value, key in secret, self._secret_name(key))
         return masked
@@ -117,12 +127,19 @@ class ScopeSchema:
         name = self.schema.secret_name(own_name)
         if name != own_name or not self._has_aliases:
             return name
-        aliases = (alias for schema in self.schemas for alias in find_names(schema, own_name))
-        return next(filter(has_secret_name, aliases), name)
+        for schema in self.schemas:
+            for alias in find_names(schema, own_name):
+                if has_secret_name(alias):
+                    return alias
+        return name
 
     @cached_property
     def _has_aliases(self) -> bool:
-        return any(part.names for schema in self.schemas for _, part in schema.settings())
+        for schema in self.schemas:
+            for _, part in schema.settings():
+                if part.names:
+                    return True
+        return False
 
     def undeclared_secrets(self, values: Mapping[str, Any]) -> tuple[str, ...]:
         """Return the keys that are masked only because of their name. Their class should declare them explicitly."""
@@ -159,18 +176,32 @@ class ScopeSchema:
 
     def find_ambiguous(self, keys: Iterable[str]) -> Iterator[str]:
         """Yield a warning for each key that refers to different settings in two classes of one application."""
-        for key, hashes in product(keys, {worker.status.schemas for worker in self.workers}):
-            names = {part.variable for part in self._find_parts(hashes, key)} - {""}
-            for schema in self.schemas_of(hashes):
-                names |= {name for name, part in schema.properties.items() if part.common == key != name}
-            if len(names) > 1:
-                yield f"{key} is {' and '.join(sorted(names))} in two classes of {self._service}, and sets both."
+        applications = {worker.status.schemas for worker in self.workers}
+        for key in keys:
+            for hashes in applications:
+                names = self._find_meanings(hashes, key)
+                if len(names) > 1:
+                    yield f"{key} is {' and '.join(sorted(names))} in two classes of {self._service}, and sets both."
+
+    def _find_meanings(self, hashes: Iterable[str], key: str) -> set[str]:
+        """Return the names that tell apart the settings which a key sets in one application's classes."""
+        names = set()
+        for schema in self.schemas_of(hashes):
+            for part in schema.find(key):
+                if part.variable:
+                    names.add(part.variable)
+            for own_name, part in schema.properties.items():
+                if part.common == key and own_name != key:
+                    names.add(own_name)
+        return names
 
     def current_names(self, keys: Iterable[str]) -> dict[str, str]:
         """Return the current name of each of *keys* that the workers have renamed."""
         renamed = {}
         for key in keys:
-            names = set() if key in self.settings else self._find_own_names(key)
+            if key in self.settings:
+                continue
+            names = self._find_own_names(key)
             if len(names) == 1 and key not in names:
                 renamed[key] = names.pop()
         return renamed
@@ -194,12 +225,15 @@ class ScopeSchema:
     def find_workers(self, keys: Collection[str]) -> list[Worker]:
         """Return the workers that define at least one of these settings."""
         applications = {worker.status.schemas for worker in self.workers}
-        with_keys = {hashes for hashes in applications if any(self.defines(hashes, key) for key in keys)}
+        with_keys = set()
+        for hashes in applications:
+            if any(self.defines(hashes, key) for key in keys):
+                with_keys.add(hashes)
         return [worker for worker in self.workers if worker.status.schemas in with_keys]
 
     def defines(self, hashes: Iterable[str], key: str) -> bool:
         """Return whether the application whose classes have these schema hashes defines a setting."""
-        return any(self._find_parts(hashes, key))
+        return any(schema.find(key) for schema in self.schemas_of(hashes))
 
     def schemas_of(self, hashes: Iterable[str]) -> list[Schema]:
         """Return the schemas of the application whose classes have these hashes."""
@@ -208,13 +242,16 @@ class ScopeSchema:
     def find(self, key: str) -> list[Schema]:
         """Return the schema of a key in each class that defines it."""
         if key not in self._parts:  # A preview of `_all` asks for each service, and searches the classes of all.
-            self._parts[key] = [part for schema in self.schemas for part in schema.find(key)]
+            parts: list[Schema] = []
+            for schema in self.schemas:
+                parts += schema.find(key)
+            self._parts[key] = parts
         return list(self._parts[key])
 
     def is_required(self, key: str) -> bool:
         """Return whether a setting has no default in any class that defines it."""
         schemas = [schema for schema in self.schemas if schema.find(key)]
-        return bool(schemas) and all(_is_required(schema, upper) for schema in schemas for upper in keys_above(key))
+        return bool(schemas) and all(_is_required(schema, key) for schema in schemas)
 
     def omits_default(self, key: str, pushed: Mapping[str, Any] = {}) -> bool:
         """Return whether a setting has a default that the schemas omit: a secret, or the result of a factory.
@@ -235,13 +272,9 @@ class ScopeSchema:
         setting = next((upper for upper in keys_above(key) if upper in self.settings), key)  # A dict has entries.
         schemas = [schema for schema in self.ranked_schemas if schema.find(setting)]
         # As in `settings`, the class of most workers counts, and in `_all` that of every service.
-        return [
-            find_default([schema], setting, pushed) for schema in (schemas if self._service == ALL else schemas[:1])
-        ]
-
-    def _find_parts(self, hashes: Iterable[str], key: str) -> Iterator[Schema]:
-        """Yield a setting's schema from each of one application's classes that defines it."""
-        return (part for schema in self.schemas_of(hashes) for part in schema.find(key))
+        if self._service != ALL:
+            schemas = schemas[:1]
+        return [find_default([schema], setting, pushed) for schema in schemas]
 
     @cached_property
     def _classes(self) -> dict[str, Schema]:
@@ -259,37 +292,56 @@ class ScopeSchema:
     def check_values(self, values: Mapping[str, Any]) -> None:
         """Raise ObjectionError if one of the Python *values* is invalid, or if its setting is local-only."""
         for key in values:
-            if any(part.local for schema in self.schemas for part in schema.find(key)):
+            if any(part.local for part in self.find(key)):
                 text = f"{key} never comes from the fleet: set it in the environment of each worker"
                 raise ObjectionError(text, is_mistake=True)
         if message := self._describe_errors(values, for_shell=False):
             raise ObjectionError(message, is_mistake=True, shell_message=self._describe_errors(values, for_shell=True))
 
     def _describe_errors(self, values: Mapping[str, Any], *, for_shell: bool) -> str:
-        found = (
-            (key, validation_error(schema, key, value, for_shell=for_shell))
-            for schema in self.schemas
-            for key, value in values.items()
-        )
-        errors = list(dict.fromkeys(f"{key} {error}" for key, error in found if error))
-        more = [f"and {plural(len(errors) - MAX_ERRORS, 'more error')}"] if len(errors) > MAX_ERRORS else []
-        return "; ".join([*errors[:MAX_ERRORS], *more])
+        """Return the distinct validation errors as one message. Empty if every class accepts the values."""
+        errors = []
+        for schema in self.schemas:
+            for key, value in values.items():
+                error = validation_error(schema, key, value, for_shell=for_shell)
+                if error:
+                    errors.append(f"{key} {error}")
+        distinct = list(dict.fromkeys(errors))
+        shown = distinct[:MAX_ERRORS]
+        if len(distinct) > MAX_ERRORS:
+            shown.append(f"and {plural(len(distinct) - MAX_ERRORS, 'more error')}")
+        return "; ".join(shown)
 
 
 def _is_required(schema: Schema, key: str) -> bool:
-    parent, _, name = key.rpartition(".")
+    """Return whether one class requires a field and every model around it."""
+    return all(_is_required_by_parent(schema, upper) for upper in keys_above(key))
+
+
+def _is_required_by_parent(schema: Schema, key: str) -> bool:
+    """Return whether the model that contains a field requires it, under its own name or a shared one."""
+    parent_key, _, name = key.rpartition(".")
     names = {name, *(part.common for part in schema.find(key))}
-    owners = schema.find(parent) if parent else [schema]
-    return any(not names.isdisjoint(option.required) for owner in owners for option in owner.options)
+    parents = schema.find(parent_key) if parent_key else [schema]
+    for parent in parents:
+        for option in parent.options:
+            if not names.isdisjoint(option.required):
+                return True
+    return False
 
 
 def merge_infos(infos: Sequence[SettingInfo]) -> SettingInfo:
     """Merge several services' descriptions of one key, keeping only the attributes on which they agree."""
     last = infos[-1]
-    different = {
-        name for name in last.__struct_fields__ if any(getattr(info, name) != getattr(last, name) for info in infos)
-    }
-    blank = SettingInfo(last.key, "unknown" if different & {"type", "choices"} else last.type)
-    common = {name: getattr(blank, name) for name in {*different, "type"}}
-    common |= {"secret": any(info.secret for info in infos), "differs": "default" in different}
-    return replace(last, **common)
+    different = set()
+    for name in last.__struct_fields__:
+        if any(getattr(info, name) != getattr(last, name) for info in infos):
+            different.add(name)
+
+    blank = SettingInfo(key=last.key, type="unknown")
+    changes = {name: getattr(blank, name) for name in different}
+    if "choices" in different:
+        changes["type"] = blank.type
+    changes["secret"] = any(info.secret for info in infos)
+    changes["differs"] = "default" in different
+    return replace(last, **changes)
