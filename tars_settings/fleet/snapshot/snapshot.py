@@ -6,7 +6,6 @@ other, and none of them sends a message, waits for the network or writes a file.
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from copy import deepcopy
-from itertools import chain, islice
 from typing import Any
 
 from tars_settings.fleet.changes import Changes
@@ -28,7 +27,7 @@ from tars_settings.fleet.snapshot.settings import Setting, build_settings
 from tars_settings.fleet.snapshot.suggestions import unknown_scope_error
 from tars_settings.fleet.snapshot.views import WorkersByView, WorkerViews
 from tars_settings.fleet.snapshot.workers import Worker, has_received
-from tars_settings.protocol.journal import Delta
+from tars_settings.protocol.journal import Delta, Journal
 from tars_settings.protocol.merge import Assignment, effective, merge, without_removed
 from tars_settings.protocol.names import ALL, KeySet, scopes_above, service_of
 from tars_settings.protocol.writing.revisions import epoch_of
@@ -58,22 +57,29 @@ class FleetSnapshot:
 
     def services(self) -> list[str]:
         """Return the names of all services that have workers or values."""
-        with_values = filter(self.has_values, self.scopes_over(ALL))
-        return sorted({*map(service_of, with_values), *(worker.service for worker in self.workers())})
+        services = {service_of(scope) for scope in self.scopes_over(ALL) if self.has_values(scope)}
+        services.update(worker.service for worker in self.workers())
+        return sorted(services)
 
     def scopes(self, scope: str = ALL) -> list[str]:
         """Return the scopes that have pushes and apply to a scope's workers, in ascending precedence."""
         store = self.pushes.store
-        workers = self.workers(scope) if "@" in scope else ()  # The scopes within a service are found by name.
-        related = self.scopes_over(scope).union(self.scopes_above(scope), *(worker.scopes for worker in workers))
-        return self.sort_scopes((other for other in store.scopes & related if store.journals(other)), scope)
+        related = self.scopes_over(scope).union(self.scopes_above(scope))
+        if "@" in scope:  # The scopes within a service are found by name.
+            for worker in self.workers(scope):
+                related.update(worker.scopes)
+        with_pushes = [other for other in store.scopes & related if store.journals(other)]
+        return self.sort_scopes(with_pushes, scope)
 
     def sort_scopes(self, scopes: Iterable[str], scope: str = ALL) -> list[str]:
         """Sort scopes in ascending precedence, as the workers of *scope* apply them."""
         above = self.scopes_above(scope)
-        groups = {group for worker in self.workers(scope) for group in worker.group_scopes}
+        groups: set[str] = set()
+        for worker in self.workers(scope):
+            groups.update(worker.group_scopes)
 
         def precedence(other: str) -> tuple[object, ...]:
+            # The inherited scopes come first. Then, for each service: the service itself, its groups, its workers.
             place = above.index(other) if other in above else len(above)
             return place, service_of(other), "@" in other, other not in groups, other
 
@@ -81,27 +87,36 @@ class FleetSnapshot:
 
     def scopes_above(self, scope: str) -> tuple[str, ...]:
         """Return a scope and the scopes that it inherits from. For a worker, these include its groups."""
-        known = (worker.scopes for worker in self.workers(scope) if worker.scopes[-1] == scope)
-        return next(known, scopes_above(scope))
+        for worker in self.workers(scope):
+            if worker.scopes[-1] == scope:
+                return worker.scopes
+        return scopes_above(scope)
 
     def scopes_over(self, scope: str) -> set[str]:
         """Return the scopes that have pushes and take precedence over *scope* for at least some of its workers."""
         store = self.pushes.store
-        by_name = set(store.scopes if scope == ALL else store.scopes_of(scope)) - {scope}
-        workers = self.workers(scope) if "@" in scope else ()  # Otherwise `by_name` is complete.
-        of_workers = {other for worker in workers for other in worker.scopes_over(scope)}
-        return {other for other in by_name | (of_workers & store.scopes) if store.journals(other)}
+        stronger = set(store.scopes if scope == ALL else store.scopes_of(scope))
+        stronger.discard(scope)
+        if "@" in scope:  # Otherwise the scopes that were found by name are complete.
+            of_workers: set[str] = set()
+            for worker in self.workers(scope):
+                of_workers.update(worker.scopes_over(scope))
+            stronger |= of_workers & store.scopes
+        return {other for other in stronger if store.journals(other)}
 
     def require(self, scope: str, *keys: str) -> None:
         """Raise ObjectionError if the scope is unknown, or if a key is neither defined by a worker nor set there."""
         if not (self.workers(scope) or self.pushes.store.journals(scope) or scope == ALL):
             raise unknown_scope_error(scope, self.services(), self.workers())
-        own = {assignment.key for assignment in self.pushes.store.assignments([scope])} if keys else ()
+        own: set[str] = set()
+        if keys:
+            own = {assignment.key for assignment in self.pushes.store.assignments([scope])}
         self.report(scope).check_keys(key for key in keys if key not in own)
 
     def check(self, scope: str, values: Mapping[str, Any], unset: Iterable[str] = ()) -> dict[str, Any]:
         """Validate values against the workers' schemas and return them as JSON values. Raises ObjectionError."""
-        report, json = self.report(scope), {key: encode_value(key, value) for key, value in values.items()}
+        report = self.report(scope)
+        json = {key: encode_value(key, value) for key, value in values.items()}
         report.check_masks(json)
         report.check_keys(values)
         self.require(scope, *unset)
@@ -139,7 +154,11 @@ class FleetSnapshot:
             wanted = KeySet(keys)
             if not any(wanted.overlaps(setting.info.key) for setting in settings):
                 # A name that several classes share stands for their own settings.
-                wanted = KeySet(chain.from_iterable(map(application_of(self, scope).find_settings, keys)))
+                application = application_of(self, scope)
+                own_keys: list[str] = []
+                for key in keys:
+                    own_keys += application.find_settings(key)
+                wanted = KeySet(own_keys)
             settings = [setting for setting in settings if wanted.overlaps(setting.info.key)]
         usage = scope_usage(self, scope)
         return [usage.add_to(setting) for setting in settings]
@@ -170,9 +189,10 @@ class FleetSnapshot:
         assignments = self._assignments([scope])
         return assignments if with_replaced else effective(assignments)
 
-    def _assignments(self, scopes: Collection[str]) -> list[Assignment]:
+    def _assignments(self, scopes: Sequence[str]) -> list[Assignment]:
         """Return the unexpired assignments of the scopes, with renamed settings under their current names."""
-        return self.with_current_names(self.pushes.assignments(scopes), [ALL, *scopes][-1])
+        strongest = scopes[-1] if scopes else ALL
+        return self.with_current_names(self.pushes.assignments(scopes), strongest)
 
     def current_names(self, scope: str, keys: Iterable[str]) -> dict[str, str]:
         """Return the current name of each of *keys* that the service's workers have renamed."""
@@ -188,8 +208,10 @@ class FleetSnapshot:
 
     def overrides(self, scope: str) -> list[Assignment]:
         """Return the assignments of the scopes that take precedence over *scope*, in ascending precedence."""
-        stronger = self.sort_scopes(self.scopes_over(scope), scope)
-        return [assignment for other in stronger for assignment in without_removed(self.assignments(other))]
+        overrides: list[Assignment] = []
+        for other in self.sort_scopes(self.scopes_over(scope), scope):
+            overrides += without_removed(self.assignments(other))
+        return overrides
 
     # History
 
@@ -213,7 +235,8 @@ class FleetSnapshot:
 
     def plan_rollback(self, scope: str, epoch: int | None = None, to: int | None = None) -> Changes:
         """Return the changes that `Fleet.roll_back` would push. Raises PushError as that method does."""
-        if epoch is None and to is None and scope == service_of(scope) != ALL:
+        is_service = scope != ALL and scope == service_of(scope)
+        if is_service and epoch is None and to is None:
             require_no_rollout_to_undo(self.pushes, scope, self._rollouts(scope, count_ended=False))
         store = self.pushes.store
         past = self.pushes.past_journals(scope, store)
@@ -221,11 +244,11 @@ class FleetSnapshot:
         aliases = self.report(service_of(scope)).find_aliases({assignment.key for assignment in assignments})
         is_complete = Completeness(store, scope, past).is_complete_at
         history = self.pushes.history(scope)
-        listed = {None, *(push.epoch for push in history)}
-        if epoch not in listed:
-            epoch = epoch_of(store.journals(scope), epoch or 0)
-        if to not in listed:
-            to = epoch_of(store.journals(scope), to or 0)
+        listed = {push.epoch for push in history}
+        if epoch is not None and epoch not in listed:
+            epoch = epoch_of(store.journals(scope), epoch)
+        if to is not None and to not in listed:
+            to = epoch_of(store.journals(scope), to)
         planner = RollbackPlanner(
             scope=scope,
             history=history,
@@ -252,14 +275,23 @@ class FleetSnapshot:
         found: list[Rollout] = []
         for name in sorted(services):
             histories = {scope: self.history(scope) for scope in store.scopes_of(name)}
-            found += RolloutReader(name, histories, self._count_workers, self.pushes.now(), count_ended).read()
+            reader = RolloutReader(
+                service=name,
+                histories=histories,
+                count_workers=self._count_workers,
+                now_unix_s=self.pushes.now(),
+                count_ended=count_ended,
+            )
+            found += reader.read()
         return sorted(found, key=lambda rollout: rollout.started_at, reverse=True)
 
     def _count_workers(self, scope: str, push: PastPush | None) -> tuple[int | None, int]:
         """Return how many online workers of a scope use the values of a push, and how many are online."""
         online = sum(len(workers) for view, workers in workers_by_view(self, scope).items() if view.is_online)
         users = find_users(self, push) if push else None
-        return None if users is None else len(users), online
+        if users is None:
+            return None, online
+        return len(users), online
 
     # Workers
 
@@ -273,8 +305,10 @@ class FleetSnapshot:
 
     def is_up_to_date(self, worker: Worker) -> bool:
         """Return whether a worker has received all pushes that apply to it."""
-        store = self.pushes.store
-        return has_received(worker, (journal for scope in worker.scopes for journal in store.journals(scope)))
+        journals: list[Journal] = []
+        for scope in worker.scopes:
+            journals += self.pushes.store.journals(scope)
+        return has_received(worker, journals)
 
     def notes(self, worker: Worker) -> list[Note]:
         """Return the notes on a worker: its problems first, then the pushed values that it does not apply.
@@ -293,8 +327,15 @@ class FleetSnapshot:
 
     def refusals(self, scope: str) -> set[tuple[int, str]]:
         """Return the revision and key of each value in a scope that a worker rejects."""
-        refusals = (refusal for worker in self.workers(scope) for refusal in worker.status.refused)
-        return set(islice(((other.epoch, other.key) for other in refusals if other.scope == scope), MAX_REFUSALS))
+        refusals = []
+        for worker in self.workers(scope):
+            for refusal in worker.status.refused:
+                if refusal.scope != scope:
+                    continue
+                refusals.append((refusal.epoch, refusal.key))
+                if len(refusals) == MAX_REFUSALS:
+                    return set(refusals)
+        return set(refusals)
 
     def is_worth_repeating(self, scope: str, push: Delta) -> bool:
         """Return whether republishing a push could have an effect on any worker, or clear a warning.
@@ -302,12 +343,19 @@ class FleetSnapshot:
         Workers retry a rejected value on each new push, and a new push replaces a value that the application assigned.
         It also resolves an order inversion, and supersedes a timestamp from a fast clock.
         """
-        keys, now = KeySet(push.keys), self.pushes.now()
-        inverted = (loser.key for _, loser in find_inversions(self.pushes.store, scope, now))
-        if is_in_future(push.pushed_at, now) or any(map(keys.overlaps, inverted)):
+        keys = KeySet(push.keys)
+        now = self.pushes.now()
+        if is_in_future(push.pushed_at, now):
             return True
-        assigned = (key for worker in self.workers(scope) for key in worker.status.assigned)
-        return any(epoch == push.epoch for epoch, _ in self.refusals(scope)) or any(map(keys.overlaps, assigned))
+        if any(keys.overlaps(loser.key) for _, loser in find_inversions(self.pushes.store, scope, now)):
+            return True
+        if any(epoch == push.epoch for epoch, _ in self.refusals(scope)):
+            return True
+        for worker in self.workers(scope):
+            for key in worker.status.assigned:
+                if keys.overlaps(key):
+                    return True
+        return False
 
     # Schemas
 
@@ -376,10 +424,18 @@ class FleetSnapshot:
         """
         report = self.report(scope)
         keys = find_keys(report.schemas, names)
-        unknown = [name for name, key in keys.items() if "@" in scope and not report.find(key)]
-        schemas = self.report(service_of(scope)).schemas if unknown else []
-        for name, key in find_keys(schemas, unknown).items():
-            aliases = (alias for schema in schemas for alias in find_names(schema, key))
+        if "@" not in scope:
+            return keys
+
+        # The other workers of the service may know a name that the workers of this scope do not.
+        unknown = [name for name, key in keys.items() if not report.find(key)]
+        if not unknown:
+            return keys
+        service_schemas = self.report(service_of(scope)).schemas
+        for name, key in find_keys(service_schemas, unknown).items():
+            aliases: list[str] = []
+            for schema in service_schemas:
+                aliases += find_names(schema, key)
             keys[name] = next(filter(report.find, aliases), name)
         return keys
 
@@ -413,15 +469,17 @@ def workers_by_view(snapshot: FleetSnapshot, scope: str) -> WorkersByView:
 def scope_usage(snapshot: FleetSnapshot, scope: str) -> ScopeUsage:
     """Return the comparison of a scope's settings with what its workers hold."""
     if scope not in snapshot._usage:
-        views, inherited = workers_by_view(snapshot, scope), snapshot.scopes_above(scope)
+        views = workers_by_view(snapshot, scope)
+        inherited = snapshot.scopes_above(scope)
         snapshot._usage[scope] = ScopeUsage(views, inherited, classes_of(snapshot, scope))
     return snapshot._usage[scope]
 
 
 def classes_of(snapshot: FleetSnapshot, scope: str) -> ScopeSchema:
     """Return the classes that describe a scope's settings: those of its online workers, or else of its service."""
-    is_described = "@" in scope and any(it.is_online and it.status.schemas for it in snapshot.reports.workers(scope))
-    return snapshot.report(scope if is_described else service_of(scope))
+    if "@" in scope and any(worker.is_online and worker.status.schemas for worker in snapshot.reports.workers(scope)):
+        return snapshot.report(scope)
+    return snapshot.report(service_of(scope))
 
 
 def application_of(snapshot: FleetSnapshot, scope: str) -> Application:
@@ -440,9 +498,10 @@ def list_overrides(snapshot: FleetSnapshot, scope: str, keys: Collection[str] = 
     A group or worker scope without known workers counts too, because its workers may be about to start. With *keys*,
     values of other fields may be omitted.
     """
-    views, inherited = workers_by_view(snapshot, scope), snapshot.scopes_above(scope)
-    found = find_overrides(views, inherited, keys)
-    for other in snapshot.scopes_over(scope).difference(*(view.scopes for view in views)):
+    views = workers_by_view(snapshot, scope)
+    found = find_overrides(views, snapshot.scopes_above(scope), keys)
+    without_workers = snapshot.scopes_over(scope).difference(*(view.scopes for view in views))
+    for other in without_workers:
         found += [Override(it) for it in without_removed(snapshot.assignments(other))]
     scopes = snapshot.sort_scopes({override.assignment.scope for override in found}, scope)
     ranks = {other: rank for rank, other in enumerate(scopes)}
