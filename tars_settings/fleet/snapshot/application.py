@@ -66,9 +66,10 @@ class Application:
     def assignments_by_field(self, scope: str) -> Mapping[str, Sequence[Assignment]]:
         """Return the renamed assignments of a scope, oldest first, including superseded and expired ones."""
         if scope not in self._by_field:
-            fields = self._by_field[scope] = {}
+            fields: dict[str, list[Assignment]] = {}
             for assignment in self.rename(self._pushes.assignments([scope])):
                 fields.setdefault(self.field_of(assignment.key), []).append(assignment)
+            self._by_field[scope] = fields
         return self._by_field[scope]
 
     def settings_in(self, field: str) -> Mapping[str, SettingInfo]:

@@ -48,7 +48,8 @@ def keys_to_prune(assignments: Iterable[Assignment], wanted: Iterable[str]) -> d
 
 def values_to_save(assignments: Sequence[Assignment], schemas: Iterable[Schema]) -> dict[str, Any]:
     """Return the scope's permanent values, without those that a push to a name that classes share has replaced."""
-    names, pushed = SharedNames(schemas), list_permanent_values(assignments)
+    names = SharedNames(schemas)
+    pushed = list_permanent_values(assignments)
     return {key: value for key, value in keys_to_prune(assignments, ()).items() if not names.is_replaced(key, pushed)}
 
 

@@ -17,6 +17,7 @@ from tars_settings.fleet.snapshot.application import Application
 from tars_settings.fleet.snapshot.settings import Setting, build_settings, expand_shared_names
 from tars_settings.fleet.snapshot.workers import Worker, has_received, may_be_running
 from tars_settings.limits import MAX_STATUS_ITEMS
+from tars_settings.protocol.journal import Journal
 from tars_settings.protocol.merge import (
     Assignment,
     build_origins,
@@ -158,8 +159,10 @@ class WorkerView:
         self.scopes = scopes
         """The worker's scopes that have pushes, in ascending precedence."""
         self.is_online = worker.is_online
-        self._worker, self._status = worker, worker.status
-        self._pushes, self._old = pushes, old
+        self._worker = worker
+        self._status = worker.status
+        self._pushes = pushes
+        self._old = old
         self._accepted: dict[str, list[Assignment]] = {}
         self._settings: dict[str, dict[str, Setting]] = {}
 
@@ -171,8 +174,11 @@ class WorkerView:
 
     def holdings(self, key: str) -> list[Holding]:
         """Return what the worker holds for each of its settings that a push of *key* reaches."""
-        names = self.application.own_names(key)
-        return [self.holding(setting) for name in names for setting in self.application.find_settings(name)]
+        holdings = []
+        for name in self.application.own_names(key):
+            for setting in self.application.find_settings(name):
+                holdings.append(self.holding(setting))
+        return holdings
 
     def own_name(self, key: str) -> str:
         """Return what the worker's classes call a pushed key."""
@@ -283,7 +289,8 @@ class WorkerView:
 
     def settings_in_field(self, key: str) -> dict[str, Setting]:
         """Return the settings in the field of a key, with the accepted values or else the worker's own defaults."""
-        application, field = self.application, self.application.field_of(key)
+        application = self.application
+        field = application.field_of(key)
         if field not in self._settings:
             schemas = {self.service: application.classes.ranked_schemas}
             built = build_settings(self.service, application.settings_in(field), effective(self.accepted(key)), schemas)
@@ -335,7 +342,8 @@ class WorkerView:
         self, key: str, assignments: Sequence[Assignment], *, only_effective: bool = True
     ) -> Sequence[Assignment]:
         """Return the assignments, with those to a name that classes share repeated under the own name of *key*."""
-        name, field = top_level_field(key), self.application.field_of(key)
+        name = top_level_field(key)
+        field = self.application.field_of(key)
         if name == field:
             return assignments
         if only_effective:
@@ -345,7 +353,14 @@ class WorkerView:
 
     @cached_property
     def _refusals(self) -> list[Refusal]:
-        return [replace(it, key=self.own_name(it.key)) if it.key else it for it in self._status.refused]
+        """The worker's rejections, under the names that its classes use."""
+        refusals = []
+        for refusal in self._status.refused:
+            if refusal.key:
+                refusals.append(replace(refusal, key=self.own_name(refusal.key)))
+            else:  # It rejects the whole push.
+                refusals.append(refusal)
+        return refusals
 
     def _is_covered(self, assignment: Assignment) -> bool:
         return any(it.covers(assignment.scope, assignment.epoch, assignment.key) for it in self._refusals)
@@ -413,7 +428,10 @@ class WorkerView:
         store = self._pushes.store
         if self._status.state == "catching up" or store.cipher.read_key_id not in self._status.read_keys:
             return False
-        return has_received(self._worker, (journal for scope in self.scopes for journal in store.journals(scope)))
+        journals: list[Journal] = []
+        for scope in self.scopes:
+            journals += store.journals(scope)
+        return has_received(self._worker, journals)
 
     def has_expired(self, assignment: Assignment) -> bool:
         """Return whether a temporary value is still in effect here, but has expired by the worker's clock."""
@@ -421,7 +439,11 @@ class WorkerView:
 
     @cached_property
     def _has_expired_early(self) -> bool:
-        return any(end <= self._status.at for scope in self.scopes for end in self._pushes.expiries(scope))
+        for scope in self.scopes:
+            for end in self._pushes.expiries(scope):
+                if end <= self._status.at:
+                    return True
+        return False
 
     # What it makes of one push
 
@@ -551,7 +573,8 @@ class WorkerView:
 
     def _follows_unset(self, scope: str, key: str, assignments: Iterable[Assignment]) -> bool:
         """Return whether *scope* has unset a key, and the scopes over it set none of the entries that this removes."""
-        name, scopes = self.own_name(key), (scope, *self.scopes_over(scope))
+        name = self.own_name(key)
+        scopes = (scope, *self.scopes_over(scope))
         contested = [it for it in assignments if it.scope in scopes]
         has_one_name = len({top_level_field(it.key) for it in contested}) == 1  # Each class can have its own.
         return has_one_name and unsets_other_entries(scope, name, contested)

@@ -51,7 +51,8 @@ class WorkerIndex:
 
     def schemas(self, scope: str, workers: Iterable[Worker] = ()) -> list[bytes]:
         """Return the schemas that the online *workers* use, or all of the service's schemas if none is online."""
-        used, service = self._used_schemas(workers), service_of(scope)
+        used = self._used_schemas(workers)
+        service = service_of(scope)
         if used:
             topics = sorted(topic for topic in used if topic in self._schemas)
         elif service == ALL:
@@ -65,9 +66,13 @@ class WorkerIndex:
 
     def schemas_used_by(self, worker: Worker) -> list[bytes]:
         """Return the schemas of a worker's own classes, as far as the broker has them."""
-        topics = (self._topics.schema(worker.service, hash_) for hash_ in worker.status.schemas)
         readable = self.schemas(worker.service, [worker])
-        return [content for topic in topics if (content := self._schemas.get(topic)) and content in readable]
+        schemas = []
+        for hash_ in worker.status.schemas:
+            content = self._schemas.get(self._topics.schema(worker.service, hash_))
+            if content and content in readable:
+                schemas.append(content)
+        return schemas
 
     def unused_schemas(self) -> list[str]:
         """Return the topics of schemas that no online worker uses. Services that are entirely offline are skipped."""
@@ -77,4 +82,8 @@ class WorkerIndex:
 
     def _used_schemas(self, workers: Iterable[Worker]) -> set[str]:
         applications = {(worker.service, worker.status.schemas) for worker in workers if worker.is_online}
-        return {self._topics.schema(service, hash_) for service, hashes in applications for hash_ in hashes}
+        topics = set()
+        for service, hashes in applications:
+            for hash_ in hashes:
+                topics.add(self._topics.schema(service, hash_))
+        return topics

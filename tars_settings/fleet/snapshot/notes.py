@@ -83,9 +83,12 @@ def describe_source(source: str) -> str:
 
 def local_notes(worker: Worker, view: WorkerView, key: str) -> list[Note]:
     """Return a note for each setting that overlaps *key* and that a worker sets itself without overriding a push."""
-    hidden, name = KeySet(view.hidden_keys), view.own_name(key)
+    if not view.is_online:
+        return []
+    hidden = KeySet(view.hidden_keys)
+    name = view.own_name(key)
     notes = []
-    for group in (view.local or ()) if view.is_online else ():
+    for group in view.local or ():
         for other in group.keys:
             if overlap(other, name) and not hidden.overlaps(other):
                 notes.append(Note(worker.name, "local", other, variable=describe_source(group.source)))
@@ -94,7 +97,8 @@ def local_notes(worker: Worker, view: WorkerView, key: str) -> list[Note]:
 
 def status_notes(worker: Worker) -> Iterator[Note]:
     """Yield the notes that follow directly from a worker's status."""
-    name, status = worker.name, worker.status
+    name = worker.name
+    status = worker.status
     if worker.is_silent:
         yield Note(name, "silent")
     for refusal in status.refused:

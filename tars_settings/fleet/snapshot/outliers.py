@@ -39,7 +39,9 @@ class ScopeUsage:
     """
 
     def __init__(self, views: WorkersByView, inherited: Sequence[str], classes: ScopeSchema) -> None:
-        self._views, self._inherited, self._classes = views, inherited, classes
+        self._views = views
+        self._inherited = inherited
+        self._classes = classes
         # Each of a thousand workers can have an override of one key. For the other keys, one stands for them all.
         alike = defaultdict[Hashable, list[WorkerView]](list)
         self._overridden = defaultdict[str, dict[WorkerView, None]](dict)
@@ -68,8 +70,11 @@ class ScopeUsage:
         """Return what online workers hold for a setting. Omits those that plainly hold the scope's value."""
         overridden = self._overridden.get(key, {})
         shares = [Share(view.holding(key), [view]) for view in overridden]
-        is_described = key in self._classes.settings
-        for similar in (*self._reporting.get(key, ()), *self._with_other_classes) if is_described else self._alike:
+        if key in self._classes.settings:
+            candidates = [*self._reporting.get(key, ()), *self._with_other_classes]
+        else:
+            candidates = self._alike
+        for similar in candidates:
             rest = [view for view in similar if view not in overridden] if overridden else similar
             if rest:
                 shares.append(Share(rest[0].holding(key), rest))
@@ -83,12 +88,15 @@ class ScopeUsage:
     def add_to(self, setting: Setting) -> Setting:
         """Return a setting with the fields that tell whether workers hold its value."""
         key = setting.info.key
-        workers = unreported = 0
+        workers = 0
+        unreported = 0
         for (application, is_unreported), size in self._sizes.items():
             if application.defines(key):
                 workers += size
                 unreported += size if is_unreported else 0
-        local, rejecting, sources = list[WorkerView](), list[WorkerView](), set[str]()
+        local: list[WorkerView] = []
+        rejecting: list[WorkerView] = []
+        sources: set[str] = set()
         causes: dict[WorkerView, OutlierCause] = {}
         for holding, views in self.find_shares(key):
             if holding.local_source is not None:
@@ -96,7 +104,10 @@ class ScopeUsage:
                 sources.add(holding.local_source)
             if self._rejects_shown_value(holding):
                 rejecting += views
-            if views[0].is_synced and (cause := self.compare(holding, setting)):
+            if not views[0].is_synced:
+                continue  # `_find_unconfirmed` counts these workers.
+            cause = self.compare(holding, setting)
+            if cause:
                 causes.update(dict.fromkeys(views, cause))
         return replace(
             setting,
@@ -187,8 +198,12 @@ class ScopeUsage:
         outliers = []
         for reason in sorted(by_reason, key=get_args(OutlierReason).index):
             views = by_reason[reason]
-            names = (worker.name for view in views for worker in self._views[view][:MAX_OUTLIER_NAMES])
-            sources = {source for view in views for source in causes[view].sources}
+            names = []
+            sources: set[str] = set()
+            for view in views:
+                for worker in self._views[view][:MAX_OUTLIER_NAMES]:
+                    names.append(worker.name)
+                sources.update(causes[view].sources)
             outliers.append(
                 Outliers(
                     reason,

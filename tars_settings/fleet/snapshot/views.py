@@ -25,7 +25,8 @@ class WorkerViews:
         classes_of_service: Callable[[str], ScopeSchema],
     ) -> None:
         self._pushes = pushes
-        self._find_classes, self._classes_of_service = find_classes, classes_of_service
+        self._find_classes = find_classes
+        self._classes_of_service = classes_of_service
         self._old_versions = OldVersions(pushes.store, pushes.ended)
         self._applications: dict[tuple[str, tuple[str, ...]], Application] = {}
         self._views: dict[object, WorkerView] = {}
@@ -58,8 +59,13 @@ class WorkerViews:
         """Return the latest end of a temporary value that a worker's clock has passed. No other time matters."""
         ends = self._expiries.get(scopes)
         if ends is None:
-            ends = self._expiries[scopes] = [end for scope in scopes for end in self._pushes.expiries(scope)]
-        return max((end for end in ends if end <= worker_at), default=0) if ends else 0
+            ends = []
+            for scope in scopes:
+                ends += self._pushes.expiries(scope)
+            self._expiries[scopes] = ends
+        if not ends:
+            return 0
+        return max((end for end in ends if end <= worker_at), default=0)
 
     def _application_of(self, worker: Worker) -> Application:
         key = worker.service, worker.status.schemas
