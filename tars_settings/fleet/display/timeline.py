@@ -7,8 +7,8 @@ membership and the service's settings are today's, because workers do not report
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, partial
-from operator import attrgetter, itemgetter
-from typing import Any, Literal
+from operator import attrgetter
+from typing import Any, Literal, NamedTuple
 
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
@@ -40,6 +40,11 @@ class TimelinePage(Struct, frozen=True):
     """The number of matching entries beyond the limit."""
 
 
+class _PlacedPush(NamedTuple):
+    position: Position
+    push: PastPush
+
+
 @dataclass
 class _Action:
     position: Position
@@ -56,7 +61,10 @@ class Timeline:
     """
 
     def __init__(self, snapshot: FleetSnapshot, scope: str, *, reveal: bool = False, count_ended: bool = True) -> None:
-        self._snapshot, self._scope, self._reveal, self._count_ended = snapshot, scope, reveal, count_ended
+        self._snapshot = snapshot
+        self._scope = scope
+        self._reveal = reveal
+        self._count_ended = count_ended
         self._histories: dict[str, PastValues] = {}
         self._applications: dict[str, Application] = {}
         self._names: dict[tuple[str, str], list[str]] = {}
@@ -69,7 +77,7 @@ class Timeline:
 
     def pushes(self) -> list[PastPush]:
         """Return the individual pushes, newest first. Their secrets are never masked."""
-        return [push for _, push in reversed(self._placed)]
+        return [placed.push for placed in reversed(self._placed)]
 
     def page(
         self, *, since_s: float = 0, before_s: float = 0, by: str = "", search: str = "", limit: int | None = None
@@ -79,16 +87,18 @@ class Timeline:
         A rollout matches *since_s* and *by* if any of its pushes does. *search* matches the texts that the history
         shows, and values as they were pushed, but never a masked value.
         """
-        actions = [
-            action
-            for action in self._actions
-            if any(push.at >= since_s for push in action.pushes)
-            and (not before_s or action.push.at < before_s)
-            and any(is_by(push, by) for push in action.pushes)
-            and self._matches(action, search)
-        ]
-        entries = list(map(self._describe, actions[:limit]))
-        return TimelinePage(entries, len(actions) - len(entries))
+        actions = []
+        for action in self._actions:
+            if not any(push.at >= since_s for push in action.pushes):
+                continue
+            if before_s and action.push.at >= before_s:
+                continue
+            if not any(is_by(push, by) for push in action.pushes):
+                continue
+            if self._matches(action, search):
+                actions.append(action)
+        entries = [self._describe(action) for action in actions[:limit]]
+        return TimelinePage(entries, older=len(actions) - len(entries))
 
     def rollouts(self) -> Iterator[tuple[Rollout, int, Callable[[], TimelineEntry]]]:
         """Yield each unmasked rollout, newest first, with the time of its last push and a function for its entry."""
@@ -106,7 +116,7 @@ class Timeline:
 
     def _action_of(self, push: PastPush) -> _Action:
         history = self._history(push.scope)
-        return _Action(history.positions[history.index_of(push)], push, None, [push])
+        return _Action(history.positions[history.index_of(push)], push, pushes=[push])
 
     # Which pushes, and which of them belong together
 
@@ -116,15 +126,21 @@ class Timeline:
         return self._histories[scope]
 
     @cached_property
-    def _placed(self) -> list[tuple[Position, PastPush]]:
-        """The pushes with their positions, oldest first."""
-        histories = map(self._history, self.scopes)
-        placed = [pair for history in histories for pair in zip(history.positions, history.pushes, strict=True)]
-        placed.sort(key=itemgetter(0))
-        return [(position, push) for position, push in placed if self._own_keys(push)]
+    def _placed(self) -> list[_PlacedPush]:
+        """The pushes that concern the scope's workers, with their positions, oldest first."""
+        placed = []
+        for scope in self.scopes:
+            history = self._history(scope)
+            for position, push in zip(history.positions, history.pushes, strict=True):
+                if self._own_keys(push):
+                    placed.append(_PlacedPush(position, push))
+        return sorted(placed, key=attrgetter("position"))
 
     def _own_keys(self, push: PastPush) -> list[str]:
-        return [key for key in push_keys(push) if push.scope != ALL or key not in self._foreign_keys]
+        """Return the keys of a push, except those that it pushes to `_all` for other services."""
+        if push.scope != ALL:
+            return list(push_keys(push))
+        return [key for key in push_keys(push) if key not in self._foreign_keys]
 
     @cached_property
     def _foreign_keys(self) -> set[str]:
@@ -134,28 +150,42 @@ class Timeline:
         report = self._snapshot.report(service_of(self._scope))
         if not any(schema.properties for schema in report.schemas):
             return set()
-        keys = {key for push in self._history(ALL).pushes for key in push_keys(push)}
-        unknown = {key for key in keys if not any(schema.find(key) for schema in report.schemas)}
+        keys: set[str] = set()
+        for push in self._history(ALL).pushes:
+            keys.update(push_keys(push))
+        unknown = set()
+        for key in keys:
+            if not any(schema.find(key) for schema in report.schemas):
+                unknown.add(key)
         return unknown - report.current_names(unknown).keys()
 
     @cached_property
     def _actions(self) -> list[_Action]:
         """The user actions, newest first."""
-        found = self._snapshot._rollouts(service_of(self._scope), count_ended=self._count_ended)
-        rollouts = {place: it for it in found for place in it.pushes}
-        actions, by_rollout = [], dict[tuple[str, str], _Action]()
+        rollouts: dict[tuple[str, int], Rollout] = {}
+        for found in self._snapshot._rollouts(service_of(self._scope), count_ended=self._count_ended):
+            for scope, epoch in found.pushes:
+                rollouts[scope, epoch] = found
+
+        actions = []
+        by_rollout: dict[tuple[str, str], _Action] = {}
         for position, push in self._placed:
             rollout = rollouts.get((push.scope, push.epoch))
             if rollout is None or not _is_part_of(push, rollout):
-                actions.append(_Action(position, push, None, [push]))
+                actions.append(_Action(position, push, pushes=[push]))
                 continue
-            action = by_rollout.setdefault((rollout.service, rollout.id), _Action(position, push, rollout))
-            if not action.pushes:
+            action = by_rollout.get((rollout.service, rollout.id))
+            if action is None:
+                action = _Action(position, push, rollout=rollout)
+                by_rollout[rollout.service, rollout.id] = action
                 actions.append(action)
             action.pushes.append(push)
+            # The promotion represents a rollout. Until there is one, the first push does.
             if push.scope == rollout.service and not push.for_s:
-                action.position, action.push = position, push
-        return sorted(actions, key=lambda action: action.position)[::-1]
+                action.position = position
+                action.push = push
+        actions.sort(key=attrgetter("position"))
+        return actions[::-1]
 
     def _matches(self, action: _Action, search: str) -> bool:
         if not search:
@@ -173,14 +203,18 @@ class Timeline:
 
     def _pushed_texts(self, action: _Action) -> Iterator[str]:
         """Yield what an action pushed, because its diff omits the unchanged parts of a value."""
-        rollout = action.rollout
         for push in action.pushes:
             yield from (push.scope, push.by, push.writer, *push_keys(push))
-            yield from (without_marker(push.reason),) if rollout else (push.reason, format_reason(push.reason))
+            if action.rollout:
+                yield without_marker(push.reason)
+            else:
+                yield push.reason
+                yield format_reason(push.reason)
             keys = self._own_keys(push)
             for key, value in (*push.values.items(), *push.former.items()):
                 if key in keys:
-                    yield f"{key}={to_text(self._mask([push.scope], key, value, is_secret=key in push.secret))}"
+                    masked = self._mask([push.scope], key, value, is_secret=key in push.secret)
+                    yield f"{key}={to_text(masked)}"
 
     # What an action changed
 
@@ -293,9 +327,12 @@ class Timeline:
                 self._applications[scope] = application_of(self._snapshot, scope)
             application = self._applications[scope]
             own_name = application.own_name(key)
-            names = (name for schema in application.classes.schemas for name in find_names(schema, own_name))
-            others = [name for name in names if own_name in application.own_names(name)]
-            self._names[scope, key] = list(dict.fromkeys([key, *others]))
+            names = [key]
+            for schema in application.classes.schemas:
+                for name in find_names(schema, own_name):
+                    if own_name in application.own_names(name):
+                        names.append(name)
+            self._names[scope, key] = list(dict.fromkeys(names))
         return self._names[scope, key]
 
     def _is_marked_secret(self, action: _Action, scope: str, key: str) -> bool:
