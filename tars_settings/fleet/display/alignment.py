@@ -16,6 +16,7 @@ RUN_LENGTHS = (48, 12, 4, 1, 1)
 """The length of the unique runs to split at, in each round."""
 
 Pair = tuple[int, int]
+"""The old and the new index of an item."""
 
 
 def align(old: Sequence[Hashable], new: Sequence[Hashable]) -> list[Pair]:
@@ -25,10 +26,12 @@ def align(old: Sequence[Hashable], new: Sequence[Hashable]) -> list[Pair]:
 
 def gaps(pairs: Sequence[Pair], old: range, new: range) -> Iterator[tuple[range, range]]:
     """Yield the unmatched indexes before each pair, and those after the last pair. Some gaps are empty."""
-    start = old.start, new.start
+    old_start = old.start
+    new_start = new.start
     for i, j in (*pairs, (old.stop, new.stop)):
-        yield range(start[0], i), range(start[1], j)
-        start = i + 1, j + 1
+        yield range(old_start, i), range(new_start, j)
+        old_start = i + 1
+        new_start = j + 1
 
 
 def _align(
@@ -75,14 +78,26 @@ def _unique_runs(items: Sequence[Hashable], part: range, length: int) -> dict[Ha
 
 
 def _longest_ascending(pairs: Sequence[Pair]) -> list[Pair]:
-    """Return the longest subsequence of pairs whose second indexes ascend."""
+    """Return the longest subsequence of pairs whose new indexes ascend."""
+    # Patience sorting: `tails[n]` is the pair with the lowest new index that ends a subsequence of n + 1 pairs.
     tails: list[Pair] = []
     previous: dict[Pair, Pair | None] = {}
     for pair in pairs:
-        place = bisect_left(tails, pair[1], key=lambda tail: tail[1])
+        place = bisect_left(tails, _new_index(pair), key=_new_index)
         previous[pair] = tails[place - 1] if place else None
-        tails[place : place + 1] = [pair]
-    result = tails[-1:]
-    while result and (before := previous[result[-1]]):
-        result.append(before)
-    return result[::-1]
+        if place == len(tails):
+            tails.append(pair)
+        else:
+            tails[place] = pair
+
+    backwards = []
+    current = tails[-1] if tails else None
+    while current is not None:
+        backwards.append(current)
+        current = previous[current]
+    return backwards[::-1]
+
+
+def _new_index(pair: Pair) -> int:
+    _, new_index = pair
+    return new_index

@@ -10,6 +10,7 @@ import re
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from itertools import zip_longest
 from typing import Any, Literal, NamedTuple
 
 from msgspec import UNSET, Struct
@@ -67,7 +68,9 @@ class _Value(NamedTuple):
     shown: Any
 
     def at(self, step: str | int) -> "_Value":
-        return _ABSENT if isinstance(step, str) and step not in self.real else _Value(self.real[step], self.shown[step])
+        if isinstance(step, str) and step not in self.real:
+            return _ABSENT
+        return _Value(self.real[step], self.shown[step])
 
 
 _ABSENT = _Value(UNSET, UNSET)
@@ -79,11 +82,15 @@ class _Place(NamedTuple):
     path: tuple[str | int, ...] = ()
 
     def entry(self, name: str) -> "_Place":
-        text = f".{name}" if re.fullmatch(r"[\w-]+", name, re.ASCII) else f"[{json.dumps(name, ensure_ascii=False)}]"
-        return _Place(self.key, self.label + text, (*self.path, name))
+        if re.fullmatch(r"[\w-]+", name, re.ASCII):
+            label = f"{self.label}.{name}"
+        else:
+            label = f"{self.label}[{json.dumps(name, ensure_ascii=False)}]"
+        return _Place(self.key, label, path=(*self.path, name))
 
     def item(self, index: int, names: Sequence[str]) -> "_Place":
-        return _Place(self.key, f"{self.label}[{names[index] if names else index}]", (*self.path, index))
+        name = names[index] if names else index
+        return _Place(self.key, f"{self.label}[{name}]", path=(*self.path, index))
 
 
 def find_differences(
@@ -98,15 +105,21 @@ def find_differences(
         mask: Returns a value of this setting with its secrets masked, as `FleetSnapshot.mask` does.
         schemas: The schemas of this setting. Without them, any change of a masked value counts as a changed secret.
     """
-    before, after = (_ABSENT if value is UNSET else _Value(value, mask(value)) for value in (old, new))
-    if schemas and before.shown == after.shown == MASK and any(isinstance(it, dict | list) for it in (old, new)):
-        outlines = (_Value(value, outline(value, schemas)) for value in (old, new))
-        return [_masked(difference, schemas) for difference in _compare(_Place(key, key), *outlines)]
-    return list(_compare(_Place(key, key), before, after))
+    place = _Place(key, label=key)
+    before = _ABSENT if old is UNSET else _Value(old, mask(old))
+    after = _ABSENT if new is UNSET else _Value(new, mask(new))
+    is_masked_as_whole = before.shown == MASK and after.shown == MASK
+    has_parts = isinstance(old, dict | list) or isinstance(new, dict | list)
+    if schemas and is_masked_as_whole and has_parts:
+        old_outline = _Value(old, outline(old, schemas))
+        new_outline = _Value(new, outline(new, schemas))
+        return [_masked(difference, schemas) for difference in _compare(place, old_outline, new_outline)]
+    return list(_compare(place, before, after))
 
 
 def _masked(difference: Difference, schemas: Sequence[Schema]) -> Difference:
-    old, new = (UNSET if value is UNSET else MASK for value in (difference.old, difference.new))
+    old = UNSET if difference.old is UNSET else MASK
+    new = UNSET if difference.new is UNSET else MASK
     is_secret = holds_only_secrets(schemas, difference.path)
     return replace(difference, old=old, new=new, is_secret=is_secret, is_masked=not is_secret)
 
@@ -168,7 +181,9 @@ def _masked_parts(value: _Value) -> list[str]:
     if not (isinstance(value.real, str) and isinstance(value.shown, str) and MASK in value.shown):
         return [_encode(value.real)]
     first, *middle, last = value.shown.split(MASK)
-    parts, position, end = [], len(first), len(value.real) - len(last)
+    parts = []
+    position = len(first)
+    end = len(value.real) - len(last)
     for text in middle:
         found = value.real.find(text, position, end)
         if found < 0:
@@ -178,41 +193,62 @@ def _masked_parts(value: _Value) -> list[str]:
     return [*parts, value.real[position:end]]
 
 
+class _ItemPair(NamedTuple):
+    """The indexes of one item in the old and the new list. An added or removed item has None for the other list."""
+
+    old_index: int | None
+    new_index: int | None
+    is_moved: bool = False
+
+
 def _compare_lists(place: _Place, old: _Value, new: _Value) -> Iterator[Difference]:
     """Yield the differences between two lists. Items are matched by name if they have names, and else by content."""
     old_names, new_names = _name_items(old, new)
-    has_names = bool(old_names or new_names)
-    if has_names:
-        before, after = old_names, new_names
+    if old_names or new_names:
+        pairs = _pair_items(old_names, new_names, by_name=True)
     else:
-        before, after = list(map(_encode, old.real)), list(map(_encode, new.real))
-    kept = align(before, after)
-    unmatched = list(gaps(kept, range(len(before)), range(len(after))))
-    moves = _find_moves(before, after, unmatched)
+        pairs = _pair_items(list(map(_encode, old.real)), list(map(_encode, new.real)), by_name=False)
 
+    for old_index, new_index, is_moved in pairs:
+        new_item = _ABSENT if new_index is None else new.at(new_index)
+        if old_index is not None:
+            item = place.item(old_index, old_names)
+            old_item = old.at(old_index)
+            if is_moved:
+                yield Difference(item.key, item.label, "moved", path=item.path, old=old_item.shown, moved_to=new_index)
+            yield from _compare(item, old_item, new_item)
+        elif new_index is not None:  # Only an added item is named after its place in the new list.
+            yield from _compare(place.item(new_index, new_names), _ABSENT, new_item)
+
+
+def _pair_items(old: Sequence[str], new: Sequence[str], *, by_name: bool) -> Iterator[_ItemPair]:
+    """Yield the items that may have changed, in the order in which they are shown.
+
+    *old* and *new* are the names of the items if *by_name* is true, and else their content.
+    """
+    kept = align(old, new)
+    unmatched = list(gaps(kept, range(len(old)), range(len(new))))
+    moves = _find_moves(old, new, unmatched)
     arrived = set(moves.values())
 
     for gap_index, (old_gap, new_gap) in enumerate(unmatched):
         removed = [i for i in old_gap if i not in moves]
         added = [j for j in new_gap if j not in arrived]
-        # Without names, an item that takes the place of another counts as its new version.
-        edited_count = 0 if has_names else min(len(removed), len(added))
-        for i, j in zip(removed[:edited_count], added[:edited_count], strict=True):
-            yield from _compare(place.item(i, old_names), old.at(i), new.at(j))
-        for i in removed[edited_count:]:
-            yield from _compare(place.item(i, old_names), old.at(i), _ABSENT)
-        for j in added[edited_count:]:
-            yield from _compare(place.item(j, new_names), _ABSENT, new.at(j))
+        if by_name:
+            for i in removed:
+                yield _ItemPair(old_index=i, new_index=None)
+            for j in added:
+                yield _ItemPair(old_index=None, new_index=j)
+        else:  # An item that takes the place of another counts as its new version.
+            for old_index, new_index in zip_longest(removed, added):
+                yield _ItemPair(old_index, new_index)
         for i in old_gap:
-            if i not in moves:
-                continue
-            item = place.item(i, old_names)
-            yield Difference(item.key, item.label, "moved", path=item.path, old=old.shown[i], moved_to=moves[i])
-            yield from _compare(item, old.at(i), new.at(moves[i]))
+            if i in moves:
+                yield _ItemPair(old_index=i, new_index=moves[i], is_moved=True)
         # A kept item follows each gap but the last. If it was matched by name, its content can still differ.
-        if has_names and gap_index < len(kept):
+        if by_name and gap_index < len(kept):
             i, j = kept[gap_index]
-            yield from _compare(place.item(i, old_names), old.at(i), new.at(j))
+            yield _ItemPair(old_index=i, new_index=j)
 
 
 def _find_moves(old: Sequence[str], new: Sequence[str], unmatched: Sequence[tuple[range, range]]) -> dict[int, int]:
@@ -233,10 +269,14 @@ def _find_moves(old: Sequence[str], new: Sequence[str], unmatched: Sequence[tupl
 def _name_items(old: _Value, new: _Value) -> tuple[list[str], list[str]]:
     """Return the names of both lists' items, or two empty lists unless one field identifies them all."""
     items = [*old.shown, *new.shown]
-    if items and all(isinstance(item, dict) for item in items):
-        for field in (*IDENTIFYING_FIELDS, *(name for name in items[0] if name.endswith(("_name", "_id")))):
-            if _identifies(field, old) and _identifies(field, new):
-                return [_name(field, item) for item in old.shown], [_name(field, item) for item in new.shown]
+    if not items or not all(isinstance(item, dict) for item in items):
+        return [], []
+    suffixed_fields = [name for name in items[0] if name.endswith(("_name", "_id"))]
+    for field in (*IDENTIFYING_FIELDS, *suffixed_fields):
+        if _identifies(field, old) and _identifies(field, new):
+            old_names = [_name(field, item) for item in old.shown]
+            new_names = [_name(field, item) for item in new.shown]
+            return old_names, new_names
     return [], []
 
 
