@@ -1,4 +1,7 @@
-"""How differences and past pushes are shown. The CLI and the web UI share it, and so show the same facts."""
+"""How differences, past pushes and the effects of a push on workers are shown, and how keys and people are named.
+
+The CLI and the web UI share this package, and so show the same facts.
+"""
 
 from tars_settings.fleet.display.differences import Difference
 from tars_settings.fleet.display.impacts import (

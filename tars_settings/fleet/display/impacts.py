@@ -159,7 +159,8 @@ def _without_local_workers(effects: Sequence[WorkerEffect]) -> list[WorkerEffect
 
 def _merge_group_overrides(effects: Sequence[WorkerEffect], worker_names: WorkerNames) -> list[WorkerEffect]:
     """Return one effect for each override of a service or group, although only some workers may confirm the value."""
-    result, by_override = [], defaultdict[tuple[str, str], list[WorkerEffect]](list)
+    result = []
+    by_override = defaultdict[tuple[str, str], list[WorkerEffect]](list)
     for effect in effects:
         if effect.kind == "stronger" and worker_names.is_shared(effect.source):
             by_override[effect.source, effect.key].append(effect)
@@ -215,7 +216,8 @@ def _has_short_value(effect: WorkerEffect) -> bool:
 
 
 def _format_values(effects: Iterable[WorkerEffect], *, is_implied: bool, is_plural: bool) -> str:
-    own, texts = "their own" if is_plural else "its own", []
+    own = "their own" if is_plural else "its own"
+    texts = []
     for effect in effects:
         key = effect.key
         if _has_short_value(effect):
@@ -283,7 +285,8 @@ def _to_entry_effects(snapshot: FleetSnapshot, scope: str, note: Note, worker: W
     whole = look_up(merge(entries), note.key)
     if not entries or mask_secrets(snapshot, scope, note.key, whole) != whole:
         return []
-    formatter, effects = partial(format_value, snapshot, view.service), []
+    formatter = partial(format_value, snapshot, view.service)
+    effects = []
     for entry in entries:
         is_held = not any(holding.obstacle for holding in view.holdings(entry.key))
         text = value_text(entry.key, entry.value, formatter) if is_held else ""

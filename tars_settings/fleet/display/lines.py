@@ -58,7 +58,8 @@ def format_differences(differences: Sequence[Difference], formatter: Formatter |
     They are not omitted altogether, because their source changes: a pushed field no longer follows the default.
     """
     changed = {_field_of(it) for it in differences if not _keeps_value(it)}
-    lines, kept = [], Counter[tuple[str, str]]()
+    lines = []
+    kept = Counter[tuple[str, str]]()
     for difference in differences:
         if _keeps_value(difference) and _field_of(difference) in changed:
             kept[_field_of(difference), _format_sources(difference)] += 1
@@ -82,8 +83,11 @@ def _keeps_value(difference: Difference) -> bool:
 
 
 def _format_sources(difference: Difference) -> str:
-    sources = difference.old_source, difference.new_source
-    return f" ({' → '.join(it or 'pushed' for it in sources)})" if any(sources) else ""
+    if not difference.old_source and not difference.new_source:
+        return ""
+    old = difference.old_source or "pushed"
+    new = difference.new_source or "pushed"
+    return f" ({old} → {new})"
 
 
 def format_difference(difference: Difference, formatter: Formatter | None = None) -> DiffLine:
@@ -92,18 +96,20 @@ def format_difference(difference: Difference, formatter: Formatter | None = None
     *formatter* takes a key and a string. If it returns another text, such as `1m30s` for a duration, that is shown.
     """
     has_lines = bool(difference.passages) and "\n" in difference.old + difference.new
-    passages = tuple(
-        _join(Piece("note", f"line {passage.line}: " if has_lines else ""), *_passage(passage, difference.old))
-        for passage in difference.passages
-    )
+    passages = []
+    for passage in difference.passages:
+        line_number = Piece("note", f"line {passage.line}: " if has_lines else "")
+        passages.append(_join(line_number, *_passage(passage, difference.old)))
     pieces = _join(*_describe(difference, formatter))
-    return DiffLine(difference.key, _sign(difference), _escape(difference.label), pieces, passages)
+    return DiffLine(difference.key, _sign(difference), _escape(difference.label), pieces, tuple(passages))
 
 
 def value_text(key: str, value: Any, formatter: Formatter | None = None) -> str:
     """Format a value as JSON with invisible characters escaped, unless *formatter* has another text for it."""
-    if formatter and isinstance(value, str) and (text := formatter(key, value)) != value:
-        return _escape(text)
+    if formatter and isinstance(value, str):
+        text = formatter(key, value)
+        if text != value:
+            return _escape(text)
     return _literal(value)
 
 
@@ -113,7 +119,8 @@ def _join(*pieces: Piece) -> tuple[Piece, ...]:
 
 def _sign(difference: Difference) -> Literal["+", "-", "~"]:
     """Return the sign of a line. A scope that starts or stops setting a value adds or removes it."""
-    was_set, is_set = (source in ("", TEMPORARY) for source in (difference.old_source, difference.new_source))
+    was_set = difference.old_source in ("", TEMPORARY)
+    is_set = difference.new_source in ("", TEMPORARY)
     if difference.kind == "changed" and not difference.path and was_set != is_set:
         return "+" if is_set else "-"
     if difference.kind == "added":
@@ -145,14 +152,20 @@ def _describe(difference: Difference, formatter: Formatter | None) -> Iterator[P
 
 def _side(text: str, source: str, role: Role) -> tuple[Piece, ...]:
     """Return the old or new value, followed by its source if it has one."""
-    return _join(Piece(role, text), Piece("note", f"{' ' if text else ''}({source})" if source else ""))
+    if not source:
+        return _join(Piece(role, text))
+    space = " " if text else ""
+    return _join(Piece(role, text), Piece("note", f"{space}({source})"))
 
 
 def _format_values(difference: Difference, formatter: Formatter | None) -> tuple[str, str]:
     """Return the old and the new value in the most readable form that tells them apart. An absent value is empty."""
-    old, new = (value_text(key_of_part(difference), value, formatter) for value in (difference.old, difference.new))
+    key = key_of_part(difference)
+    old = value_text(key, difference.old, formatter)
+    new = value_text(key, difference.new, formatter)
     if old == new and not _keeps_value(difference):
-        old, new = _literal(difference.old), _literal(difference.new)
+        old = _literal(difference.old)
+        new = _literal(difference.new)
     return _distinguish(old, new)
 
 
@@ -184,8 +197,12 @@ def _distinguish(old: str, new: str) -> tuple[str, str]:
 
 def _escape(text: str, *, only_ascii: bool = False) -> str:
     """Replace invisible characters, including all spaces except the ordinary one, with JSON escape sequences."""
+    return "".join(_escape_character(char, only_ascii=only_ascii) for char in text)
 
-    def is_visible(char: str) -> bool:
-        return char.isprintable() and (char.isascii() or not (only_ascii or _BLANK_LOOKING.match(char)))
 
-    return "".join(char if is_visible(char) else json.dumps(char)[1:-1] for char in text)
+def _escape_character(char: str, *, only_ascii: bool) -> str:
+    if char.isascii():
+        is_kept = char.isprintable()
+    else:
+        is_kept = not only_ascii and char.isprintable() and not _BLANK_LOOKING.match(char)
+    return char if is_kept else json.dumps(char)[1:-1]

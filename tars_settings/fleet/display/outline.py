@@ -26,7 +26,9 @@ def holds_only_secrets(schemas: Sequence[Schema], path: Iterable[str | int] = ()
     """Return whether the part at a path is declared as a secret string, or as a list or dict of those."""
     for step in path:
         schemas = _below(schemas, step)
-    options = [option for schema in schemas for option in schema.options if option.type != "null"]
+    options = []
+    for schema in schemas:
+        options += [option for option in schema.options if option.type != "null"]
     return bool(options) and all(map(_is_secret, options))
 
 
@@ -39,6 +41,10 @@ def _is_secret(option: Schema) -> bool:
 
 def _below(schemas: Sequence[Schema], step: str | int) -> list[Schema]:
     """Return the schemas of a declared field, or of the items of a list."""
-    options = (option for schema in schemas for option in schema.options)
-    parts = (option.items if isinstance(step, int) else option.properties.get(step) for option in options)
-    return [part for part in parts if part is not None]
+    parts = []
+    for schema in schemas:
+        for option in schema.options:
+            part = option.items if isinstance(step, int) else option.properties.get(step)
+            if part is not None:
+                parts.append(part)
+    return parts

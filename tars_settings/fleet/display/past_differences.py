@@ -63,7 +63,8 @@ class PastView:
         setting = self._setting_of(key)
         if setting is None:
             return self._get_model(key)
-        value, default = look_up(self._pushed, setting), self._shown_default(setting)
+        value = look_up(self._pushed, setting)
+        default = self._shown_default(setting)
         if value is UNSET:
             value = default
         elif isinstance(value, dict) and isinstance(default, dict) and setting not in self._whole_keys:

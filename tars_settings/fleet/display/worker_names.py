@@ -96,13 +96,16 @@ class WorkerNames:
     def describe_members(self, names: Collection[str]) -> str:
         """Return a text such as `3 workers in lyon` if the workers fill groups, or are many in one. Otherwise empty."""
         groups = [self.shorten(group) for group in self._find_filled_groups(set(names))]
-        if not groups and len(names) > MAX_NAMES and len(counts := self._count_by_group(names)) == 1:
-            groups = list(counts)
+        if not groups and len(names) > MAX_NAMES:
+            counts = self._count_by_group(names)
+            if len(counts) == 1:
+                groups = list(counts)
         return f"{plural(len(names), 'worker')} in {_join(groups)}" if groups else ""
 
     def _find_filled_groups(self, names: set[str]) -> list[str]:
         """Return groups that together consist of exactly these workers. Empty if there are none."""
-        groups, covered = [], set[str]()
+        groups = []
+        covered: set[str] = set()
         for group in sorted(self._members, key=lambda it: (-len(self._members[it]), it)):
             members = self._members[group]
             if len(members) > 1 and members <= names and not members <= covered:
@@ -112,7 +115,8 @@ class WorkerNames:
 
     def _count_by_group(self, names: Collection[str]) -> dict[str, int]:
         """Return how many of the workers each group has. Empty unless a few groups have them all."""
-        remaining, parts = set(names), dict[str, int]()
+        remaining = set(names)
+        parts: dict[str, int] = {}
         while remaining and len(parts) < MAX_NAMES:
             counts = Counter({group: len(members & remaining) for group, members in self._members.items()})
             # Of two groups that have the same workers, the smaller one says more about them.
