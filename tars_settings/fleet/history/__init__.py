@@ -1,4 +1,7 @@
-"""The change history: past pushes, the local archive of journals behind it, and rollback planning."""
+"""The change history: past pushes, and what follows from them: rollouts, rollback plans and order inversions.
+
+The local files behind the history are here too: the archive of journals, and the roster of writers and workers.
+"""
 
 from tars_settings.fleet.history.inversions import MAX_CLOCK_SKEW_S
 from tars_settings.fleet.history.log import PastPush, for_all_at

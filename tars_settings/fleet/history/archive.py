@@ -55,37 +55,55 @@ class JournalArchive:
         """The names of all archived journals."""
         with suppress(StorageError):
             self._load_key()  # Files without a valid key are unreadable, and must not count as archived.
-        return {name for path in self._paths() for name in Replica(path).topics()}
+        names: set[str] = set()
+        for path in self._paths():
+            names.update(Replica(path).topics())
+        return names
 
     def follow(self, store: JournalStore) -> None:
         """Archive the pushes that *store* has dropped since the last call. Pass only broker-confirmed stores."""
-        for topic, journal, epoch in store.superseded_journals(self.followed) if self.followed else ():
-            if epoch > max((last for name, last in map(_split_name, self._names) if name == topic), default=0):
-                self.add(topic, journal)
+        if self.followed:
+            for topic, journal, epoch in store.superseded_journals(self.followed):
+                if epoch > self._last_archived_epoch(topic):
+                    self.add(topic, journal)
         self.followed = store  # Assigned last: another thread may read this store and the archive together.
+
+    def _last_archived_epoch(self, topic: str) -> int:
+        """Return the latest revision in the archived journals of a topic, or 0 if there are none."""
+        last = 0
+        for name in self._names:
+            other_topic, epoch = _split_name(name)
+            if other_topic == topic:
+                last = max(last, epoch)
+        return last
 
     def add(self, topic: str, journal: Journal) -> None:
         """Queue a journal for `save`, unless one with the same topic and last revision is already archived."""
         name = f"{topic}/{journal.last_epoch:016}"
         if name not in self._names:
             self._names.add(name)
-            self._unsaved[name] = self._journals[name] = journal
+            self._unsaved[name] = journal
+            self._journals[name] = journal
 
     def save(self) -> None:
         """Write the queued journals to disk and delete expired files. Raises StorageError."""
         if not self._unsaved:
             return
-        key, journals = self._load_key(), list(self._unsaved.items())
+        key = self._load_key()
+        journals = list(self._unsaved.items())
         for start in range(0, len(journals), BATCH_SIZE):
             batch = journals[start : start + BATCH_SIZE]
             payloads = {name: encrypt(key, name, journal.line.text) for name, journal in batch}
             Replica(self._current_file(), sync=self._sync).save(payloads)
+        self._delete_expired_files()
+        self._unsaved = {}
+
+    def _delete_expired_files(self) -> None:
         paths = self._paths()
         months = sorted({path.name[:7] for path in paths})[-RETENTION_MONTHS:]
         kept = [path for path in paths if path.name[:7] in months][-MAX_FILES:]
         for path in set(paths).difference(kept):
             path.unlink(missing_ok=True)
-        self._unsaved = {}
 
     def journals(self, store: JournalStore, scope: str) -> list[Journal]:
         """Return the archived journals of a scope whose writers *store* trusts."""
@@ -104,13 +122,20 @@ class JournalArchive:
     def _load(self) -> dict[str, bytes]:
         """Return all decrypted journals by name. If the key file is unreadable, log a warning and return none."""
         paths = self._paths()
+        if not paths:
+            return {}
         try:
-            key = self._read_key() if paths else None
+            key = self._read_key()
         except OSError as error:
             _log.warning("%s cannot be used: %s", self._key_path, error.strerror)
             return {}
-        payloads = [item for path in paths for item in Replica(path).load().items()] if key else []
-        return {name: decrypt([key], name, payload) or b"" for name, payload in payloads if key}
+        if key is None:
+            return {}
+        contents = {}
+        for path in paths:
+            for name, payload in Replica(path).load().items():
+                contents[name] = decrypt([key], name, payload) or b""
+        return contents
 
     @property
     def _key_path(self) -> Path:

@@ -45,10 +45,14 @@ class _Writer:
         journals = sorted([*past, current], key=attrgetter("complete_since"))
         self._starts = [journal.complete_since for journal in journals]
         self._ends = list(accumulate((journal.last_epoch for journal in journals), max))
-        whole, partial = set[int](), set[int]()
+        whole: set[int] = set()
+        partial: set[int] = set()
         for journal in without_repeats(journals[::-1]):  # Each delta stays in the least compacted journal that has it.
             for delta in journal.deltas:
-                (whole if delta.epoch > journal.complete_since else partial).add(delta.epoch)
+                if delta.epoch > journal.complete_since:
+                    whole.add(delta.epoch)
+                else:
+                    partial.add(delta.epoch)
         self._partial = sorted(partial - whole)
 
     def covered_until(self, epoch: int) -> float:

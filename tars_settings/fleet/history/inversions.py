@@ -8,7 +8,6 @@ whatever the clocks said.
 import math
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
-from itertools import islice
 
 from tars_settings.limits import LATEST_UNIX_S
 from tars_settings.protocol.journal import Journal
@@ -23,12 +22,16 @@ MAX_PROBLEMS = 5
 
 def find_order_problems(store: JournalStore, now_unix_s: float = math.inf) -> list[str]:
     """Return a message for each order inversion, up to `MAX_PROBLEMS`."""
-    pairs = (pair for scope in sorted(store.scopes) for pair in find_inversions(store, scope, now_unix_s))
-    return [
-        f"revision {winner.epoch} of {winner.scope} ({_format_time(winner)}) has replaced the later revision "
-        f"{loser.epoch} ({_format_time(loser)}): push {loser.key} again to choose its value"
-        for winner, loser in islice(pairs, MAX_PROBLEMS)
-    ]
+    problems = []
+    for scope in sorted(store.scopes):
+        for winner, loser in find_inversions(store, scope, now_unix_s):
+            problems.append(
+                f"revision {winner.epoch} of {winner.scope} ({_format_time(winner)}) has replaced the later revision "
+                f"{loser.epoch} ({_format_time(loser)}): push {loser.key} again to choose its value"
+            )
+            if len(problems) == MAX_PROBLEMS:
+                return problems
+    return problems
 
 
 def find_inversions(store: JournalStore, scope: str, now_unix_s: float) -> Iterator[tuple[Assignment, Assignment]]:
@@ -36,9 +39,11 @@ def find_inversions(store: JournalStore, scope: str, now_unix_s: float) -> Itera
 
     A new push of the overridden key, from a host with a correct clock, always resolves the pair.
     """
+    permanent = [assignment for assignment in store.assignments([scope], ended=()) if not assignment.for_s]
     seen = None
-    for winner, loser in _find_backdated([a for a in store.assignments([scope], ended=()) if not a.for_s]):
-        seen = seen or _last_seen_epochs(store.journals(scope))
+    for winner, loser in _find_backdated(permanent):
+        if seen is None:
+            seen = _last_seen_epochs(store.journals(scope))
         if winner.epoch > loser.epoch and _follows(winner.epoch, loser.epoch, seen):
             continue
         # A push records only the highest epoch that its writer had seen, so the writer may have seen a lower one too.
@@ -55,19 +60,24 @@ def is_in_future(unix_s: float, now_unix_s: float) -> bool:
 
 def _find_backdated(assignments: list[Assignment]) -> Iterator[tuple[Assignment, Assignment]]:
     """Yield each superseded assignment after the last one that supersedes it, if that one has an earlier timestamp."""
-    last: dict[str, tuple[int, Assignment]] = {}
-    for position, loser in reversed(list(enumerate(assignments))):  # In reverse, `last` holds only later assignments.
-        if winners := [last[key] for key in keys_above(loser.key) if key in last]:
-            _, winner = max(winners, key=lambda pair: pair[0])
+    last_positions: dict[str, int] = {}
+    for position in reversed(range(len(assignments))):  # In reverse, `last_positions` holds only later assignments.
+        loser = assignments[position]
+        superseding = [last_positions[key] for key in keys_above(loser.key) if key in last_positions]
+        if superseding:
+            winner = assignments[max(superseding)]
             is_other_push = (winner.epoch, winner.writer_id) != (loser.epoch, loser.writer_id)
             if is_other_push and is_in_future(loser.at, winner.at):
                 yield winner, loser
-        last.setdefault(loser.key, (position, loser))
+        last_positions.setdefault(loser.key, position)
 
 
 def _last_seen_epochs(journals: Iterable[Journal]) -> dict[int, list[int]]:
     """Map each epoch to the highest epoch that its writer had seen. Concurrent pushes can share an epoch."""
-    pushes = {(delta.epoch, delta.at, delta.by, delta.after) for journal in journals for delta in journal.deltas}
+    pushes = set()
+    for journal in journals:
+        for delta in journal.deltas:
+            pushes.add((delta.epoch, delta.at, delta.by, delta.after))
     seen: dict[int, list[int]] = {}
     for epoch, _, _, after in pushes:
         seen.setdefault(epoch, []).append(min(after or epoch, epoch - 1))

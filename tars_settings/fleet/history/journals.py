@@ -51,7 +51,10 @@ class Journals:
 
     def assignments(self, scopes: Iterable[str]) -> list[Assignment]:
         """Return the unexpired assignments of the given scopes, in scope order."""
-        return [assignment for scope in scopes for assignment in self._assignments_of(scope)]
+        assignments: list[Assignment] = []
+        for scope in scopes:
+            assignments += self._assignments_of(scope)
+        return assignments
 
     def _assignments_of(self, scope: str) -> list[Assignment]:
         if scope not in self._assignments:
@@ -66,10 +69,16 @@ class Journals:
     def expiries(self, scope: str) -> set[int]:
         """Return the Unix times at which the unexpired temporary values of a scope end."""
         if scope not in self._expiries:
-            is_temporary = any(delta.for_s for journal in self.store.journals(scope) for delta in journal.deltas)
-            assignments = self._assignments_of(scope) if is_temporary else ()
+            assignments = self._assignments_of(scope) if self._has_temporary_push(scope) else ()
             self._expiries[scope] = {ends_at(it) for it in assignments if it.for_s and not it.is_ended}
         return self._expiries[scope]
+
+    def _has_temporary_push(self, scope: str) -> bool:
+        for journal in self.store.journals(scope):
+            for delta in journal.deltas:
+                if delta.for_s:
+                    return True
+        return False
 
     def secret_keys(self, service: str) -> set[str]:
         """Return the keys that a published or planned push has marked as secret for a service."""
@@ -80,7 +89,9 @@ class Journals:
         """Return a view whose `assignments` end with those of unpublished pushes. Its history is unchanged."""
         view = copy(self)
         planned = list(planned)
-        view._assignments, view._planned, view._expiries = self._assignments.copy(), [*self._planned, *planned], {}
+        view._assignments = self._assignments.copy()
+        view._planned = [*self._planned, *planned]
+        view._expiries = {}
         view.scopes_with_pushes = self.scopes_with_pushes | {assignment.scope for assignment in planned}
         for scope, added in groupby(planned, key=attrgetter("scope")):
             view._assignments[scope] = [*view._assignments_of(scope), *added]
@@ -97,11 +108,13 @@ class Journals:
 
         *names* maps the old names of renamed settings to their current names.
         """
-        key = scope, frozenset((names or {}).items())
+        names = names or {}
+        key = scope, frozenset(names.items())
         if key not in self._histories:
-            revoked, known = self._revoked_in(scope), self.past_assignments(scope)
-            assignments = rename(sorted([*revoked, *known], key=attrgetter("epoch")), names or {})
-            self._histories[key] = group_pushes(assignments, {a.writer_id: self._removal(a) for a in revoked})
+            revoked = self._revoked_in(scope)
+            assignments = sorted([*revoked, *self.past_assignments(scope)], key=attrgetter("epoch"))
+            removals = {assignment.writer_id: self._removal(assignment) for assignment in revoked}
+            self._histories[key] = group_pushes(rename(assignments, names), removals)
         return list(self._histories[key])
 
     def past_assignments(self, scope: str) -> Sequence[Assignment]:
@@ -115,12 +128,12 @@ class Journals:
         return {assignment.epoch: self._removal(assignment).at for assignment in self._revoked_in(scope)}
 
     def _revoked_in(self, scope: str) -> list[Assignment]:
-        if self.with_removed is not self.store and scope not in self._revoked:
-            known, of_all = self.past_assignments(scope), self._list_assignments(self.with_removed, scope)
-            self._revoked[scope] = [
-                a for a in find_revoked(known, of_all) if a.writer_id not in self.store.trust.writers
-            ]
-        return self._revoked.get(scope, [])
+        if self.with_removed is self.store:
+            return []
+        if scope not in self._revoked:
+            revoked = find_revoked(self.past_assignments(scope), self._list_assignments(self.with_removed, scope))
+            self._revoked[scope] = [it for it in revoked if it.writer_id not in self.store.trust.writers]
+        return self._revoked[scope]
 
     def _list_assignments(self, store: JournalStore, scope: str) -> list[Assignment]:
         return list_assignments(store, scope, self.past_journals(scope, self.with_removed))
@@ -131,7 +144,10 @@ class Journals:
 
     def history_keys(self, scope: str) -> set[str]:
         """Return every key in a scope's history, under the name that was pushed."""
-        return {key for push in self.history(scope) for key in (*push.values, *push.unset)}
+        keys: set[str] = set()
+        for push in self.history(scope):
+            keys.update(push.values, push.unset)
+        return keys
 
     def history_gaps(self, scope: str) -> list[str]:
         """Return the ranges of revisions that are missing from this host's history of a scope."""
@@ -151,7 +167,9 @@ class Journals:
         """The store extended by the journals of removed writers. Used only to display the history."""
         document = self.store.trust.document
         removed = self._local.roster.writers(document.removed) if document else []
-        return self.store.with_writers(removed, self._local.messages.load()) if removed else self.store
+        if not removed:
+            return self.store
+        return self.store.with_writers(removed, self._local.messages.load())
 
     @cached_property
     def order_problems(self) -> list[str]:

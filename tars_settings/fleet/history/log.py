@@ -65,7 +65,7 @@ class PastPush(Struct, frozen=True, omit_defaults=True):
 
     def contains(self, words: str) -> bool:
         """Return whether every search term in *words* occurs in the scope, changes, author or reason."""
-        changes = [f"{key}={to_text(value)}" for part in (self.values, self.former) for key, value in part.items()]
+        changes = [f"{key}={to_text(value)}" for key, value in (*self.values.items(), *self.former.items())]
         return has_words((self.scope, *changes, *self.unset, self.by, self.writer, self.reason), words)
 
 
@@ -79,7 +79,8 @@ def list_assignments(store: JournalStore, scope: str, past: Iterable[Journal] = 
 
     *past* are journals that the store no longer has.
     """
-    current, past = store.journals(scope), [journal for journal in past if journal.writer_id in store.trust.writers]
+    current = store.journals(scope)
+    past = [journal for journal in past if journal.writer_id in store.trust.writers]
     journals = without_repeats(sorted([*current, *past], key=attrgetter("id")))
     found = find_assignments(scope, journals, store.trust.writers, (), Twins(current, past))
     found.sort(key=attrgetter("epoch", "writer_id", "twin"))
@@ -88,12 +89,24 @@ def list_assignments(store: JournalStore, scope: str, past: Iterable[Journal] = 
     for assignment in found:
         if assignment.key != REVISION_KEY:
             pushes.setdefault(assignment.push, {})[assignment.key] = assignment
-    return [push[key] for push in pushes.values() for key in sorted(push)]
+    assignments = []
+    for push in pushes.values():
+        for key in sorted(push):
+            assignments.append(push[key])
+    return assignments
 
 
 def rename(assignments: Iterable[Assignment], names: Mapping[str, str]) -> list[Assignment]:
     """Return the assignments with their keys renamed. *names* maps old keys to new keys."""
-    return [replace(a, key=names[a.key]) if a.key in names else a for a in assignments]
+    if not names:
+        return list(assignments)
+    renamed = []
+    for assignment in assignments:
+        if assignment.key in names:
+            renamed.append(replace(assignment, key=names[assignment.key]))
+        else:
+            renamed.append(assignment)
+    return renamed
 
 
 def group_pushes(assignments: Iterable[Assignment], removals: Mapping[str, Removal]) -> list[PastPush]:

@@ -19,16 +19,21 @@ class PastValues:
     """The pushes to a scope with their positions, oldest first. *history* lists them newest first."""
 
     def __init__(self, journals: Journals, scope: str, history: Sequence[PastPush]) -> None:
-        self._journals, self._scope = journals, scope
+        self._journals = journals
+        self._scope = scope
         self._past = journals.past_journals(scope, journals.with_removed)
         self._revoked_at = journals.revoked_at(scope)
-        known = (*journals.with_removed.journals(scope), *self._past)
-        orders = {delta.epoch: delta.order for journal in known for delta in journal.deltas}
+        orders = {}
+        for journal in (*journals.with_removed.journals(scope), *self._past):
+            for delta in journal.deltas:
+                orders[delta.epoch] = delta.order
         self.pushes = history[::-1]
         self.positions: list[Position] = []
         for push in self.pushes:
-            # `order` separates the pushes of one second (W8). A slow clock must not reorder the pushes of one scope.
-            self.positions.append(max([(push.at, orders.get(push.epoch, 0)), *self.positions[-1:]]))
+            position = (push.at, orders.get(push.epoch, 0))  # `order` separates the pushes of one second (W8).
+            if self.positions:  # A slow clock must not reorder the pushes of one scope.
+                position = max(position, self.positions[-1])
+            self.positions.append(position)
 
     def is_complete_at(self, epoch: int) -> bool:
         """Return whether this host knows every value that was in effect at a revision."""
@@ -44,17 +49,22 @@ class PastValues:
         Returns None if a missing push may have changed them.
         """
         count = bisect_left(self.positions, position)
-        previous = self.pushes[count - 1].epoch if count else 0
-        if not all(map(self.is_complete_at, (previous, *(push.epoch - 1 for push in self.pushes[count : count + 1])))):
+        previous_epoch = self.pushes[count - 1].epoch if count else 0
+        if not self.is_complete_at(previous_epoch):
             return None
-        return self._last_assignments(count, key, at=position[0])
+        has_next_push = count < len(self.pushes)
+        if has_next_push and not self.is_complete_at(self.pushes[count].epoch - 1):
+            return None
+        at, _ = position
+        return self._last_assignments(count, key, at=at)
 
     def assignments_before_push(self, push: PastPush, key: str) -> list[Assignment] | None:
         """Like `assignments_before`, for one of `pushes`. Several of those can share a position."""
         if not self.is_complete_at(push.epoch - 1):
             return None
         index = self.index_of(push)
-        return self._last_assignments(index, key, at=self.positions[index][0])
+        at, _ = self.positions[index]
+        return self._last_assignments(index, key, at=at)
 
     def _last_assignments(self, count: int, key: str, *, at: int) -> list[Assignment]:
         """Return the last assignment to each overlapping key among the first *count* pushes, as of a Unix time."""
@@ -85,7 +95,9 @@ class PastValues:
         """The indexes of the permanent pushes to each key."""
         indexes = defaultdict[str, list[int]](list)
         for index, push in enumerate(self.pushes):
-            for key in () if push.for_s else push_keys(push):
+            if push.for_s:
+                continue
+            for key in push_keys(push):
                 indexes[key].append(index)
         return indexes
 

@@ -6,7 +6,6 @@ dict: pushing the whole dict replaces its default, whereas pushing one entry doe
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import takewhile
 
 import msgspec
 from msgspec import UNSET
@@ -60,8 +59,13 @@ class RollbackPlanner:
     def _has_other_push(self, epoch: int | None, rollback: PastPush) -> bool:
         """Return whether a revision has concurrent pushes with values that a rollback has left in effect."""
         pushes = {assignment.push for assignment in self.assignments if assignment.epoch == epoch}
-        left = (a for a in effective(self.assignments) if a.epoch == epoch and not a.for_s)
-        return len(pushes) > 1 and any(a.key not in (*rollback.values, *rollback.unset) for a in left)
+        if len(pushes) <= 1:
+            return False
+        undone_keys = {*rollback.values, *rollback.unset}
+        for assignment in effective(self.assignments):
+            if assignment.epoch == epoch and not assignment.for_s and assignment.key not in undone_keys:
+                return True
+        return False
 
     def _undo(self, epoch: int, *, only_last: bool = False) -> Changes:
         """Undo the pushes with a revision, or only the last one. Keys that a later push changed keep their value."""
@@ -110,9 +114,12 @@ class RollbackPlanner:
 
         A restored value becomes the latest push, and would win over values that were pushed after the original.
         """
-        changes, names = changes_to_restore(target, keys, reason), self.shared_names
-        values, unset = dict(changes.values), list(changes.unset)
-        restored, wanted = KeySet(changes.values), list_permanent_values(target)
+        changes = changes_to_restore(target, keys, reason)
+        names = self.shared_names
+        values = dict(changes.values)
+        unset = list(changes.unset)
+        restored = KeySet(changes.values)
+        wanted = list_permanent_values(target)
         for own in wanted:
             shared_key = names.shared_key(own.key)
             if not shared_key or not (restored.overlaps(own.key) or restored.overlaps(shared_key)):
@@ -202,19 +209,25 @@ def _first_repetition(pushes: Sequence[PastPush]) -> PastPush:
     def content(push: PastPush) -> bytes:
         return msgspec.json.encode((push.writer, push.by, push.values, push.unset, push.for_s, bool(push.rollback)))
 
-    last = content(pushes[0])
-    # Repeating a temporary push restarts its TTL, so it counts as a separate push.
-    equal = takewhile(lambda push: content(push) == last and not push.for_s, pushes)
-    return [pushes[0], *equal][-1]
+    latest = pushes[0]
+    if latest.for_s:  # Repeating a temporary push restarts its TTL, so it counts as a separate push.
+        return latest
+    repeated = content(latest)
+    first = latest
+    for push in pushes[1:]:
+        if content(push) != repeated:
+            break
+        first = push
+    return first
 
 
 def _without_repetitions(assignments: Iterable[Assignment], push: Sequence[Assignment]) -> Iterator[Assignment]:
     """Yield the assignments, skipping later ones that only repeat a still unchanged value of *push*."""
     values = {assignment.key: _content(assignment) for assignment in push if not assignment.for_s}
     for assignment in assignments:
-        if assignment.epoch > push[0].epoch and values.get(assignment.key) == _content(assignment):
-            continue
         if assignment.epoch > push[0].epoch:
+            if values.get(assignment.key) == _content(assignment):
+                continue
             values.pop(assignment.key, None)
         yield assignment
 

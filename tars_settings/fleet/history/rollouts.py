@@ -129,7 +129,10 @@ class RolloutReader:
 
     def read(self) -> list[Rollout]:
         """Return the rollouts, newest first."""
-        pushes = sorted((push for history in self.histories.values() for push in history), key=attrgetter("epoch"))
+        pushes: list[PastPush] = []
+        for history in self.histories.values():
+            pushes += history
+        pushes.sort(key=attrgetter("epoch"))
         records = [*_declared(pushes), *self._inferred(pushes)]
         return sorted(map(self._describe, records), key=attrgetter("started_at", "id"), reverse=True)
 
