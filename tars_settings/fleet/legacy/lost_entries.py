@@ -16,7 +16,10 @@ MAX_PROBLEMS = 5
 
 def find_lost_entries(store: JournalStore) -> list[str]:
     """Return a message for each push by which an operator before 0.4.0 has replaced entries that it could not see."""
-    return [message for scope in sorted(store.scopes) for message in _lost_entries(store, scope)][:MAX_PROBLEMS]
+    messages: list[str] = []
+    for scope in sorted(store.scopes):
+        messages += _lost_entries(store, scope)
+    return messages[:MAX_PROBLEMS]
 
 
 def _lost_entries(store: JournalStore, scope: str) -> Iterator[str]:
@@ -35,13 +38,18 @@ def _lost_entries(store: JournalStore, scope: str) -> Iterator[str]:
         old_push = old_pushes.get((blind.writer_id, blind.epoch))
         if old_push is None or not isinstance(blind.value, dict):
             continue
-        if lost := _find_lost_keys(blind, old_push, permanent):
-            more = f" and {len(lost) - 1:,} more" if len(lost) > 1 else ""
-            yield (
-                f"{blind.writer} runs an older version that cannot see {lost[0]}{more}, and has overwritten "
-                f"it with revision {blind.epoch} of {scope}: upgrade that operator, then push {lost[0]} again, or "
-                f"{blind.key} as a whole"
-            )
+        lost = _find_lost_keys(blind, old_push, permanent)
+        if lost:
+            yield _describe_loss(scope, blind, lost)
+
+
+def _describe_loss(scope: str, blind: Assignment, lost: list[str]) -> str:
+    more = f" and {len(lost) - 1:,} more" if len(lost) > 1 else ""
+    return (
+        f"{blind.writer} runs an older version that cannot see {lost[0]}{more}, and has overwritten "
+        f"it with revision {blind.epoch} of {scope}: upgrade that operator, then push {lost[0]} again, or "
+        f"{blind.key} as a whole"
+    )
 
 
 def _find_lost_keys(blind: Assignment, push: Delta, permanent: list[Assignment]) -> list[str]:

@@ -42,14 +42,21 @@ class OldVersions:
         return self._keys[kind]
 
     def _compare(self, scopes: tuple[str, ...], *, reads_entries: bool) -> list[str]:
-        store, ended = self._store, self._ended
-        if not any(journal.has_entries for scope in scopes for journal in store.journals(scope)):
+        store = self._store
+        if not any(self._has_entries(scope) for scope in scopes):
             return []
-        trees = (
-            values_of_old_worker(scope, store.journals(scope), store.trust.writers, ended, reads_entries=reads_entries)
+        trees = [
+            values_of_old_worker(
+                scope, store.journals(scope), store.trust.writers, self._ended, reads_entries=reads_entries
+            )
             for scope in scopes
-        )
-        return sorted(_differences(reduce(overlay, trees), merge(store.assignments(scopes, ended)), ""))
+        ]
+        old_values = reduce(overlay, trees)
+        current_values = merge(store.assignments(scopes, self._ended))
+        return sorted(_differences(old_values, current_values, prefix=""))
+
+    def _has_entries(self, scope: str) -> bool:
+        return any(journal.has_entries for journal in self._store.journals(scope))
 
 
 def _differences(old: dict[str, Any], new: dict[str, Any], prefix: str) -> Iterator[str]:
