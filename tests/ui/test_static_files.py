@@ -12,6 +12,7 @@ from tars_settings.ui import create_app
 
 PACKAGE = Path(tars_settings.__file__).parent
 STATIC = PACKAGE / "ui" / "static"
+PARENT = "%2e%2e"  # The client would resolve a literal `..` itself.
 FILES = {path for path in STATIC.rglob("*") if path.is_file()}
 
 
@@ -31,6 +32,6 @@ def test_every_file_is_served_with_the_content_security_policy(tars_fleet: InMem
         assert "script-src 'self'" in response.headers["content-security-policy"]
 
 
-@pytest.mark.parametrize("path", ["/state/", "/%2e%2e/server.py", "/state/%2e%2e/%2e%2e/server.py"])
+@pytest.mark.parametrize("path", ["/state/", f"/{PARENT}/server.py", f"/state/{PARENT}/{PARENT}/server.py"])
 def test_folders_and_files_outside_are_not_served(tars_fleet: InMemoryFleet, path: str) -> None:
     assert TestClient(create_app(tars_fleet, lambda _: "ann")).get(path).status_code == 404
