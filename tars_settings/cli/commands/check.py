@@ -7,7 +7,7 @@ from functools import cache
 import tars_settings
 from tars_settings.cli.command import argument, command
 from tars_settings.cli.compat_check.evidence import collect_evidence
-from tars_settings.cli.compat_check.process import check_in_child
+from tars_settings.cli.compat_check.process import check_in_child, kinds_in
 from tars_settings.cli.compat_check.verdict import Finding, Kind
 from tars_settings.cli.terminal.output import EXIT_DIFFERENT, EXIT_UNVERIFIED, Result, Table
 from tars_settings.cli.terminal.style import Line, Span, Style, styled
@@ -47,7 +47,7 @@ def check(classes: Sequence[str]) -> Iterator[Result]:
     with ExitStack() as stack:
         connect = cache(lambda: stack.enter_context(tars_settings.Fleet()))  # An import error needs no broker.
         services = check_in_child(classes, lambda request: collect_evidence(connect(), *request))
-    kinds = {finding.kind for workers in services.values() for findings in workers.values() for finding in findings}
+    kinds = kinds_in(services)
     exit_code = next((code for kind, code in _EXIT_CODES.items() if kind in kinds), 0)
     for service, workers in services.items():
         yield _report(service, workers, exit_code)

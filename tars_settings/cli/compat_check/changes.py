@@ -1,11 +1,12 @@
 """Comparing a release's class with the classes that a worker runs."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from itertools import product
 
 from msgspec import UNSET
 
 from tars_settings.protocol.names import top_level_field
-from tars_settings.schema.model import Schema, parse_schema
+from tars_settings.schema.model import Schema, options_of, parse_schema
 from tars_settings.settings.fields import path_to
 from tars_settings.settings.fingerprints.digests import FILES, fingerprints
 from tars_settings.settings.model import Settings
@@ -30,19 +31,22 @@ class ReleaseChanges:
 
     def before(self, key: str) -> list[Schema]:
         """Return the running definitions of a setting. Empty if it is new."""
-        return [part for schema in self._running for part in schema.find(key)]
+        definitions: list[Schema] = []
+        for schema in self._running:
+            definitions += schema.find(key)
+        return definitions
 
     def accepts_old_values(self, key: str) -> bool:
         """Return whether nothing suggests that the release rejects a value that the running class accepts."""
         name = f"field:{top_level_field(key)}"
-        new, old = self.schema.find(key), self.before(key)
-        is_wider = any(_includes(part, other) and self._decodes_alike(part, other) for part in new for other in old)
+        is_wider = any(self._decodes_alike(new, old) for new, old in self._compatible_definitions(key))
         return is_wider and not self.is_code_changed(name) and not self._are_inputs_changed(name, key)
 
     def accepts_any_string(self, key: str) -> bool:
         """Return whether every value of an environment variable is valid for a setting."""
-        options = [option for part in self.schema.find(key) for option in part.options]
-        is_plain = any(_includes(option, Schema("string", format=it)) for option in options for it in ("", "password"))
+        options = options_of(self.schema.find(key))
+        strings = [Schema("string"), Schema("string", format="password")]
+        is_plain = any(_includes(option, string) for option, string in product(options, strings))
         is_json = any(option.type in ("array", "object") for option in options)
         return is_plain and not is_json and f"field:{top_level_field(key)}" not in self.code
 
@@ -54,7 +58,7 @@ class ReleaseChanges:
 
     def needs_files(self, key: str) -> bool:
         """Return whether the type of a setting requires a file or directory to exist."""
-        return any(option.format in _PATH_FORMATS for part in self.schema.find(key) for option in part.options)
+        return any(option.format in _PATH_FORMATS for option in options_of(self.schema.find(key)))
 
     def is_validator_changed(self, name: str) -> bool:
         """Return whether a model validator, or a setting that it reads, is known to differ."""
@@ -63,9 +67,11 @@ class ReleaseChanges:
     def find_other_defaults(self, name: str, own_key: str = "") -> list[str]:
         """Return the settings that differ only in their default, among *own_key* and those that a validator reads."""
         keys = set(self.code[name].reads) if name in self.code else set()
+        if own_key:
+            keys.add(own_key)
         found = []
-        for key in sorted(keys | {own_key} if own_key else keys):
-            has_same_type = any(_includes(new, old) for new in self.schema.find(key) for old in self.before(key))
+        for key in sorted(keys):
+            has_same_type = bool(self._compatible_definitions(key))
             if has_same_type and not self._has_same_definition(key):
                 found.append(key)
         return found
@@ -89,45 +95,56 @@ class ReleaseChanges:
     def forbids(self, key: str) -> bool:
         """Return whether a key is in a nested model that neither defines it nor accepts extra fields."""
         parent, _, name = key.rpartition(".")
-        owners = [option for part in self.schema.find(parent) for option in part.options] if parent else []
+        if not parent:
+            return False
+        owners = options_of(self.schema.find(parent))
         return any(owner.additional_properties is False and name not in owner.properties for owner in owners)
 
     def reads_same_variables(self, key: str) -> bool:
         """Return whether the release still reads every variable that sets a setting now, in the same way."""
         if self.has_digests and all(schema.env != self.schema.env for schema in self._running):
             return False
-        new = {name.upper() for part in self.schema.find(key) for name in (part.variable, *part.variables)}
-        return all(
-            name.upper() in new for part in self.before(key) for name in (part.variable, *part.variables) if name
-        )
+        return _variables_of(self.before(key)) <= _variables_of(self.schema.find(key))
 
     def removed(self) -> list[str]:
         """Return the top-level settings that the release no longer defines."""
-        return sorted({key for schema in self._running for key in schema.properties if not self.schema.find(key)})
+        running_keys: set[str] = set()
+        for schema in self._running:
+            running_keys.update(schema.properties)
+        return sorted(key for key in running_keys if not self.schema.find(key))
 
     def was_required(self, key: str) -> bool:
         """Return whether the running class has no default for a setting."""
         parent, _, name = key.rpartition(".")
         owners = self.before(parent) if parent else self._running
-        return any(name in option.required for owner in owners for option in owner.options)
+        return any(name in option.required for option in options_of(owners))
+
+    def _compatible_definitions(self, key: str) -> list[tuple[Schema, Schema]]:
+        """Return the pairs of a setting's new and running definitions where the new one allows every old value."""
+        pairs = product(self.schema.find(key), self.before(key))
+        return [(new, old) for new, old in pairs if _includes(new, old)]
 
     def _decodes_alike(self, new: Schema, old: Schema) -> bool:
         """Return whether both definitions, or neither, decode a variable as JSON."""
         return not self.has_digests or (new.parser == "text") == (old.parser == "text")
 
     def _are_inputs_changed(self, name: str, own_key: str = "") -> bool:
-        reads = self.code[name].reads - {top_level_field(own_key)} if name in self.code else ()
-        return not all(self._has_same_definition(key) and not self.is_code_changed(f"field:{key}") for key in reads)
+        """Return whether another setting that a validator reads differs in its definition or its own validators."""
+        if name not in self.code:
+            return False
+        for key in self.code[name].reads - {top_level_field(own_key)}:
+            if not self._has_same_definition(key) or self.is_code_changed(f"field:{key}"):
+                return True
+        return False
 
     def _has_same_definition(self, key: str) -> bool:
         name = f"default:{top_level_field(key)}"
         # Such a default differs between hosts, so its source code is compared instead.
         is_computed = name in self.code and not self.is_code_changed(name)
-        return any(
-            _includes(new, old) and (is_computed or self._has_same_defaults(key, new, old))
-            for new in self.schema.find(key)
-            for old in self.before(key)
-        )
+        for new, old in self._compatible_definitions(key):
+            if is_computed or self._has_same_defaults(key, new, old):
+                return True
+        return False
 
     def _has_same_defaults(self, key: str, new: Schema, old: Schema) -> bool:
         if new.secret and UNSET in (new.default, old.default):
@@ -153,9 +170,21 @@ class ReleaseChanges:
         return info is None or info.default_factory is None
 
 
+def _variables_of(definitions: Iterable[Schema]) -> set[str]:
+    """Return the environment variables that set any of the definitions, in upper case."""
+    names: set[str] = set()
+    for definition in definitions:
+        names.update(name.upper() for name in (definition.variable, *definition.variables) if name)
+    return names
+
+
 def _includes(new: Schema, old: Schema) -> bool:
     """Return whether *new* allows every value that *old* allows."""
-    return all(any(_includes_option(option, other) for option in new.options) for other in old.options)
+    for old_option in old.options:
+        is_allowed = any(_includes_option(new_option, old_option) for new_option in new.options)
+        if not is_allowed:
+            return False
+    return True
 
 
 def _includes_option(new: Schema, old: Schema) -> bool:

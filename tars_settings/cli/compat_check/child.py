@@ -7,9 +7,8 @@ import os
 import pickle
 import sys
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from functools import reduce
 from importlib import import_module
 from typing import Any
 
@@ -19,7 +18,7 @@ from pydantic_core import PydanticUndefined
 
 from tars_settings.cli.compat_check.dry_run import UNKNOWN_SOURCE, Release, keys_set_by
 from tars_settings.cli.compat_check.evidence import Evidence
-from tars_settings.cli.compat_check.process import Failure, Findings, Request
+from tars_settings.cli.compat_check.process import Failure, Findings, Request, kinds_in
 from tars_settings.cli.compat_check.verdict import Finding, Startup, judge
 from tars_settings.errors import ConfigurationError
 from tars_settings.live.live import Live
@@ -40,7 +39,8 @@ class Child:
     """Checks a release. Takes over the process's standard input and output."""
 
     def __init__(self) -> None:
-        self._input, self._output = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb")
+        self._input = os.fdopen(os.dup(0), "rb")
+        self._output = os.fdopen(os.dup(1), "wb")
         null = os.open(os.devnull, os.O_RDWR)
         os.dup2(null, 0)
         os.dup2(null, 1)
@@ -56,16 +56,19 @@ class Child:
     def run(self, paths: Sequence[str]) -> Findings | Failure:
         """Return the findings by service and worker, or why a class cannot be loaded."""
         self._intercept_construction()
-        services, failure = defaultdict[str, list[Release]](list), None
+        services = defaultdict[str, list[Release]](list)
+        first_failure: Failure | None = None
         for path in paths:
             try:
                 model = self._load(path)
             except _LoadError as error:
+                if first_failure is None:
+                    first_failure = Failure(str(error))
                 # If the class exists, the settings may be the cause, and the findings would explain it better.
-                failure, found = failure or Failure(str(error)), _find_class(path)
-                if not found:
-                    return failure
-                model = found
+                defined = _find_class(path)
+                if defined is None:
+                    return first_failure
+                model = defined
             try:
                 services[service_name(model)].append(self._release(model))
                 with suppress(ValueError, SystemExit):  # This host's values are irrelevant.
@@ -73,21 +76,26 @@ class Child:
             except ConfigurationError as error:
                 return Failure(str(error), is_configuration=True)
         findings = {service: self._judge(service, releases) for service, releases in services.items()}
-        kinds = {it.kind for workers in findings.values() for found in workers.values() for it in found}
-        return failure if failure and "problem" not in kinds else findings
+        if first_failure and "problem" not in kinds_in(findings):
+            return first_failure
+        return findings
 
     def _judge(self, service: str, releases: Sequence[Release]) -> dict[str, list[Finding]]:
         judged: list[tuple[Evidence, list[Finding]]] = []  # Most workers share the same scopes and local values.
-        findings = {}
+        by_worker = {}
         for worker, evidence in self._ask(service, releases).items():
-            same = next((found for other, found in judged if other == evidence), None)
-            if same is None:
-                judged.append((evidence, same := judge(releases, evidence)))
-            findings[worker] = same
-        return findings
+            findings = next((earlier for other, earlier in judged if other == evidence), None)
+            if findings is None:
+                findings = judge(releases, evidence)
+                judged.append((evidence, findings))
+            by_worker[worker] = findings
+        return by_worker
 
     def _ask(self, service: str, releases: Sequence[Release]) -> dict[str, Evidence]:
-        self.send(Request(service, sorted({name for it in releases for name in variable_keys(it.model)})))
+        variables: set[str] = set()
+        for release in releases:
+            variables.update(variable_keys(release.model))
+        self.send(Request(service, sorted(variables)))
         evidence: dict[str, Evidence] = pickle.load(self._input)
         return evidence
 
@@ -118,12 +126,15 @@ class Child:
         return model
 
     def _mask(self, text: str) -> str:
-        masked = reduce(lambda text, redactor: str(redactor.mask(text)), self._redactors, mask_passwords(text))
+        masked = mask_passwords(text)
+        for redactor in self._redactors:
+            masked = str(redactor.mask(masked))
         return " ".join(masked.split())
 
     def _intercept_construction(self) -> None:
         """Let the module create or join its settings even though this host lacks the workers' values."""
-        initialise, start = Settings.__init__, Live.start
+        initialise = Settings.__init__
+        start = Live.start
 
         def initialise_settings(settings: Settings, /, **values: Any) -> None:
             model = type(settings)
@@ -150,7 +161,8 @@ class Child:
 
     def _fill(self, settings: Settings, release: Release) -> bool:
         """Give an object the values that it would have on a worker. Return False if there are none."""
-        model, self._is_importing = release.model, False
+        model = release.model
+        self._is_importing = False
         try:
             workers = self._ask(service_name(model), [release]).values()
             evidence = min(workers, key=lambda evidence: bool(evidence.obstacle))
@@ -160,13 +172,22 @@ class Child:
         if not run:
             return False
         inputs = run.attempt.input.values
-        values = {f.name: inputs[name] for f in fields_of(model).values() for name in f.inputs if name in inputs}
         self._redactors.append(Redactor(model, inputs, run.attempt.assignments, local=run.local))
-        source = model.model_construct(**values) if run.attempt.error else run.attempt.settings
+        source = _construct_unvalidated(model, inputs) if run.attempt.error else run.attempt.settings
         BaseModel.__setstate__(settings, BaseModel.__getstate__(source))
         object.__setattr__(settings, "__provenance__", Provenance(run.local))
         object.__setattr__(settings, "__arguments__", release.arguments)
         return True
+
+
+def _construct_unvalidated(model: type[Settings], inputs: Mapping[str, Any]) -> Settings:
+    """Return an object that holds the inputs as they are. They may be keyed by alias."""
+    values = {}
+    for field in fields_of(model).values():
+        for name in field.inputs:
+            if name in inputs:
+                values[field.name] = inputs[name]
+    return model.model_construct(**values)
 
 
 def _with_own_values(model: type[Settings], evidence: Evidence) -> Evidence:
@@ -176,12 +197,19 @@ def _with_own_values(model: type[Settings], evidence: Evidence) -> Evidence:
     except (Exception, SystemExit):  # Sources can raise anything.
         return evidence
     keyed = keys_set_by(model, evidence.inputs)
-    known = {key for key, it in keyed if it.value is not UNSET}
-    values = {key: input_at(own, [f.inputs for f in path_to(model, key)]) for key in variable_keys(model).values()}
-    unknown = {key for key, _ in keyed} if evidence.has_all_keys else values.keys()
-    added = {key: it for key, it in values.items() if key in unknown - known and it is not PydanticUndefined}
-    inputs = [it for key, it in keyed if key not in added]
-    return evidence._replace(inputs=inputs + [LocalInput(UNKNOWN_SOURCE, key, value=it) for key, it in added.items()])
+    local_keys = {key for key, _ in keyed}
+    disclosed_keys = {key for key, local in keyed if local.value is not UNSET}
+    replacements: dict[str, LocalInput] = {}
+    for key in variable_keys(model).values():
+        if key in disclosed_keys:
+            continue
+        if evidence.has_all_keys and key not in local_keys:
+            continue  # The worker is known not to set it.
+        value = input_at(own, [field.inputs for field in path_to(model, key)])
+        if value is not PydanticUndefined:
+            replacements[key] = LocalInput(UNKNOWN_SOURCE, key, value=value)
+    kept = [local for key, local in keyed if key not in replacements]
+    return evidence._replace(inputs=[*kept, *replacements.values()])
 
 
 def _find_class(path: str) -> type[Settings] | None:

@@ -8,7 +8,6 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from functools import reduce
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple, get_args
@@ -40,6 +39,8 @@ from tars_settings.settings.validation.snapshot import Snapshot, select
 UNKNOWN_SOURCE = "unknown"
 """The source of a local value that overrides the fleet, if nothing else is known about it."""
 _REPRODUCED = ("InitSettingsSource", "EnvSettingsSource", "DotEnvSettingsSource", "DefaultSettingsSource")
+_HOST_ARGUMENTS = ("_env_file", "_secrets_dir", "_cli_")
+"""The prefixes of the constructor arguments that would read this host's files or command line."""
 _URLS = [f"{scheme}://user:placeholder@example.com/0" for scheme in ("https", "postgresql", "redis", "mysql", "amqp")]
 _PLACEHOLDERS: list[Any] = ["placeholder" * 4, 1, *_URLS, "user@example.com", [], {}]
 
@@ -74,6 +75,54 @@ class _Resolver(Resolver[Settings]):
         return run_attempt(self._model, None, self._local, assignments, self._skipped)
 
 
+class _Substitutes:
+    """What stands in for the values that cannot be reproduced on this host: placeholders, and exempted fields."""
+
+    def __init__(
+        self, model: type[Settings], keyed: Sequence[tuple[str, LocalInput]], may_skip: Callable[[str], bool]
+    ) -> None:
+        self._model = model
+        self._may_skip = may_skip
+        self._placeholders: dict[str, list[Any]] = {}
+        """The values left to try for each withheld key. The first one is in use."""
+        for key, local in keyed:
+            if key and local.value is UNSET:
+                self._placeholders[key] = _placeholders(model, key)
+        self.exempted_values: dict[str, Any] = {}
+        """The unvalidated value of each exempted top-level field."""
+        self.exempted_errors: dict[str, str] = {}
+        """The error of each exempted top-level field."""
+
+    def fill_in(self, known: LocalValues) -> LocalValues:
+        """Return the local values with the current placeholder of each withheld one, which overrides the fleet."""
+        values = dict(known.values)
+        above = dict(known.above or {})
+        for key, candidates in self._placeholders.items():
+            placeholder = _nest(self._model, key, candidates[0])
+            values = overlay(values, placeholder)
+            above = overlay(above, placeholder)
+        return replace(known, values=values, above=above)
+
+    def work_around(self, attempt: Attempt[Settings]) -> bool:
+        """Substitute something for each key that failed validation, where allowed. Return whether anything changed."""
+        last_problems = {problem.key: problem for problem in attempt.problems if problem.key}
+        has_changed = False
+        for key, problem in last_problems.items():
+            name = top_level_field(key)
+            withheld = [other for other in self._placeholders if overlap(other, key)]
+            replaceable = [other for other in withheld if len(self._placeholders[other]) > 1]
+            if replaceable:
+                self._placeholders[replaceable[0]].pop(0)
+                has_changed = True
+            elif name in self.exempted_errors:
+                continue
+            elif withheld or (not problem.is_missing and self._may_skip(key)):
+                self.exempted_values[name] = _unvalidated(self._model, name, attempt.input.values)
+                self.exempted_errors[name] = problem.message
+                has_changed = True
+        return has_changed
+
+
 def keys_set_by(model: type[Settings], inputs: Iterable[LocalInput]) -> list[tuple[str, LocalInput]]:
     """Return each of a worker's local values with the key that it sets in *model*, which is empty if it sets none."""
     keys = variable_keys(model)
@@ -102,53 +151,32 @@ def dry_run(
     """
     model = release.model
     keyed = keys_set_by(model, inputs)
-    placeholders = {key: _placeholders(model, key) for key, it in keyed if key and it.value is UNSET}
+    substitutes = _Substitutes(model, keyed, may_skip)
     named = use_field_names(model, resolve_shared_names(model, assignments))
-    exempted_values: dict[str, Any] = {}
-    skipped: dict[str, str] = {}
     with _as_on_worker(model, keyed):
         known = _read_sources(release, keyed)
-        while True:
-            local = _with_placeholders(model, known, placeholders)
-            resolver = _Resolver(model, local, exempted_values)
+        while True:  # Ends, because each retry uses up a placeholder or exempts another field.
+            local = substitutes.fill_in(known)
+            resolver = _Resolver(model, local, substitutes.exempted_values)
             attempt = resolver.attempt(named)
-            last_problems = {problem.key: problem for problem in attempt.problems if problem.key}
-            needs_retry = False
-            for key, problem in last_problems.items():
-                name = top_level_field(key)
-                withheld = [other for other in placeholders if overlap(other, key)]
-                replaceable = [other for other in withheld if len(placeholders[other]) > 1]
-                if replaceable:
-                    placeholders[replaceable[0]].pop(0)
-                    needs_retry = True
-                    continue
-                if name in skipped:
-                    continue
-                if withheld or (not problem.is_missing and may_skip(key)):
-                    exempted_values[name] = _unvalidated(model, name, attempt.input.values)
-                    skipped[name] = problem.message
-                    needs_retry = True
+            needs_retry = substitutes.work_around(attempt)
             if not needs_retry:
-                return DryRun(*select(model, resolver, assignments), skipped, local)
-
-
-def _with_placeholders(model: type[Settings], known: LocalValues, placeholders: Mapping[str, list[Any]]) -> LocalValues:
-    """Return the local values with the first remaining placeholder of each withheld one, which overrides the fleet."""
-    values = dict(known.values)
-    above = dict(known.above or {})
-    for key, candidates in placeholders.items():
-        placeholder = _nest(model, key, candidates[0])
-        values = overlay(values, placeholder)
-        above = overlay(above, placeholder)
-    return replace(known, values=values, above=above)
+                snapshot, chosen = select(model, resolver, assignments)
+                return DryRun(snapshot=snapshot, attempt=chosen, skipped=substitutes.exempted_errors, local=local)
 
 
 def _placeholders(model: type[Settings], key: str) -> list[Any]:
-    """Return values to try in place of one that is unknown."""
+    """Return values to try in place of one that is unknown: its default, its first choice, then generic ones."""
     field = path_to(model, key)[-1]
-    choices = [choice for type_ in types_in(field.annotation) for choice in get_args(type_) if isinstance(choice, str)]
-    default = field.default
-    return [*([] if default is PydanticUndefined or not default else [default]), *choices[:1], *_PLACEHOLDERS]
+    candidates = []
+    if field.default is not PydanticUndefined and field.default:
+        candidates.append(field.default)
+    choices: list[str] = []
+    for type_ in types_in(field.annotation):
+        choices += [choice for choice in get_args(type_) if isinstance(choice, str)]
+    if choices:
+        candidates.append(choices[0])
+    return candidates + _PLACEHOLDERS
 
 
 def _nest(model: type[Settings], key: str, value: Any) -> Any:
@@ -213,25 +241,50 @@ def _quote(text: str) -> str:
 def _read_sources(release: Release, keyed: Sequence[tuple[str, LocalInput]]) -> LocalValues:
     """Read the variables with the class's own sources. For any other source, use what the worker got from it."""
     model = release.model
-    ignored = ("_env_file", "_secrets_dir", "_cli_")
+    arguments = {name: value for name, value in release.arguments.items() if not name.startswith(_HOST_ARGUMENTS)}
     reader = model.__new__(model)
-    BaseSettings.__init__(reader, **{k: value for k, value in release.arguments.items() if not k.startswith(ignored)})
+    BaseSettings.__init__(reader, **arguments)
     local = reader.__provenance__.local
-    reported: dict[str, dict[str, Any]] = {}
-    for key, it in keyed:
-        if key and not it.variable and it.value is not UNSET:
-            reported[it.source] = overlay(reported.get(it.source, {}), _nest(model, key, it.value))
-    sources = {source: reported.get(source, {}) for source in (UNKNOWN_SOURCE, SOURCE_NAMES["CliSettingsSource"])}
-    for class_name, values in local.by_source.items():
+    reported = _reported_by_source(model, keyed)
+
+    sources: dict[str, dict[str, Any]] = {}  # From the highest priority to the lowest.
+    for source in (UNKNOWN_SOURCE, SOURCE_NAMES["CliSettingsSource"]):
+        sources[source] = reported.get(source, {})
+    for class_name, read_here in local.by_source.items():
         source = SOURCE_NAMES.get(class_name, class_name)
-        sources[source] = overlay(reported.get(source, {}), values if class_name in _REPRODUCED else {})
-    names = list(sources)
-    higher = names[: names.index(FleetSettingsSource.__name__)]
-    nested = {name for field in fields_of(model).values() if settings_classes_in(field) for name in field.inputs}
-    above = {name: value for name, value in (local.above or {}).items() if name in nested}
-    return replace(
-        local,
-        values=reduce(overlay, (sources[name] for name in reversed(names)), dict[str, Any]()),
-        above=reduce(overlay, (sources[name] for name in reversed(higher)), above),
-        call=release.call,
-    )
+        sources[source] = reported.get(source, {})
+        if class_name in _REPRODUCED:
+            sources[source] = overlay(sources[source], read_here)
+
+    layers = list(sources.values())
+    fleet_position = list(sources).index(FleetSettingsSource.__name__)
+    values = _merge(layers)
+    above = _merge([*layers[:fleet_position], _of_nested_settings(model, local.above or {})])
+    return replace(local, values=values, above=above, call=release.call)
+
+
+def _reported_by_source(model: type[Settings], keyed: Sequence[tuple[str, LocalInput]]) -> dict[str, dict[str, Any]]:
+    """Return the values that a worker disclosed and that come from no variable, as one nested dict per source."""
+    reported: dict[str, dict[str, Any]] = {}
+    for key, local in keyed:
+        if key and not local.variable and local.value is not UNSET:
+            earlier = reported.get(local.source, {})
+            reported[local.source] = overlay(earlier, _nest(model, key, local.value))
+    return reported
+
+
+def _of_nested_settings(model: type[Settings], values: Mapping[str, Any]) -> dict[str, Any]:
+    """Return only the values of the fields that hold a settings class, which has its own sources."""
+    names: set[str] = set()
+    for field in fields_of(model).values():
+        if settings_classes_in(field):
+            names.update(field.inputs)
+    return {name: value for name, value in values.items() if name in names}
+
+
+def _merge(layers: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+    """Deep-merge nested dicts. The first one has the highest priority."""
+    merged: dict[str, Any] = {}
+    for layer in reversed(layers):
+        merged = overlay(merged, layer)
+    return merged

@@ -41,7 +41,9 @@ class Evidence(NamedTuple):
 
 def collect_evidence(fleet: Fleet, service: str, variables: Iterable[str]) -> dict[str, Evidence]:
     """Return the evidence by worker name. *variables* are the environment variables that the release reads."""
-    scopes = {scope for worker in require_snapshot(fleet, service).workers(service) for scope in worker.scopes}
+    scopes: set[str] = set()
+    for worker in require_snapshot(fleet, service).workers(service):
+        scopes.update(worker.scopes)
     snapshot = fleet.snapshot(*scopes)
     workers = snapshot.workers(service) or [Worker(service, "new", Status("offline"))]
     answers = ask_for_release(fleet, workers, variables)
@@ -50,36 +52,73 @@ def collect_evidence(fleet: Fleet, service: str, variables: Iterable[str]) -> di
 
 
 def _evidence(snapshot: FleetSnapshot, worker: Worker, answer: Answer | None, has_key: bool) -> Evidence:
-    status, view = worker.status, worker_views(snapshot).of(worker)
+    view = worker_views(snapshot).of(worker)
     # An offline status has no schemas, so the worker is assumed to run the same classes as the rest of its service.
     schemas = view.application.classes.schemas
     # Under the names that were pushed, because the release may have dropped an alias that its workers still read.
     pushed = snapshot.pushes.assignments(worker.scopes)
     aliases = frozenset(view.find_aliases_in_use())
     if answer and answer.local is not None:
-        return Evidence(schemas, pushed, status.refused, answer.local, True, frozenset(), "", aliases=aliases)
+        return Evidence(
+            schemas=schemas,
+            assignments=pushed,
+            refused=worker.status.refused,
+            inputs=answer.local,
+            has_all_keys=True,
+            from_fleet=frozenset(),
+            obstacle="",
+            aliases=aliases,
+        )
+
+    # The worker has not disclosed its variables. Its status names keys, and its effective values may fill in some.
     inputs = {key: LocalInput(UNKNOWN_SOURCE, key) for key in sorted(view.find_startup_keys())}
-    inputs |= {it.key: it for it in _from_effective_values(answer, schemas)} if answer else {}
-    described = {top_level_field(setting.key) for setting in answer.settings} if answer else set()
-    is_described = bool(described) and all(described >= schema.properties.keys() for schema in schemas)
-    has_all_keys = view.local is not None or is_described
+    has_all_keys = view.local is not None
+    if answer:
+        for local in _from_effective_values(answer, schemas):
+            inputs[local.key] = local
+        if _covers_every_field(answer, schemas):
+            has_all_keys = True
     # An offline status lists no overrides. Until a fleet is upgraded, keep trusting its pushes, as older versions did.
     knows_overrides = worker.is_online or all(schema.code is None for schema in schemas)
-    from_fleet = frozenset(view.find_pushed_keys() if knows_overrides else ())
-    obstacle = _find_obstacle(worker, answer, has_key)
-    local = list(inputs.values())
+    from_fleet = view.find_pushed_keys() if knows_overrides else ()
     return Evidence(
-        schemas, pushed, status.refused, local, has_all_keys, from_fleet, obstacle, is_frozen(status), aliases
+        schemas=schemas,
+        assignments=pushed,
+        refused=worker.status.refused,
+        inputs=list(inputs.values()),
+        has_all_keys=has_all_keys,
+        from_fleet=frozenset(from_fleet),
+        obstacle=_find_obstacle(worker, answer, has_key),
+        is_frozen=is_frozen(worker.status),
+        aliases=aliases,
     )
+
+
+def _covers_every_field(answer: Answer, schemas: Sequence[Schema]) -> bool:
+    """Return whether a response has a value for each top-level field of the worker's classes."""
+    if not answer.settings:
+        return False
+    described = {top_level_field(setting.key) for setting in answer.settings}
+    return all(described.issuperset(schema.properties) for schema in schemas)
 
 
 def _from_effective_values(answer: Answer, schemas: Sequence[Schema]) -> Iterator[LocalInput]:
     """Yield the local values in an older worker's response. Validators that parse a value hide its original form."""
     for setting in answer.settings:
-        if parse_source(setting.source) is Source.LOCAL:
-            is_parsed = any(part.parser for schema in schemas for part in schema.find(setting.key))
-            is_known = not is_parsed and MASK not in json.dumps(setting.value)
-            yield LocalInput(UNKNOWN_SOURCE, setting.key, value=setting.value if is_known else UNSET)
+        if parse_source(setting.source) is not Source.LOCAL:
+            continue
+        if _has_parser(schemas, setting.key) or MASK in json.dumps(setting.value):
+            yield LocalInput(UNKNOWN_SOURCE, setting.key, value=UNSET)
+        else:
+            yield LocalInput(UNKNOWN_SOURCE, setting.key, value=setting.value)
+
+
+def _has_parser(schemas: Sequence[Schema], key: str) -> bool:
+    for schema in schemas:
+        for part in schema.find(key):
+            if part.parser:
+                return True
+    return False
 
 
 def _find_obstacle(worker: Worker, answer: Answer | None, has_key: bool) -> str:
@@ -93,4 +132,6 @@ def _find_obstacle(worker: Worker, answer: Answer | None, has_key: bool) -> str:
         return "the worker does not accept queries"
     if not has_key:
         return "querying the worker requires a writer key"
-    return "the worker did not disclose its values to this key" if answer else "the worker did not respond to this key"
+    if answer:
+        return "the worker did not disclose its values to this key"
+    return "the worker did not respond to this key"

@@ -16,7 +16,7 @@ from tars_settings.config import PREFIX
 from tars_settings.errors import ConfigurationError
 
 if TYPE_CHECKING:
-    from tars_settings.cli.compat_check.verdict import Finding
+    from tars_settings.cli.compat_check.verdict import Finding, Kind
 
 TIMEOUT_S = 120.0
 """How long the child may run without sending a message."""
@@ -30,6 +30,15 @@ main()
 
 Findings = dict[str, dict[str, list["Finding"]]]
 """The findings by service and worker."""
+
+
+def kinds_in(findings: Findings) -> set["Kind"]:
+    """Return the kinds of all findings, of any service and worker."""
+    kinds: set[Kind] = set()
+    for workers in findings.values():
+        for of_worker in workers.values():
+            kinds.update(finding.kind for finding in of_worker)
+    return kinds
 
 
 class Request(NamedTuple):

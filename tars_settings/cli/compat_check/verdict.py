@@ -129,8 +129,11 @@ class Startup:
     def unused_pushes(self) -> set[str]:
         """Return the pushed keys that the class does not define, or never accepts from the fleet."""
         assert self.run
-        hidden = (key for key in self.run.snapshot.hidden if any(f.is_local for f in path_to(self._model, key)))
-        return {*self.run.snapshot.unknown, *hidden}
+        unused = set(self.run.snapshot.unknown)
+        for key in self.run.snapshot.hidden:
+            if any(field.is_local for field in path_to(self._model, key)):
+                unused.add(key)
+        return unused
 
     def reads_input(self, position: int) -> bool:
         """Return whether the class reads the local value at this position of `Evidence.inputs`."""
@@ -279,7 +282,9 @@ class Startup:
 
     def _name_other_defaults(self, validators: Sequence[str], own_key: str = "") -> str:
         """Return a remark on the defaults that make code count as changed, such as a path next to the source file."""
-        keys = {key for name in validators for key in self.changes.find_other_defaults(name, own_key)}
+        keys: set[str] = set()
+        for name in validators:
+            keys.update(self.changes.find_other_defaults(name, own_key))
         return f" (the default of {', '.join(sorted(keys))} differs from the worker's)" if keys else ""
 
     def _unchecked_pins(self) -> Iterator[Finding]:
