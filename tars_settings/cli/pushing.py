@@ -120,13 +120,18 @@ def report(result: PushResult, *notes: str, snapshot: FleetSnapshot, keys: Colle
         advice.append("If workers are running, run `tars-settings doctor` to find out why they are not reporting.")
     if not (result.is_ok or result.replaced or result.overwritten or result.is_final):
         advice.append(f"To roll back, run: tars-settings rollback {result.scope} {result.epoch}")
-    is_everywhere = result.applied and not result.notes
-    style: Style = "bad" if not result.is_ok else "good" if is_everywhere else "warning"
-    start = (
-        f"Nothing to push: {result.scope} already has these values from revision {result.epoch}, and "
-        if result.is_unchanged
-        else f"Revision {result.epoch} of {result.scope}: "
-    )
+    if result.is_unchanged:
+        start = f"Nothing to push: {result.scope} already has these values from revision {result.epoch}, and "
+    else:
+        start = f"Revision {result.epoch} of {result.scope}: "
     impacts = describe_notes(snapshot, result.scope, result.notes, keys)
-    text = [Line(start, Span(result.summary, style), "."), *impact_lines(impacts)]
+    text = [Line(start, Span(result.summary, _summary_style(result)), "."), *impact_lines(impacts)]
     return Result(result.to_dict(), text, list(dict.fromkeys((*notes, *advice))), exit_code=0 if result.is_ok else 1)
+
+
+def _summary_style(result: PushResult) -> Style:
+    if not result.is_ok:
+        return "bad"
+    if result.applied and not result.notes:
+        return "good"
+    return "warning"

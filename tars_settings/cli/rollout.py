@@ -7,6 +7,7 @@ import threading
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from math import ceil
 from shutil import get_terminal_size
 from typing import Any, NoReturn
 
@@ -50,34 +51,48 @@ def run_rollout(
                 service, changes.values, reason=changes.reason, timeout_s=timeout_s, on_progress=display, **options
             )
     except KeyboardInterrupt:
-        rollout = find_rollout(fleet, service, display.latest.rollout.id) if display.latest else None
-        push = None
-        if rollout and rollout.state == "completed":
-            push = fleet.follow_push(service, rollout.stages[-1].epoch)
-        if not (rollout and push):
-            display.finish(rollout)
+        rollout = None
+        if display.latest:
+            rollout = find_rollout(fleet, service, display.latest.rollout.id)
+        push = _follow_promotion(fleet, rollout) if rollout else None
+        display.finish(rollout, push)
+        if rollout is None or push is None:
             warn(_describe_abort(service))
             raise
-        display.finish(rollout, push)
+        # It was too late to abort, so the interrupt only ends the wait for acknowledgements.
         note = f"Stopped waiting. Revision {push.epoch} of {service} is published and stays in effect."
         yield _with_rollout(fleet, report(push, note, snapshot=fleet.snapshot(service)), rollout)
         return
+
     display.warn(result.warnings)
     display.finish(result.rollout, result.push)
+    for outcome in _report_outcome(fleet, promotion, result):
+        yield _with_rollout(fleet, outcome, result.rollout)
+
+
+def _follow_promotion(fleet: Fleet, rollout: Rollout) -> PushResult | None:
+    """Return the result of the push to the whole service, or None if the rollout did not get that far."""
+    if rollout.state != "completed":
+        return None
+    return fleet.follow_push(rollout.service, rollout.stages[-1].epoch)
+
+
+def _report_outcome(fleet: Fleet, promotion: PlannedPush, result: RolloutResult) -> Iterator[Result]:
+    """Yield how a rollout ended: with an error, which is then raised, with problems on workers, or promoted."""
+    service = promotion.scope
     if result.error:
         if isinstance(result.error, ObjectionError):
             suggest_force(result.error)
             warn(_describe_abort(service))
-        yield _with_rollout(fleet, Result({"problems": []}), result.rollout)
+        yield Result({"problems": []})
         raise result.error
     if result.problems:
-        data = {"problems": [{"worker": note.worker, "problem": str(note)} for note in result.problems]}
+        problems = [{"worker": note.worker, "problem": str(note)} for note in result.problems]
         worker_names = WorkerNames(fleet.snapshot(service).workers(service))
         text = _describe_abort(service), notes_table("PROBLEM", result.problems, worker_names)
-        yield _with_rollout(fleet, Result(data, text, exit_code=1), result.rollout)
+        yield Result({"problems": problems}, text, exit_code=1)
         return
-    for outcome in report_push(fleet, promotion, result.push):
-        yield _with_rollout(fleet, outcome, result.rollout)
+    yield from report_push(fleet, promotion, result.push)
 
 
 def _describe_abort(service: str) -> str:
@@ -96,10 +111,13 @@ def _with_rollout(fleet: Fleet, result: Result, rollout: Rollout) -> Result:
 @contextmanager
 def _interrupt_once() -> Iterator[None]:
     """Treat SIGTERM and SIGHUP like Ctrl-C, and ignore further signals, which would interrupt the rollback."""
-    numbers = [getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGHUP") if hasattr(signal, name)]
-    handlers = {number: signal.getsignal(number) for number in numbers}
-    is_main = threading.current_thread() is threading.main_thread()
-    previous = {n: it for n, it in handlers.items() if is_main and it in (signal.SIG_DFL, signal.default_int_handler)}
+    previous = {}
+    if threading.current_thread() is threading.main_thread():  # No other thread may set a handler.
+        numbers = [getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGHUP") if hasattr(signal, name)]
+        for number in numbers:
+            handler = signal.getsignal(number)
+            if handler in (signal.SIG_DFL, signal.default_int_handler):
+                previous[number] = handler
 
     def interrupt(*_: object) -> NoReturn:
         for number in previous:
@@ -151,15 +169,19 @@ class _Display:
                 warn(warning)
 
     def __call__(self, progress: RolloutResult) -> None:
-        self.latest, rollout = progress, progress.rollout
+        self.latest = progress
+        rollout = progress.rollout
         self.warn(progress.warnings)
-        self._counts |= {it.scope: (it.applied, it.total) for it in rollout.stages if it.applied is not None}
+        for stage in rollout.stages:
+            if stage.applied is not None:
+                self._counts[stage.scope] = stage.applied, stage.total
         if progress.bake_left_s is not None:
             self._announce(rollout, progress.push, is_baking=True)
         if self._is_live:
             is_promoted = progress.push.scope == rollout.service
             if is_promoted and not progress.push.is_complete:
-                rollout = replace(rollout, stages=(*rollout.stages[:-1], replace(rollout.stages[-1], state="running")))
+                *canaries, last = rollout.stages
+                rollout = replace(rollout, stages=(*canaries, replace(last, state="running")))
             hint = "Press Ctrl-C to stop waiting." if is_promoted else "Press Ctrl-C to abort and roll back."
             lines = format_stages(rollout, time.time(), progress.bake_left_s, sys.stdout)
             self._draw([*lines, Line(), Line(Span(hint, "dim"))])
@@ -173,10 +195,13 @@ class _Display:
         elif push:
             self._announce(rollout, push, is_baking=False)
         if self._is_live:
-            counts = [self._counts.get(stage.scope, (stage.applied, stage.total)) for stage in rollout.stages]
-            stages = tuple(replace(it, applied=n, total=of) for it, (n, of) in zip(rollout.stages, counts, strict=True))
+            stages = []
+            for stage in rollout.stages:
+                applied, total = self._counts.get(stage.scope, (stage.applied, stage.total))
+                stages.append(replace(stage, applied=applied, total=total))
+            counted = replace(rollout, stages=tuple(stages))
             with suppress(OSError):  # After SIGHUP, the terminal is gone.
-                self._draw([*format_stages(replace(rollout, stages=stages), time.time(), None, sys.stdout), Line()])
+                self._draw([*format_stages(counted, time.time(), None, sys.stdout), Line()])
 
     def _announce(self, rollout: Rollout, push: PushResult, *, is_baking: bool) -> None:
         """Print the result of a canary stage's push, once."""
@@ -185,10 +210,9 @@ class _Display:
         self._announced.add(push.scope)
         scopes = [stage.scope for stage in rollout.stages]
         following = scopes[scopes.index(push.scope) + 1]
-        text = (
-            f"Canary {push.scope}: {push.summary}. Baking for {format_duration(rollout.bake_s)}. "
-            f"Next: {f'all workers of {following}' if following == rollout.service else following}."
-        )
+        if following == rollout.service:
+            following = f"all workers of {following}"
+        text = f"Canary {push.scope}: {push.summary}. Baking for {format_duration(rollout.bake_s)}. Next: {following}."
         lines = [text] if is_baking and not self._is_live else []
         self._draw([])
         emit(_with_rollout(self._fleet, Result(push.to_dict(), lines, describe_unvalidated(push.unvalidated)), rollout))
@@ -199,7 +223,7 @@ class _Display:
         # The carriage return also removes the `^C` that the terminal echoes.
         erase = f"\r\x1b[{self._height}A\x1b[J" if self._height else ""
         columns = get_terminal_size().columns or 80
-        self._height = sum(max(1, -(-len(str(line)) // columns)) for line in lines)
+        self._height = sum(max(1, ceil(len(str(line)) / columns)) for line in lines)
         with suppress(OSError):  # A lost terminal must not fail the rollout.
             sys.stdout.write(erase + "".join(f"{line.render(colour=has_colour(sys.stdout))}\n" for line in lines))
             sys.stdout.flush()
@@ -223,10 +247,14 @@ def preview_abort(fleet: Fleet, scope: str, rollout: Rollout) -> Result:
         require_signable(fleet, plan)
     previews = {plan.scope: preview(fleet, plan, plans) for plan in plans}
     summary = f"This would abort the rollout of {_describe_change(fleet, rollout)}. Nothing was pushed."
-    text = [*(line for result in previews.values() for line in result.text), "", summary]
+    text: list[str | bytes | Line | Table] = []
+    for result in previews.values():
+        text += result.text
+    text += ["", summary]
     own = previews[scope].data if scope in previews else {}
     assert isinstance(own, dict)
-    return _with_rollout(fleet, Result(own | {"stages": [it.data for it in previews.values()]}, text), rollout)
+    data = own | {"stages": [result.data for result in previews.values()]}
+    return _with_rollout(fleet, Result(data, text), rollout)
 
 
 def abort_rollout(fleet: Fleet, scope: str, rollout: Rollout, *, yes: bool) -> Iterator[Result]:
