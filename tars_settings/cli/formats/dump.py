@@ -88,11 +88,13 @@ def _write(suffix: str, content: Mapping[str, Values]) -> str:
     heading, line, literal = "{}:", "  {}: {}", _literal
     if suffix == ".toml":
         heading, line, literal = "[{}]", "{} = {}", _toml_literal
-    sections = [
-        [heading.format(_name(scope)), *(line.format(_name(key), literal(value)) for key, value in values.items())]
-        for scope, values in content.items()
-    ]
-    return "\n\n".join(map("\n".join, sections)) + "\n"
+    sections = []
+    for scope, values in content.items():
+        lines = [heading.format(_name(scope))]
+        for key, value in values.items():
+            lines.append(line.format(_name(key), literal(value)))
+        sections.append("\n".join(lines))
+    return "\n\n".join(sections) + "\n"
 
 
 def _key_by_variable(snapshot: FleetSnapshot, scope: str, values: Values, *, reveal: bool) -> Values:

@@ -56,10 +56,13 @@ def read_value_files(
     """
     files = [(name, read_value_file(snapshot, scope, name)) for name in names]
     values: dict[str, Any] = {}
+    used_names: set[str] = set()
     for _, file in files:
-        layer = file.values
         # A whole dict also replaces the single entries that earlier files set.
-        values = {key: value for key, value in values.items() if layer.keys().isdisjoint(keys_above(key))} | layer
+        values = {key: value for key, value in values.items() if file.values.keys().isdisjoint(keys_above(key))}
+        values.update(file.values)
+        used_names.update(file.names)
+
     is_empty_push = not (values or has_other_values)
     for name, file in files:
         if file.has_skipped and is_empty_push:
@@ -69,7 +72,7 @@ def read_value_files(
             raise PushError(f"nothing was pushed, because every key of {name} was skipped", hint, separator=". ")
         if file.has_sections:
             warn(f"{name} has a section for a service, which --file reads as a setting. {_suggest_apply(name)}")
-    return values, set[str]().union(*(file.names for _, file in files))
+    return values, used_names
 
 
 def list_names_in(content: Mapping[str, Any], prefix: str = "") -> set[str]:
@@ -99,33 +102,71 @@ def _has_sections(snapshot: FleetSnapshot, scope: str, content: Mapping[str, Any
 
 def read_value_file(snapshot: FleetSnapshot, scope: str, name: str) -> ValueFile:
     """Read a file's values by key. A .env file is interpreted as a worker would. Raises StorageError."""
-    schema, suffix = snapshot.schema(scope), Path(name).suffix.lower()
-    encoding = schema.env.file_encoding if schema.env and suffix not in _PARSERS else "utf-8"
+    schema = snapshot.schema(scope)
+    suffix = Path(name).suffix.lower()
+    if suffix in _PARSERS:
+        text = read_text_file(name, "utf-8", MAX_FILE_BYTES)
+        return _parse_object_file(snapshot, scope, name, text, suffix=suffix)
+
+    encoding = schema.env.file_encoding if schema.env else "utf-8"
     text = read_text_file(name, encoding, MAX_FILE_BYTES)
-    if suffix not in _PARSERS:
-        suffix = "" if ".env" in Path(name).name.lower() else _guess_suffix(text)
-    skipped_variables: list[str] = []
-    if suffix:
-        duplicates: list[str] = []
-        content = _parse(name, partial(_PARSERS[suffix], duplicates), text)
-        duplicates += find_repeated_keys(snapshot, scope, content)
-        for key in duplicates:  # Only a warning, for backward compatibility.
-            warn(f"{name} has {key} twice: using the last value")
-        values = read_values(snapshot, scope, content)
-    else:
-        read_variables = partial(_read_variables, skipped_variables, snapshot, schema, scope)
-        content = _parse(name, lambda text: snapshot.parse(scope, read_variables(text)), text)
-        values = dict(_flatten(snapshot, scope, schema, content))
-    # The file may be shared by several services, or be older than the settings class.
-    skipped = [key for key in values if schema.properties and not any(not part.local for part in schema.find(key))]
-    if skipped:
-        warn(f"Skipped settings of {scope} that are unknown or local-only: {list_names(skipped, MAX_SKIPPED_NAMES)}")
+    if ".env" not in Path(name).name.lower():
+        guessed_suffix = _guess_suffix(text)
+        if guessed_suffix:
+            return _parse_object_file(snapshot, scope, name, text, suffix=guessed_suffix)
+    return _parse_dotenv_file(snapshot, scope, name, text)
+
+
+def _parse_object_file(snapshot: FleetSnapshot, scope: str, name: str, text: str, *, suffix: str) -> ValueFile:
+    """Return what a YAML, TOML or JSON file holds for a scope. Warns about repeated and skipped keys."""
+    duplicates: list[str] = []
+    content = _parse(name, partial(_PARSERS[suffix], duplicates), text)
+    duplicates += find_repeated_keys(snapshot, scope, content)
+    for key in duplicates:  # Only a warning, for backward compatibility.
+        warn(f"{name} has {key} twice: using the last value")
+    values = read_values(snapshot, scope, content)
+    pushable = _skip_unpushable(snapshot.schema(scope), scope, values)
     return ValueFile(
-        {key: value for key, value in values.items() if key not in skipped},
-        has_skipped=bool(skipped or skipped_variables),
-        has_sections=bool(suffix) and _has_sections(snapshot, scope, content),
+        values=pushable,
+        has_skipped=len(pushable) < len(values),
+        has_sections=_has_sections(snapshot, scope, content),
         names=list_names_in(content),
     )
+
+
+def _parse_dotenv_file(snapshot: FleetSnapshot, scope: str, name: str, text: str) -> ValueFile:
+    """Return what a .env file holds for a scope. Warns about skipped variables and keys."""
+    schema = snapshot.schema(scope)
+    skipped_variables: list[str] = []
+    read_variables = partial(_read_variables, skipped_variables, snapshot, schema, scope)
+    content = _parse(name, lambda text: snapshot.parse(scope, read_variables(text)), text)
+    values = dict(_flatten(snapshot, scope, schema, content))
+    pushable = _skip_unpushable(schema, scope, values)
+    return ValueFile(
+        values=pushable,
+        has_skipped=bool(skipped_variables) or len(pushable) < len(values),
+        has_sections=False,
+        names=list_names_in(content),
+    )
+
+
+def _skip_unpushable(schema: Schema, scope: str, values: dict[str, Any]) -> dict[str, Any]:
+    """Return the values without those of unknown and local-only settings, and warn about these.
+
+    They are no error, because the file may be shared by several services, or be older than the settings class.
+    """
+    if not schema.properties:  # No worker has reported its settings.
+        return values
+    pushable = {}
+    skipped = []
+    for key, value in values.items():
+        if any(not part.local for part in schema.find(key)):
+            pushable[key] = value
+        else:
+            skipped.append(key)
+    if skipped:
+        warn(f"Skipped settings of {scope} that are unknown or local-only: {list_names(skipped, MAX_SKIPPED_NAMES)}")
+    return pushable
 
 
 def read_object_file(name: str) -> dict[str, Any]:
@@ -185,7 +226,9 @@ def _guess_suffix(text: str) -> str:
         return ".json"
     if any(re.fullmatch(r"\[.+\]", line) for line in lines):
         return ".toml"
-    return ".yaml" if lines and re.match(r"---|[^=\s]+:(\s|$)", lines[0]) else ""
+    if lines and re.match(r"---|[^=\s]+:(\s|$)", lines[0]):
+        return ".yaml"
+    return ""
 
 
 def _read_variables(
@@ -224,7 +267,12 @@ def parse_dotenv(content: str) -> dict[str, str]:
     def expand(match: re.Match[str]) -> str:
         if not match["end"]:
             return match[0]
-        text = texts.get(match["name"], match[0] if match["default"] is None else match["default"]) or ""
+        if match["name"] in texts:
+            text = texts[match["name"]] or ""
+        elif match["default"] is not None:
+            text = match["default"]
+        else:
+            text = match[0]
         budget.spend(len(text.encode(errors="replace")))
         return text
 
@@ -303,7 +351,10 @@ def _parse_yaml(duplicates: list[str], text: str) -> Any:
     if not all(isinstance(content, dict) for content in documents):
         return documents
     duplicates.extend(_find_duplicates(chain(*documents)))
-    return {name: value for content in documents for name, value in content.items()}
+    merged = {}
+    for content in documents:
+        merged.update(content)
+    return merged
 
 
 def _to_number(text: str) -> Number:
