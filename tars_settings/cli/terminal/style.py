@@ -33,14 +33,21 @@ class Line:
         self.indent = indent
         self.spans: list[Span] = []
         for part in parts:
-            self.spans += part.spans if isinstance(part, Line) else [Span(part) if isinstance(part, str) else part]
+            if isinstance(part, Line):
+                self.spans += part.spans
+            elif isinstance(part, str):
+                self.spans.append(Span(part))
+            else:
+                self.spans.append(part)
 
     def __str__(self) -> str:
         return "".join(span.text for span in self.spans)
 
     def render(self, *, colour: bool) -> str:
         """Return the text with control characters escaped, and with ANSI styles if *colour* is set."""
-        return "".join(_paint(printable(span.text), span.style if colour else "plain") for span in self.spans)
+        if not colour:
+            return "".join(printable(span.text) for span in self.spans)
+        return "".join(_paint(printable(span.text), span.style) for span in self.spans)
 
 
 def styled(text: str, style: Style) -> Line:

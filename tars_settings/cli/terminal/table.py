@@ -48,10 +48,13 @@ class Table(Struct, frozen=True):
 
 def format_plain(table: Table) -> list[str]:
     """Return the headings and each row as one line, unstyled and complete."""
-    rows = [[column.heading for column in _columns(table)], *([str(cell) for cell in row] for row in _cells(table))]
-    widths = [
-        max(size for size in map(measure, cells) if size <= MAX_PADDED_WIDTH) for cells in zip(*rows, strict=True)
-    ]
+    rows = [[column.heading for column in _columns(table)]]
+    for row in _cells(table):
+        rows.append([str(cell) for cell in row])
+    widths = []
+    for cells in zip(*rows, strict=True):
+        sizes = map(measure, cells)
+        widths.append(max(size for size in sizes if size <= MAX_PADDED_WIDTH))
     return [str(_join(row, widths)) for row in rows]
 
 
@@ -91,27 +94,48 @@ def _measure_columns(columns: Sequence[Column], rows: Sequence[Sequence[Line]]) 
 
 
 def _columns(table: Table) -> list[Column]:
-    return [Column(column) if isinstance(column, str) else column for column in table.columns]
+    columns = []
+    for column in table.columns:
+        if isinstance(column, str):
+            columns.append(Column(heading=column))
+        else:
+            columns.append(column)
+    return columns
 
 
 def _cells(table: Table) -> list[list[Line]]:
-    return [[escape(Line(c if isinstance(c, Line | Span) else to_text(c))) for c in row] for row in table.rows]
+    return [list(map(_to_line, row)) for row in table.rows]
+
+
+def _to_line(cell: object) -> Line:
+    if isinstance(cell, Line | Span):
+        return escape(Line(cell))
+    return escape(Line(to_text(cell)))
 
 
 def _hide_repeats(columns: Sequence[Column], rows: Sequence[Sequence[Line]]) -> Iterator[list[Line]]:
     above: list[str] = []
     for row in rows:
         texts = [str(cell) for cell in row]
-        yield [
-            Line() if column.hides_repeats and texts[:count] == above[:count] else cell
-            for count, (column, cell) in enumerate(zip(columns, row, strict=True), 1)
-        ]
+        shown = []
+        for count, (column, cell) in enumerate(zip(columns, row, strict=True), start=1):
+            if column.hides_repeats and texts[:count] == above[:count]:
+                shown.append(Line())
+            else:
+                shown.append(cell)
+        yield shown
         above = texts
 
 
 def _min_width(column: Column, full: int) -> int:
-    limits = {"truncate": MIN_TRUNCATED_WIDTH, "wrap": min(max(MIN_WRAPPED_WIDTH, full // 2), MIN_PARAGRAPH_WIDTH)}
-    return max(min(full, limits.get(column.overflow, full)), measure(column.heading))
+    """Return how narrow a column may become. *full* is the width of its widest cell or its heading."""
+    if column.overflow == "truncate":
+        limit = MIN_TRUNCATED_WIDTH
+    elif column.overflow == "wrap":
+        limit = min(max(MIN_WRAPPED_WIDTH, full // 2), MIN_PARAGRAPH_WIDTH)
+    else:
+        limit = full
+    return max(min(full, limit), measure(column.heading))
 
 
 def _share_width(columns: Sequence[Column], full: dict[int, int], width: int) -> dict[int, int]:
@@ -132,6 +156,7 @@ def _share_width(columns: Sequence[Column], full: dict[int, int], width: int) ->
 def _fit_row(
     row: dict[int, Line], columns: Sequence[Column], widths: dict[int, int], width: int, ellipsis: str
 ) -> Iterator[Line]:
+    """Yield the lines of one row: the cells that fit side by side, then each other cell with its heading."""
     beside: list[list[Line]] = []
     under = {index: cell for index, cell in row.items() if index not in widths and str(cell)}
     for index, size in widths.items():
@@ -140,7 +165,8 @@ def _fit_row(
             cell = truncate(cell, size, ellipsis)
         lines = wrap(cell, size)
         if beside and max(map(measure, lines)) > size:  # A long word, such as a URL or a command.
-            under[index], lines = cell, []
+            under[index] = cell
+            lines = []
         beside.append(lines)
     for cells in zip_longest(*beside, fillvalue=Line()):
         yield _join(cells, list(widths.values()))

@@ -115,7 +115,8 @@ def format_type(info: SettingInfo) -> str:
     """Format a setting's type with its constraints, or its choices."""
     if info.choices:
         return " or ".join(map(to_text, info.choices))
-    lower, upper = "above" if info.excludes_minimum else "from", "below" if info.excludes_maximum else "to"
+    lower = "above" if info.excludes_minimum else "from"
+    upper = "below" if info.excludes_maximum else "to"
     constraints = {lower: info.minimum, upper: info.maximum, "matching": info.pattern or None}
     texts = [f"{label} {to_text(limit)}" for label, limit in constraints.items() if limit is not None]
     return " ".join(filter(None, (re.sub(r"\btext\b", "string", info.type), *texts, info.unit)))
@@ -123,19 +124,21 @@ def format_type(info: SettingInfo) -> str:
 
 def describe_temporary_values(snapshot: FleetSnapshot, service: str) -> list[dict[str, Any]]:
     """Return the temporary overrides of a service and of its groups and workers, for `--json`."""
-    return [
-        {
-            "key": assignment.key,
-            "value": snapshot.mask(scope, {assignment.key: assignment.value})[assignment.key],
-            "seconds_left": max(0, ends_at(assignment) - int(snapshot.pushes.now())),
-            "for_all_at": _promoted_at(snapshot, assignment),
-            **describe_push(assignment),
-            "by": author(assignment),
-        }
-        for scope in snapshot.scopes(service)
-        for assignment in snapshot.assignments(scope)
-        if assignment.for_s
-    ]
+    overrides = []
+    for scope in snapshot.scopes(service):
+        for assignment in snapshot.assignments(scope):
+            if not assignment.for_s:
+                continue
+            override = {
+                "key": assignment.key,
+                "value": snapshot.mask(scope, {assignment.key: assignment.value})[assignment.key],
+                "seconds_left": max(0, ends_at(assignment) - int(snapshot.pushes.now())),
+                "for_all_at": _promoted_at(snapshot, assignment),
+                **describe_push(assignment),
+                "by": author(assignment),
+            }
+            overrides.append(override)
+    return overrides
 
 
 def describe_loss(snapshot: FleetSnapshot, lost: Assignment, replacement: Replacement) -> dict[str, Any]:

@@ -103,7 +103,12 @@ def _change_lines(snapshot: FleetSnapshot, entry: TimelineEntry, *, is_aligned: 
 
 def _unwrap(lines: Iterable[Line]) -> Line:
     """Join lines with spaces, without their indentation."""
-    return _join((Line(*line.spans[0 if line.spans[0].text.strip() else 1 :]) for line in lines), " ")
+    unindented = []
+    for line in lines:
+        first, *rest = line.spans
+        is_indent = not first.text.strip()
+        unindented.append(Line(*rest) if is_indent else line)
+    return _join(unindented, " ")
 
 
 def _join(lines: Iterable[Line], separator: str) -> Line:

@@ -55,12 +55,11 @@ def _whole_values(fleet: Fleet, snapshot: FleetSnapshot, plan: PlannedPush) -> l
     settings = masked_settings(snapshot, scope, *changes.keys, in_use=ask_worker(fleet, scope, changes.keys))
     current = {setting.info.key: setting.value for setting in settings}
     new = with_plan(snapshot, plan).mask(scope, changes.values)
-    return [
-        {
-            "key": key,
-            "present": current.get(key, {other: value for other, value in current.items() if overlap(other, key)}),
-            "new": new.get(key),
-            "is_unset": key not in new,
-        }
-        for key in changes.keys
-    ]
+    described = []
+    for key in changes.keys:
+        if key in current:
+            present = current[key]
+        else:  # The key is a nested model, or an entry of a dict.
+            present = {other: value for other, value in current.items() if overlap(other, key)}
+        described.append({"key": key, "present": present, "new": new.get(key), "is_unset": key not in new})
+    return described

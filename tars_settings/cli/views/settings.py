@@ -251,9 +251,18 @@ def unreported_warnings(settings: Sequence[Setting]) -> Iterator[str]:
 
 def disconnected_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:
     """Yield warnings that name the workers whose status confirms none of the printed values."""
-    frozen, lost, pending = list[Worker](), list[Worker](), list[Worker]()
-    views = workers_by_view(snapshot, scope)
-    for view, workers in views.items():
+    yield from _unconfirmed_warnings(snapshot, scope)
+    yield from _other_process_warnings(snapshot, scope, settings)
+    if _is_stopped_worker(snapshot, scope) and any(setting.assignment for setting in settings):
+        yield f"{scope} is offline, and may hold other values than those pushed to it."
+
+
+def _unconfirmed_warnings(snapshot: FleetSnapshot, scope: str) -> Iterator[str]:
+    """Yield one warning each for the workers that are frozen, offline but possibly running, or behind."""
+    frozen: list[Worker] = []
+    lost: list[Worker] = []
+    pending: list[Worker] = []
+    for view, workers in workers_by_view(snapshot, scope).items():
         if view.is_frozen:
             frozen += workers
         elif view.is_online and not view.is_synced:
@@ -269,10 +278,13 @@ def disconnected_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequenc
         verb = "has" if len(pending) == 1 else "have"
         names = _list_names(snapshot, scope, pending)
         yield f"{names} {verb} not acknowledged the latest push, and may hold other values."
-    yield from _other_process_warnings(snapshot, scope, settings)
-    has_stopped = _is_worker(snapshot, scope) and not any(view.may_be_running for view in views)
-    if has_stopped and any(setting.assignment for setting in settings):
-        yield f"{scope} is offline, and may hold other values than those pushed to it."
+
+
+def _is_stopped_worker(snapshot: FleetSnapshot, scope: str) -> bool:
+    """Return whether a scope names one worker, and no process of that name may still be running."""
+    if not _is_worker(snapshot, scope):
+        return False
+    return not any(view.may_be_running for view in workers_by_view(snapshot, scope))
 
 
 def _other_process_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:
@@ -315,10 +327,16 @@ def _missing_model_warnings(snapshot: FleetSnapshot, scope: str, settings: Seque
 
 def _describe_local(snapshot: FleetSnapshot, scope: str, setting: Setting) -> str:
     sources = f" ({', '.join(setting.local_sources)})" if setting.local_sources else ""
-    shown = "the pushed value" if setting.assignment else "no value" if setting.required else "the default"
+    if setting.assignment:
+        shown = "the pushed value"
+    elif setting.required:
+        shown = "no value"
+    else:
+        shown = "the default"
     text = f"{setting.info.key} is set locally on {_share(setting.set_locally, setting)}{sources}"
     text += f", and the fleet has {shown}."
-    if (local := _find_outliers(setting, "local")) and not _is_worker(snapshot, scope):
+    local = _find_outliers(setting, "local")
+    if local and not _is_worker(snapshot, scope):
         text += f" For their values, query {_list_workers(local)}."
     return text
 
