@@ -229,8 +229,11 @@ def _find_files(path: str) -> Iterable[str]:
         raise StorageError("PATH is empty: specify a file or a directory")
     if not Path(path).is_dir():
         return [path]
-    files = [file for file in Path(path).rglob("*") if file.suffix.lower() in SUFFIXES]
-    visible = [file for file in files if not any(part.startswith(".") for part in file.relative_to(path).parts)]
+    visible = []
+    for file in Path(path).rglob("*"):
+        is_hidden = any(part.startswith(".") for part in file.relative_to(path).parts)
+        if file.suffix.lower() in SUFFIXES and not is_hidden:
+            visible.append(file)
     if not visible:
         raise StorageError(f"{path} contains no YAML, TOML or JSON files")
     return sorted(map(str, visible))

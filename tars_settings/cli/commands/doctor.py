@@ -289,17 +289,30 @@ def _check_writer_key(fleet: Fleet) -> Diagnosis:
     return Diagnosis("writer key", False, f"the fleet does not list your key: ask the fleet owner to run `{add}`")
 
 
+class _Timestamp(Struct, frozen=True):
+    """The time of a status or a push, by the clock of the host that sent it."""
+
+    unix_s: float
+    owner: str
+    advice: str
+    """What to do after correcting that clock. It is appended to a sentence."""
+
+
 def _check_clock(snapshot: FleetSnapshot) -> Diagnosis:
     """Detect clock skew by looking for a timestamp in the future, in a status or in the latest push to a scope."""
-    forget = ". Then start the worker, or run `tars-settings status --forget`"
-    times = {(worker.name, "" if worker.is_online else forget): worker.status.at for worker in snapshot.workers()}
+    timestamps = []
+    for worker in snapshot.workers():
+        advice = "" if worker.is_online else ". Then start the worker, or run `tars-settings status --forget`"
+        timestamps.append(_Timestamp(worker.status.at, owner=worker.name, advice=advice))
     for scope in snapshot.scopes():
         # Earlier pushes stay in the history long after the clock was corrected.
-        if push := next((push for push in snapshot.history(scope) if not push.is_revoked), None):
-            times[f"revision {push.epoch} of {scope}", f". Then push to {scope} again"] = push.at
-    name, advice = latest = max(times, key=times.__getitem__, default=("", ""))
-    difference_s = times.get(latest, 0) - time.time()
+        push = next((push for push in snapshot.history(scope) if not push.is_revoked), None)
+        if push:
+            owner = f"revision {push.epoch} of {scope}"
+            timestamps.append(_Timestamp(push.at, owner=owner, advice=f". Then push to {scope} again"))
+    latest = max(timestamps, key=lambda timestamp: timestamp.unix_s, default=_Timestamp(0, owner="", advice=""))
+    difference_s = latest.unix_s - time.time()
     if difference_s < MAX_CLOCK_SKEW_S:
         return Diagnosis("clock", True, "no clock skew detected")
-    text = f"{name} has a timestamp {difference_s:.0f}s in the future. Compare the clocks of both hosts"
-    return Diagnosis("clock", False, f"{text}, and run `timedatectl set-ntp true` where it is wrong{advice}")
+    text = f"{latest.owner} has a timestamp {difference_s:.0f}s in the future. Compare the clocks of both hosts"
+    return Diagnosis("clock", False, f"{text}, and run `timedatectl set-ntp true` where it is wrong{latest.advice}")

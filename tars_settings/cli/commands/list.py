@@ -182,9 +182,8 @@ def _save(snapshot: FleetSnapshot, service: str, terms: Sequence[str], name: str
     """Save the pushed values that match the search terms, and warn where workers hold other values."""
     from tars_settings.cli.formats.dump import save_values  # Rarely needed, so imported lazily.
 
-    settings = {
-        scope: _search(snapshot.settings(scope), terms) for scope in ([service] if service else snapshot.services())
-    }
+    services = [service] if service else snapshot.services()
+    settings = {scope: _search(snapshot.settings(scope), terms) for scope in services}
     keys = [setting.info.key for setting in settings.get(service, ())]
     if terms and not keys:
         raise UsageError(f"{name} was not written, because no setting of {service} matches {' '.join(terms)}")

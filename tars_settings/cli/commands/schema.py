@@ -78,7 +78,10 @@ def _describe_files(snapshot: FleetSnapshot) -> dict[str, Any]:
 def _relax(schema: Schema) -> Schema:
     """Relax a schema to what `apply` accepts: partial objects, aliases, and shorthands such as `10m`."""
     properties = {name: _relax(part) for name, part in schema.properties.items()}
-    aliases = {alias: properties[name] for name, part in schema.properties.items() for alias in part.names}
+    aliases = {}
+    for name, part in schema.properties.items():
+        for alias in part.names:
+            aliases[alias] = properties[name]
     return structs.replace(
         schema,
         required=(),
@@ -92,9 +95,11 @@ def _relax(schema: Schema) -> Schema:
 def _describe_variables(snapshot: FleetSnapshot, service: str) -> Result:
     """Return a `.env.example`. Each variable is commented out, because setting it would override pushes."""
     services = snapshot.services() if service == ALL else [service]
-    infos = [
-        _mask_default(snapshot, name, s.info) for name in services for s in snapshot.settings(name) if s.info.variable
-    ]
+    infos = []
+    for name in services:
+        for setting in snapshot.settings(name):
+            if setting.info.variable:
+                infos.append(_mask_default(snapshot, name, setting.info))
     lines = []
     for info in infos:
         comment = ": ".join(filter(None, (info.description, format_type(info))))
@@ -106,6 +111,6 @@ def _describe_variables(snapshot: FleetSnapshot, service: str) -> Result:
 
 def _mask_default(snapshot: FleetSnapshot, service: str, info: SettingInfo) -> SettingInfo:
     default = snapshot.mask(service, {info.key: info.default})[info.key]
-    return (
-        structs.replace(info, default=None, secret=True) if default == MASK else structs.replace(info, default=default)
-    )
+    if default == MASK:
+        return structs.replace(info, default=None, secret=True)
+    return structs.replace(info, default=default)

@@ -139,7 +139,13 @@ def _suggest_doctor(advice: list[Advice]) -> list[Advice]:
     if not has_several_servers(BrokerAddress.parse(load_operator_config().broker)):
         return advice
     step = "Run `tars-settings doctor` to compare the broker's servers"
-    return [Advice(it.note, f"{step}. {it.text}") if it.note.kind == "late" else it for it in advice]
+    extended = []
+    for item in advice:
+        if item.note.kind == "late":
+            extended.append(Advice(item.note, f"{step}. {item.text}"))
+        else:
+            extended.append(item)
+    return extended
 
 
 def _forget(fleet: Fleet, service: str) -> Forgotten:
