@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from tars_settings.fleet.admin.keys import Keys as Keys
     from tars_settings.fleet.changes import Changes as Changes
     from tars_settings.fleet.fleet import Fleet as Fleet
-    from tars_settings.fleet.history.log import PastPush as PastPush
+    from tars_settings.fleet.history.past_pushes import PastPush as PastPush
     from tars_settings.fleet.history.rollouts import Rollout as Rollout
     from tars_settings.fleet.history.rollouts import Stage as Stage
     from tars_settings.fleet.push.result import PushResult as PushResult
@@ -61,7 +61,7 @@ _NAMES = {
     "errors": "BrokerError ConfigurationError ConflictError NotOpenError PushError StorageError TarsSettingsError",
     "fleet.fleet": "Fleet",
     "fleet.changes": "Changes",
-    "fleet.history.log": "PastPush",
+    "fleet.history.past_pushes": "PastPush",
     "fleet.history.rollouts": "Rollout Stage",
     "fleet.admin.keys": "Keys",
     "fleet.push.result": "PushResult WorkerKey",

@@ -19,7 +19,7 @@ import tars_settings
 from tars_settings import testing
 from tars_settings.cli.command import Command
 from tars_settings.cli.registry import SECTIONS
-from tars_settings.fleet.shortcuts import Shortcuts
+from tars_settings.fleet.read_methods import Shortcuts
 from tars_settings.schema.model import SettingInfo
 from tars_settings.ui import answers, create_app
 from tars_settings.ui.api.openapi import describe_routes

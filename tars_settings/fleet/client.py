@@ -11,7 +11,7 @@ from tars_settings.errors import BrokerError
 from tars_settings.progress import blocking_step
 from tars_settings.protocol.events import CatchUpRequested, Disconnected, ScopesAdded, TakenBack, Written
 from tars_settings.protocol.gossip.catchup import MAX_DURATION_S
-from tars_settings.protocol.lines import SignedLine
+from tars_settings.protocol.signed_lines import SignedLine
 
 
 class _ReadProgress(NamedTuple):

@@ -4,16 +4,16 @@ from collections.abc import Collection, Sequence
 
 from tars_settings.config import CompleteConfig
 from tars_settings.connection.address import BrokerAddress
-from tars_settings.connection.probe import FreshnessGuard
+from tars_settings.connection.freshness_probe import FreshnessGuard
 from tars_settings.connection.runtime import Runtime
 from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.admin.backup import restore_lines
 from tars_settings.fleet.admin.keys import Keys
 from tars_settings.fleet.client import OperatorClient
 from tars_settings.fleet.credentials import MESSAGES_FILE
-from tars_settings.fleet.history.archive import JournalArchive
-from tars_settings.fleet.history.journals import LocalHistory
-from tars_settings.fleet.history.roster import Removal, Roster
+from tars_settings.fleet.history.known_members import Removal, Roster
+from tars_settings.fleet.history.known_pushes import LocalHistory
+from tars_settings.fleet.history.local_archive import JournalArchive
 from tars_settings.fleet.observer import WHOLE_FLEET, Focus, Observer
 from tars_settings.fleet.push.publisher import TIMEOUT_S, Publisher
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot

@@ -13,7 +13,7 @@ What the application calls:
 Starting:
 
 - `local_values`: reading the environment and files again at `join` and `reload`.
-- `required`: waiting for the broker if a required value is missing.
+- `required_values`: waiting for the broker if a required value is missing.
 - `startup`: what `fetch` leaves behind for `join`.
 
 Applying a push:
@@ -25,8 +25,8 @@ Applying a push:
 Reporting to operators:
 
 - `restart`: which changed settings need a restart.
-- `exits`: whether the process is crashing or shutting down.
-- `readback`: checking that the broker still holds the worker's status, and detecting a name clash.
-- `responder`: responding to queries, including pre-flight validation.
+- `crash_detection`: whether the process is crashing or shutting down.
+- `status_readback`: checking that the broker still holds the worker's status, and detecting a name clash.
+- `query_responder`: responding to queries, including pre-flight validation.
 - `local_inputs`: the local values that a query for `check` receives.
 """

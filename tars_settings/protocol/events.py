@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from tars_settings.protocol.lines import SignedLine
+from tars_settings.protocol.signed_lines import SignedLine
 
 
 class Event(Struct, frozen=True):

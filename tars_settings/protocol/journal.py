@@ -11,8 +11,10 @@ from msgspec.structs import replace
 from tars_settings.limits import MAX_CONTENT_BYTES, MAX_INTEGER, MAX_JOURNALS, MAX_TOPIC_BYTES
 from tars_settings.protocol.crypto import sealed_size
 from tars_settings.protocol.last_write import LastWriteIndex
-from tars_settings.protocol.legacy.keys import ENTRY, from_journal_key, is_entry, is_marker, to_journal_key
-from tars_settings.protocol.lines import (
+from tars_settings.protocol.legacy.entry_encoding import ENTRY, from_journal_key, is_entry, is_marker, to_journal_key
+from tars_settings.protocol.names import is_key, keys_above, names_in
+from tars_settings.protocol.reasons import ABSENT
+from tars_settings.protocol.signed_lines import (
     MARK,
     VERSION,
     SignedLine,
@@ -22,8 +24,6 @@ from tars_settings.protocol.lines import (
     prepare_parsing,
     replace_marks,
 )
-from tars_settings.protocol.names import is_key, keys_above, names_in
-from tars_settings.protocol.reasons import ABSENT
 from tars_settings.protocol.trust import Writer
 
 Count = Annotated[int, Meta(ge=0, le=MAX_INTEGER)]

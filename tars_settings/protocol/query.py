@@ -14,9 +14,9 @@ from msgspec.structs import replace
 
 from tars_settings.limits import MAX_CONTENT_BYTES, MAX_JOURNAL_BYTES
 from tars_settings.protocol.crypto import ReplyKey, Signer, seal
-from tars_settings.protocol.legacy.keys import from_journal_key, to_journal_key
-from tars_settings.protocol.lines import parse_json, parse_lines, prepare_parsing, sign_line
+from tars_settings.protocol.legacy.entry_encoding import from_journal_key, to_journal_key
 from tars_settings.protocol.names import is_key
+from tars_settings.protocol.signed_lines import parse_json, parse_lines, prepare_parsing, sign_line
 from tars_settings.protocol.status import Refusal
 from tars_settings.protocol.trust import Trust, Writer
 

@@ -12,8 +12,8 @@ from msgspec import Meta, Raw, Struct
 
 from tars_settings.limits import MAX_INTEGER
 from tars_settings.protocol.legacy.markers import parse_marker
-from tars_settings.protocol.lines import parse_json, prepare_parsing
 from tars_settings.protocol.names import is_name, service_of
+from tars_settings.protocol.signed_lines import parse_json, prepare_parsing
 
 ABSENT = Raw()
 """The value of a field that a delta does not contain."""

@@ -12,8 +12,8 @@ from msgspec import Meta, Struct
 
 from tars_settings.limits import MAX_SHADOWS, MAX_STATUS_ITEMS, MAX_STATUS_KEYS, MAX_STATUS_TEXT_LENGTH
 from tars_settings.protocol.journal import Count
-from tars_settings.protocol.lines import parse_json, prepare_parsing
 from tars_settings.protocol.names import overlap
+from tars_settings.protocol.signed_lines import parse_json, prepare_parsing
 
 State = Literal["catching up", "ready", "degraded", "offline"]
 Text = Annotated[str, Meta(max_length=MAX_STATUS_TEXT_LENGTH)]

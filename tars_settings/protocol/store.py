@@ -10,9 +10,9 @@ from tars_settings.limits import MAX_STATUS_ITEMS
 from tars_settings.protocol import problems
 from tars_settings.protocol.crypto import Cipher, FleetKey
 from tars_settings.protocol.journal import Journal, drop_covered, parse_journal
-from tars_settings.protocol.lines import SignedLine, join_lines, parse_lines
 from tars_settings.protocol.merge import Assignment, Period, effective, find_assignments
 from tars_settings.protocol.names import ALL, KeySet, Topics, service_of
+from tars_settings.protocol.signed_lines import SignedLine, join_lines, parse_lines
 from tars_settings.protocol.signed_secrets import SignedSecrets
 from tars_settings.protocol.trust import FREE_VERSIONS, Trust, Writer
 

@@ -7,8 +7,8 @@ from typing import NamedTuple
 import msgspec
 
 from tars_settings.protocol.events import Now
-from tars_settings.protocol.lines import parse_json, prepare_parsing
 from tars_settings.protocol.merge import Assignment, Period
+from tars_settings.protocol.signed_lines import parse_json, prepare_parsing
 from tars_settings.protocol.store import JournalStore
 
 CANCEL_TTL_S = 1

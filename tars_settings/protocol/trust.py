@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from tars_settings.limits import MAX_INTEGER
 from tars_settings.protocol.crypto import key_id
-from tars_settings.protocol.lines import VERSION, SignedLine, encode_over, parse_json, prepare_parsing
 from tars_settings.protocol.names import is_at_or_above, is_key, is_name, is_scope, service_of
+from tars_settings.protocol.signed_lines import VERSION, SignedLine, encode_over, parse_json, prepare_parsing
 
 PublicKey = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
 ALL_GRANTS = "*"

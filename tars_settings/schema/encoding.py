@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from tars_settings.errors import PushError
-from tars_settings.protocol.lines import is_nested_too_deeply
+from tars_settings.protocol.signed_lines import is_nested_too_deeply
 from tars_settings.schema.model import Schema, options_of
 
 _OLD_DECIMAL = [("number", ""), ("string", "")]

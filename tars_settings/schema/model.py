@@ -13,8 +13,8 @@ from msgspec import UNSET, Struct, structs
 
 from tars_settings.limits import MAX_OPTIONS, MAX_SETTINGS
 from tars_settings.mask import mask_value
-from tars_settings.protocol.lines import parse_json, prepare_parsing
 from tars_settings.protocol.names import is_key, names_in
+from tars_settings.protocol.signed_lines import parse_json, prepare_parsing
 
 _TYPES = {"string": "text", "array": "list"} | {name: name for name in ("number", "integer", "boolean", "object")}
 _FORMATS = {"duration": "duration", "date": "date", "time": "time", "date-time": "date and time"}

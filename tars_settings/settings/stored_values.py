@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from tars_settings.config import FleetConfig
-from tars_settings.protocol.lines import parse_json, prepare_parsing
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import Topics, scopes_above
+from tars_settings.protocol.signed_lines import parse_json, prepare_parsing
 from tars_settings.protocol.store import JournalStore
 from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.validation.attempt import S
 from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot
-from tars_settings.storage.pinned import Pin
+from tars_settings.storage.kill_switch import Pin
 from tars_settings.storage.replica import Replica
 
 if TYPE_CHECKING:

@@ -17,7 +17,7 @@ import pytest
 from pydantic import field_validator
 
 from tars_settings import BrokerError, Fleet, PushError, fetch
-from tars_settings.connection import backoff, comparison, mqtt, probe
+from tars_settings.connection import backoff, freshness_probe, mqtt, server_comparison
 from tars_settings.fleet.snapshot import health
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
 from tars_settings.protocol.gossip import catchup
@@ -45,8 +45,10 @@ class PickySettings(SttSettings, service="stt-worker"):
 @pytest.fixture(autouse=True)
 def _short_probes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(mqtt, "FIRST_ANSWER_S", 10.0)  # A busy machine must not change the order of the servers.
-    monkeypatch.setattr(probe, "PAUSES_S", (0.02,) * 5)  # mosquitto delivers in order, so the pauses decide nothing.
-    monkeypatch.setattr(comparison, "REPLICATION_DELAY_S", 0.0)
+    monkeypatch.setattr(
+        freshness_probe, "PAUSES_S", (0.02,) * 5
+    )  # mosquitto delivers in order, so the pauses decide nothing.
+    monkeypatch.setattr(server_comparison, "REPLICATION_DELAY_S", 0.0)
 
 
 @pytest.fixture
@@ -271,7 +273,7 @@ def test_fetch_leaves_each_empty_server_only_once(
 
 def test_a_killed_process_leaves_no_probe_behind(broker: Mosquitto) -> None:
     program = f"""
-from tars_settings.connection.probe import *
+from tars_settings.connection.freshness_probe import *
 with watch(BrokerAddress.parse({broker.url!r}), Runtime(), "a/_probe/b", is_publisher=True) as it, it.published():
     it.read()
     input()
@@ -352,7 +354,7 @@ def test_doctor_does_not_mistake_pushes_on_their_way_for_a_gap(
 
     lag_behind_one_push(3)
     clock = SimpleNamespace(monotonic=time.monotonic, sleep=lambda _: lag_behind_one_push(4))
-    monkeypatch.setattr(comparison, "time", clock)
+    monkeypatch.setattr(server_comparison, "time", clock)
     assert "2 servers hold the same pushes" in ben.type("doctor")
 
 

@@ -17,7 +17,7 @@ from tars_settings import Fleet
 from tars_settings.errors import ConfigurationError
 from tars_settings.fleet.push import publisher
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer, decrypt
-from tars_settings.protocol.lines import SignedLine, join_lines, parse_lines, sign_line
+from tars_settings.protocol.signed_lines import SignedLine, join_lines, parse_lines, sign_line
 from tars_settings.protocol.status import Status
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import TOPICS, Person, SttSettings, Workers, invent_schema, invent_worker

@@ -7,7 +7,7 @@ from base64 import b64encode
 from typing import Any
 from unittest.mock import patch
 
-from tars_settings.protocol.legacy.keys import is_entry
+from tars_settings.protocol.legacy.entry_encoding import is_entry
 from tests.simulator import storm
 from tests.simulator.__main__ import KINDS
 from tests.simulator.fleet import FLEET_KEY, shortcuts

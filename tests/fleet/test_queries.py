@@ -19,12 +19,12 @@ from tars_settings.connection.mqtt import Connection
 from tars_settings.fleet.queries import mask_answer
 from tars_settings.fleet.snapshot.holdings import WorkerView
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
-from tars_settings.live import responder as answer
+from tars_settings.live import query_responder
 from tars_settings.mask import MASK
 from tars_settings.protocol.crypto import Cipher, FleetKey, ReplyKey, Signer
 from tars_settings.protocol.events import Received
-from tars_settings.protocol.lines import parse_lines
 from tars_settings.protocol.query import Answer, InUse, Query, open_answer, sign_query
+from tars_settings.protocol.signed_lines import parse_lines
 from tars_settings.ui.views.page_state import check_text
 from tests.fleet.queried_settings import ModelSettings, SilentSettings
 from tests.support.brokers import Mosquitto
@@ -249,7 +249,7 @@ def test_a_worker_without_a_free_thread_answers_the_next_question(
     join("kitchen", ModelSettings)
     ask(fleet, "stt-worker@kitchen")
     with monkeypatch.context() as patch:
-        patch.setattr(answer, "threading", SimpleNamespace(Thread=RefusedThread))
+        patch.setattr(query_responder, "threading", SimpleNamespace(Thread=RefusedThread))
         change_runtime(fleet, query_timeout_s=0.05, preflight_timeout_s=0.05)
         assert not would_refuse(fleet, "huge")
         assert was_refused.wait(30)

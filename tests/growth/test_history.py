@@ -5,8 +5,8 @@ from functools import partial
 from pathlib import Path
 
 from tars_settings.fleet.display.timeline import Timeline
-from tars_settings.fleet.history.archive import JournalArchive
-from tars_settings.fleet.history.log import find_gaps, list_assignments
+from tars_settings.fleet.history.local_archive import JournalArchive
+from tars_settings.fleet.history.past_pushes import find_gaps, list_assignments
 from tars_settings.protocol.journal import Delta, Journal
 from tars_settings.testing import InMemoryFleet
 from tests.growth.lines import assert_linear, count_lines

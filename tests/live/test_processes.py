@@ -250,7 +250,7 @@ import os, sys, threading
 from pydantic import field_validator
 from tars_settings import Settings, join
 from tars_settings.connection import fork
-from tars_settings.live.responder import Responder
+from tars_settings.live.query_responder import Responder
 from tests.support.waiting import wait_until
 from tests.support.worker_internals import reconnect
 

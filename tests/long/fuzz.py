@@ -39,9 +39,9 @@ from tars_settings.protocol.events import (
 )
 from tars_settings.protocol.gossip.peer import Peer
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.lines import parse_lines, sign_line
 from tars_settings.protocol.merge import Period, merge
 from tars_settings.protocol.names import Topics
+from tars_settings.protocol.signed_lines import parse_lines, sign_line
 from tars_settings.protocol.status import Status, encode_status, parse_status
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.writing.epochs import next_epoch

@@ -27,7 +27,7 @@ from pydantic import BaseModel, BeforeValidator, Field, HttpUrl, SecretStr, Stri
 from pydantic_settings import NoDecode
 
 from tars_settings import Settings
-from tars_settings.cli.formats.load import read_object_file
+from tars_settings.cli.formats.read_values import read_object_file
 from tars_settings.errors import StorageError
 from tars_settings.schema.model import Schema, parse_schema
 from tars_settings.schema.parsing import parse_text, parse_texts

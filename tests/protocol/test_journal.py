@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from tars_settings.limits import MAX_JOURNALS
 from tars_settings.protocol.journal import Delta, Journal, drop_covered, parse_journal
-from tars_settings.protocol.lines import SignedLine
+from tars_settings.protocol.signed_lines import SignedLine
 from tests.simulator.fleet import FLEET_KEY, OPS, ROOT, WRITERS, sign_deltas
 from tests.simulator.world import SERVICE
 from tests.support.journals import deltas

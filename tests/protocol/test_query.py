@@ -7,7 +7,6 @@ import pytest
 from msgspec.structs import replace
 
 from tars_settings.protocol.crypto import ReplyKey
-from tars_settings.protocol.lines import sign_line
 from tars_settings.protocol.query import (
     Answer,
     InUse,
@@ -18,6 +17,7 @@ from tars_settings.protocol.query import (
     seal_answer,
     sign_query,
 )
+from tars_settings.protocol.signed_lines import sign_line
 from tars_settings.protocol.status import Refusal
 from tests.simulator.fleet import COLLEAGUE, FLEET_KEY, NEWCOMER, OPS, WRITERS
 from tests.support.journals import new_store

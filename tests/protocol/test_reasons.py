@@ -12,7 +12,7 @@ from tars_settings.protocol.legacy import markers
 from tars_settings.protocol.reasons import encode_field, parse_rollback, parse_rollout, rollback_of
 from tars_settings.protocol.writing.compaction import StoredDelta, compact
 from tars_settings.protocol.writing.journal_writer import sign_journal
-from tars_settings.protocol.writing.takeover import take_over
+from tars_settings.protocol.writing.re_signing import take_over
 from tests.simulator.fleet import COLLEAGUE, LEAVER, OPS
 from tests.simulator.world import SERVICE, TOPICS
 from tests.support.journals import journals_of, message, new_store

@@ -3,8 +3,8 @@
 from msgspec.structs import replace
 
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.lines import sign_line
 from tars_settings.protocol.merge import Period
+from tars_settings.protocol.signed_lines import sign_line
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import TrustDocument
 from tests.simulator.fleet import COLLEAGUE, FLEET_KEY, NARROW, OPS, ROOT, WRITERS, sign_deltas, sign_trust

@@ -1,7 +1,7 @@
 from pathlib import Path
 from random import Random
 
-from tars_settings.fleet.history.log import group_pushes, list_assignments
+from tars_settings.fleet.history.past_pushes import group_pushes, list_assignments
 from tars_settings.protocol.events import Connected, Now, SettingsChanged, TimerElapsed
 from tars_settings.protocol.gossip.peer import Peer
 from tars_settings.protocol.journal import Delta

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.lines import SignedLine
+from tars_settings.protocol.signed_lines import SignedLine
 from tars_settings.protocol.trust import Trust, TrustDocument, Writer, is_grant
 from tests.simulator.fleet import LEAVER, NEW_ROOTS, NEWCOMER, OPS, ROOT, sign_deltas, sign_trust, without
 from tests.simulator.world import SERVICE, TOPICS

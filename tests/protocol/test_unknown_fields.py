@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from tars_settings.protocol.journal import Delta, Journal, collect_deltas, encode_delta, parse_journal
-from tars_settings.protocol.lines import SignedLine, parse_lines, sign_line
+from tars_settings.protocol.signed_lines import SignedLine, parse_lines, sign_line
 from tars_settings.protocol.trust import Trust, TrustDocument, encode_document
 from tests.simulator.fleet import FLEET_KEY, OPS, ROOT, WRITERS
 

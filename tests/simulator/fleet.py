@@ -11,18 +11,18 @@ from msgspec import Raw
 from msgspec.structs import replace
 
 from tars_settings.errors import PushError
-from tars_settings.protocol import crypto, lines, store
+from tars_settings.protocol import crypto, signed_lines, store
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
 from tars_settings.protocol.events import Written
 from tars_settings.protocol.journal import Delta, JournalBody, encode_delta
-from tars_settings.protocol.lines import SignedLine, sign_line
 from tars_settings.protocol.names import scopes_above
+from tars_settings.protocol.signed_lines import SignedLine, sign_line
 from tars_settings.protocol.trust import Trust, TrustDocument, Writer, encode_document
 from tars_settings.protocol.writing import journal_writer
+from tars_settings.protocol.writing.compare_and_swap import place_after
 from tars_settings.protocol.writing.epochs import next_epoch
 from tars_settings.protocol.writing.journal_writer import sign_journal
-from tars_settings.protocol.writing.revisions import place_after
-from tars_settings.protocol.writing.takeover import NO_TAKEOVER, Takeover, take_over
+from tars_settings.protocol.writing.re_signing import NO_TAKEOVER, Takeover, take_over
 from tests.simulator.order import DAY_S, Order
 from tests.simulator.swaps import Swap
 from tests.simulator.world import SERVICE, START_UNIX_S, TOPICS, Broker, Host, Task, World
@@ -42,8 +42,8 @@ WRITERS = (
 # Many peers decrypt and verify the same messages. These functions are pure, so their results can be remembered.
 REMEMBERED = [
     *((crypto, name, lru_cache(50_000)(getattr(crypto, name))) for name in ("decrypt", "encrypt", "derive_key")),
-    (lines, "verify", lru_cache(50_000)(lines.verify)),
-    (store, "parse_lines", lru_cache(50_000)(lines.parse_lines)),
+    (signed_lines, "verify", lru_cache(50_000)(signed_lines.verify)),
+    (store, "parse_lines", lru_cache(50_000)(signed_lines.parse_lines)),
 ]
 
 

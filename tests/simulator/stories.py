@@ -6,15 +6,11 @@ from unittest.mock import patch
 
 from msgspec.structs import replace
 
-from tars_settings.protocol import (
-    journal,
-    lines,
-    store,
-)
+from tars_settings.protocol import journal, signed_lines, store
 from tars_settings.protocol.events import Event, Received
 from tars_settings.protocol.journal import Delta, Journal
-from tars_settings.protocol.lines import SignedLine, sign_line
 from tars_settings.protocol.merge import merge
+from tars_settings.protocol.signed_lines import SignedLine, sign_line
 from tars_settings.protocol.trust import TrustDocument, Writer
 from tests.simulator.fleet import (
     CIPHER,
@@ -35,8 +31,8 @@ from tests.simulator.world import SERVICE, START_UNIX_S, TOPICS, Host, World, br
 
 JOURNAL = TOPICS.journal(SERVICE, OPS.key_id)
 SKIP_LONE_SURROGATES = (
-    (lines, "mark_lone_surrogates", lambda data: data),
-    (store, "parse_lines", lines.parse_lines),  # without the results that `shortcuts` remembers
+    (signed_lines, "mark_lone_surrogates", lambda data: data),
+    (store, "parse_lines", signed_lines.parse_lines),  # without the results that `shortcuts` remembers
 )
 
 

@@ -18,7 +18,7 @@ from tars_settings.protocol.merge import merge
 from tars_settings.protocol.names import join_names
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.writing.journal_writer import sign_journal
-from tars_settings.protocol.writing.takeover import NO_TAKEOVER, Takeover, take_over
+from tars_settings.protocol.writing.re_signing import NO_TAKEOVER, Takeover, take_over
 from tests.simulator.fleet import COLLEAGUE, LEAVER, NARROW, OPS, shortcuts, sign_deltas
 from tests.simulator.releases import Release
 from tests.simulator.stories import Story

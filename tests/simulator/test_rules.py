@@ -24,10 +24,10 @@ from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import TemporaryValues
 from tars_settings.protocol.trust import Trust, Writer
 from tars_settings.protocol.writing import compaction as pruning
-from tars_settings.protocol.writing import journal_writer, takeover
+from tars_settings.protocol.writing import journal_writer, re_signing
 from tars_settings.protocol.writing.compaction import StoredDelta
 from tars_settings.protocol.writing.epochs import next_epoch
-from tars_settings.protocol.writing.takeover import Takeover
+from tars_settings.protocol.writing.re_signing import Takeover
 from tests.simulator import fleet
 from tests.simulator.fleet import (
     shortcuts,
@@ -150,7 +150,7 @@ RULES = [
     (
         "X1 two hosts",
         a_writer_who_pushed_on_two_hosts_leaves,
-        (takeover, "collect_deltas", collect_in_the_order_of_the_store),
+        (re_signing, "collect_deltas", collect_in_the_order_of_the_store),
     ),
     ("X1 highest epoch", a_hostile_writer_with_the_highest_epoch_is_removed, (fleet, "take_over", keep_all_epochs)),
     ("J2 surrogates", a_program_in_javascript_cuts_an_emoji, *SKIP_LONE_SURROGATES),

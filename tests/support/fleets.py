@@ -14,8 +14,8 @@ import msgspec
 from tars_settings import Fleet, Settings, join
 from tars_settings.config import FleetConfig
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
-from tars_settings.protocol.lines import sign_line
 from tars_settings.protocol.names import Topics
+from tars_settings.protocol.signed_lines import sign_line
 from tars_settings.protocol.status import Status
 from tars_settings.protocol.trust import TrustDocument, Writer
 from tests.support.brokers import Mosquitto

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.lines import SignedLine, join_lines
+from tars_settings.protocol.signed_lines import SignedLine, join_lines
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import TrustDocument
 from tests.simulator.fleet import CIPHER, FLEET_KEY, ROOT, WRITERS, sign_deltas, sign_trust

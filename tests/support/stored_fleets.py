@@ -8,8 +8,8 @@ import msgspec
 from tars_settings.config import FleetConfig
 from tars_settings.protocol.crypto import FleetKey, Signer
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.lines import join_lines, sign_line
 from tars_settings.protocol.names import Topics
+from tars_settings.protocol.signed_lines import join_lines, sign_line
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import TrustDocument, Writer
 from tars_settings.protocol.writing.epochs import next_epoch

@@ -17,9 +17,9 @@ from tars_settings.protocol.crypto import FleetKey, Signer, decrypt, encrypt
 from tars_settings.protocol.events import Now, TimerElapsed
 from tars_settings.protocol.gossip.peer import Peer
 from tars_settings.protocol.journal import Delta, JournalBody
-from tars_settings.protocol.lines import parse_lines, sign_line
 from tars_settings.protocol.merge import merge
 from tars_settings.protocol.names import Topics, scopes_above
+from tars_settings.protocol.signed_lines import parse_lines, sign_line
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import Trust, TrustDocument, Writer
 from tars_settings.protocol.writing.epochs import next_epoch

@@ -9,7 +9,13 @@ from msgspec.structs import replace
 
 from tars_settings.cli.command import argument, command, is_json, option
 from tars_settings.cli.formats.key_value import parse_duration_option
-from tars_settings.cli.formats.load import SUFFIXES, find_repeated_keys, list_names_in, read_object_file, read_values
+from tars_settings.cli.formats.read_values import (
+    SUFFIXES,
+    find_repeated_keys,
+    list_names_in,
+    read_object_file,
+    read_values,
+)
 from tars_settings.cli.options import (
     force_option,
     reason_option,

@@ -23,8 +23,8 @@ from tars_settings.fleet.push import Changes
 from tars_settings.live.live import Live
 from tars_settings.protocol.crypto import Cipher, Signer
 from tars_settings.protocol.events import Publish
-from tars_settings.protocol.lines import sign_line
 from tars_settings.protocol.names import Topics
+from tars_settings.protocol.signed_lines import sign_line
 from tars_settings.testing.fleet import InMemoryFleet
 from tars_settings.testing.voice_assistant import MIN_USABLE_VAD_THRESHOLD, SERVICES, SttSettings
 

@@ -18,11 +18,18 @@ from tars_settings.cli.views.common import name_workers
 from tars_settings.cli.views.keys import format_add_command
 from tars_settings.config import ENVIRONMENT_FILE, NAMES, PREFIX, CompleteConfig, FleetConfig
 from tars_settings.connection.address import BrokerAddress
-from tars_settings.connection.comparison import compare_servers
+from tars_settings.connection.freshness_probe import (
+    ProbeResult,
+    describe_stale,
+    describe_unchecked,
+    new_topic,
+    probe,
+    watch,
+)
 from tars_settings.connection.mqtt import Connection
-from tars_settings.connection.probe import ProbeResult, describe_stale, describe_unchecked, new_topic, probe, watch
 from tars_settings.connection.retained import write_retained
 from tars_settings.connection.runtime import Runtime, resolve_runtime
+from tars_settings.connection.server_comparison import compare_servers
 from tars_settings.connection.servers import has_several_servers, resolve_servers
 from tars_settings.errors import BrokerError, TarsSettingsError
 from tars_settings.fleet.admin import ROOT_KEY_FILE, load_operator_config

@@ -180,7 +180,7 @@ def _search(settings: Sequence[Setting], terms: Sequence[str]) -> list[Setting]:
 
 def _save(snapshot: FleetSnapshot, service: str, terms: Sequence[str], name: str, *, reveal: bool) -> Result:
     """Save the pushed values that match the search terms, and warn where workers hold other values."""
-    from tars_settings.cli.formats.dump import save_values  # Rarely needed, so imported lazily.
+    from tars_settings.cli.formats.save_values import save_values  # Rarely needed, so imported lazily.
 
     services = [service] if service else snapshot.services()
     settings = {scope: _search(snapshot.settings(scope), terms) for scope in services}

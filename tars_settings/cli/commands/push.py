@@ -145,7 +145,7 @@ def _read_values(
     values: dict[str, Any] = {}
     typed = {name for name, _, _ in parts}
     if files:
-        from tars_settings.cli.formats.load import read_value_files  # Rarely needed, so imported lazily.
+        from tars_settings.cli.formats.read_values import read_value_files  # Rarely needed, so imported lazily.
 
         values, names = read_value_files(snapshot, service, files, has_other_values=bool(parts))
         typed |= names

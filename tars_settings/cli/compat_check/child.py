@@ -16,9 +16,9 @@ from msgspec import UNSET
 from pydantic import BaseModel
 from pydantic_core import PydanticUndefined
 
-from tars_settings.cli.compat_check.dry_run import UNKNOWN_SOURCE, Release, keys_set_by
 from tars_settings.cli.compat_check.evidence import Evidence
 from tars_settings.cli.compat_check.process import Failure, Findings, Request, kinds_in
+from tars_settings.cli.compat_check.simulated_startup import UNKNOWN_SOURCE, Release, keys_set_by
 from tars_settings.cli.compat_check.verdict import Finding, Startup, judge
 from tars_settings.errors import ConfigurationError
 from tars_settings.live.live import Live

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from msgspec import UNSET
 
-from tars_settings.cli.compat_check.dry_run import UNKNOWN_SOURCE
+from tars_settings.cli.compat_check.simulated_startup import UNKNOWN_SOURCE
 from tars_settings.fleet.fleet import Fleet, ask_for_release, require_snapshot
 from tars_settings.fleet.queries import Source, parse_source
 from tars_settings.fleet.snapshot import FleetSnapshot, Worker, worker_views

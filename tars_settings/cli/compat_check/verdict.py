@@ -11,8 +11,8 @@ from msgspec import UNSET
 from pydantic_settings import SettingsError
 
 from tars_settings.cli.compat_check.changes import ReleaseChanges
-from tars_settings.cli.compat_check.dry_run import UNKNOWN_SOURCE, DryRun, Release, dry_run, keys_set_by
 from tars_settings.cli.compat_check.evidence import Evidence
+from tars_settings.cli.compat_check.simulated_startup import UNKNOWN_SOURCE, DryRun, Release, dry_run, keys_set_by
 from tars_settings.fleet.snapshot import Note
 from tars_settings.protocol.merge import effective
 from tars_settings.protocol.names import KeySet, overlap, top_level_field

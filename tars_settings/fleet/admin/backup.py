@@ -8,14 +8,14 @@ from msgspec import Raw, Struct
 from msgspec.structs import replace
 
 from tars_settings.errors import ConfigurationError, PushError
-from tars_settings.fleet.history.archive import JournalArchive
-from tars_settings.fleet.history.journals import Journals
-from tars_settings.fleet.snapshot.diff import diff_values, keys_to_prune
+from tars_settings.fleet.history.known_pushes import Journals
+from tars_settings.fleet.history.local_archive import JournalArchive
+from tars_settings.fleet.snapshot.desired_state import diff_values, keys_to_prune
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.crypto import FleetKey
-from tars_settings.protocol.lines import parse_json, parse_lines, parse_with_source, prepare_parsing
 from tars_settings.protocol.merge import Assignment, effective
 from tars_settings.protocol.names import Topics
+from tars_settings.protocol.signed_lines import parse_json, parse_lines, parse_with_source, prepare_parsing
 from tars_settings.protocol.store import JournalStore
 from tars_settings.storage.replica import Replica
 

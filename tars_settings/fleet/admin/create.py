@@ -23,8 +23,8 @@ from tars_settings.fleet.credentials import (
     worker_environment,
 )
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
-from tars_settings.protocol.lines import sign_line
 from tars_settings.protocol.names import Topics
+from tars_settings.protocol.signed_lines import sign_line
 from tars_settings.protocol.trust import ALL_GRANTS, TrustDocument, Writer
 from tars_settings.storage.private_files import private_directory, write_private_file
 

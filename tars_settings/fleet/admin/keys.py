@@ -20,7 +20,7 @@ from tars_settings.fleet.credentials import (
     require_writer_key,
     save_operator_config,
 )
-from tars_settings.fleet.history.roster import Removal, Roster
+from tars_settings.fleet.history.known_members import Removal, Roster
 from tars_settings.fleet.observer import MAX_NAMES, Observer, Recording
 from tars_settings.fleet.push.plan import draft_push
 from tars_settings.fleet.push.prepare import with_time
@@ -29,16 +29,16 @@ from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.legacy.markers import undo_marker, with_note
-from tars_settings.protocol.lines import join_lines, sign_line
 from tars_settings.protocol.merge import Assignment, split_assignments
 from tars_settings.protocol.names import ALL, is_name
+from tars_settings.protocol.signed_lines import join_lines, sign_line
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.protocol.trust import FREE_VERSIONS, TrustDocument, Writer, encode_document, is_grant
+from tars_settings.protocol.writing.compare_and_swap import place_after
 from tars_settings.protocol.writing.epochs import last_epoch, next_epoch, next_order
 from tars_settings.protocol.writing.journal_writer import REVISION_KEY, check_grants
-from tars_settings.protocol.writing.revisions import place_after
-from tars_settings.protocol.writing.takeover import take_over
+from tars_settings.protocol.writing.re_signing import take_over
 from tars_settings.storage.private_files import read_private_file, replace_file, write_private_file
 from tars_settings.text import list_names
 

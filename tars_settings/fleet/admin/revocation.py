@@ -10,10 +10,10 @@ from msgspec.structs import replace
 
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.journal import Delta, Journal, encode_delta
-from tars_settings.protocol.lines import SignedLine
 from tars_settings.protocol.merge import Assignment, effective, find_assignments, look_up, merge
 from tars_settings.protocol.names import is_at_or_above, overlap
 from tars_settings.protocol.reasons import is_canary
+from tars_settings.protocol.signed_lines import SignedLine
 from tars_settings.protocol.temporary import CANCEL_TTL_S, ends_at
 from tars_settings.protocol.trust import Writer
 

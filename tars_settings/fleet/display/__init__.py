@@ -3,6 +3,8 @@
 The CLI and the web UI share this package, and so show the same facts.
 """
 
+from tars_settings.fleet.display.authors import format_user
+from tars_settings.fleet.display.diff_lines import DiffLine, Formatter, Piece, Role, format_differences
 from tars_settings.fleet.display.differences import Difference
 from tars_settings.fleet.display.impacts import (
     ImpactLine,
@@ -11,10 +13,9 @@ from tars_settings.fleet.display.impacts import (
     describe_local_count,
     describe_notes,
 )
-from tars_settings.fleet.display.keys import format_key
-from tars_settings.fleet.display.lines import DiffLine, Formatter, Piece, Role, format_differences
 from tars_settings.fleet.display.masked_pushes import mask_push, mask_rollout, masked_history
 from tars_settings.fleet.display.reasons import format_reason
+from tars_settings.fleet.display.setting_keys import format_key
 from tars_settings.fleet.display.timeline import Timeline, is_by
 from tars_settings.fleet.display.timeline_entries import (
     TimelineEntry,
@@ -23,7 +24,6 @@ from tars_settings.fleet.display.timeline_entries import (
     format_label,
     format_ttl,
 )
-from tars_settings.fleet.display.users import format_user
 from tars_settings.fleet.display.worker_names import WorkerNames
 
 __all__ = [

@@ -17,8 +17,8 @@ from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
 from tars_settings.fleet.display.alignment import align, gaps
-from tars_settings.fleet.display.outline import holds_only_secrets, outline
-from tars_settings.fleet.display.words import Passage, diff_words
+from tars_settings.fleet.display.masked_outline import holds_only_secrets, outline
+from tars_settings.fleet.display.word_diff import Passage, diff_words
 from tars_settings.mask import MASK
 from tars_settings.protocol.names import quote_name
 from tars_settings.schema.model import Schema

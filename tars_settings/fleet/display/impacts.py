@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 from msgspec import UNSET
 
+from tars_settings.fleet.display.diff_lines import value_text
 from tars_settings.fleet.display.differences import DEFAULT
-from tars_settings.fleet.display.keys import format_key
-from tars_settings.fleet.display.lines import value_text
+from tars_settings.fleet.display.setting_keys import format_key
 from tars_settings.fleet.display.worker_names import WorkerNames
 from tars_settings.fleet.snapshot.formatting import format_value, mask_secrets
 from tars_settings.fleet.snapshot.notes import PROBLEMS, Note

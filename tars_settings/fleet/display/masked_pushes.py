@@ -5,7 +5,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from tars_settings.fleet.history.log import PastPush
+from tars_settings.fleet.history.past_pushes import PastPush
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.snapshot.formatting import mask_secrets
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot

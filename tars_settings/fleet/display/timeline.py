@@ -17,11 +17,11 @@ from tars_settings.fleet.display.differences import DEFAULT, Difference, find_di
 from tars_settings.fleet.display.past_differences import DEFAULT_OR_INHERITED, UNKNOWN, PastView, compare_views
 from tars_settings.fleet.display.reasons import format_reason
 from tars_settings.fleet.display.timeline_entries import TimelineEntry, list_texts
-from tars_settings.fleet.history.log import PastPush
+from tars_settings.fleet.history.past_pushes import PastPush
 from tars_settings.fleet.history.past_values import PastValues, Position, assignments_of, push_keys
 from tars_settings.fleet.history.rollouts import Rollout
-from tars_settings.fleet.snapshot.application import Application
 from tars_settings.fleet.snapshot.formatting import mask_secrets
+from tars_settings.fleet.snapshot.pushes_by_class import Application
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, application_of
 from tars_settings.protocol.legacy.markers import without_marker
 from tars_settings.protocol.merge import Assignment

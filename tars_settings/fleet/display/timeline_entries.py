@@ -6,9 +6,9 @@ from typing import Any, Literal
 
 from msgspec import Struct
 
+from tars_settings.fleet.display.diff_lines import DiffLine, Piece, format_differences, value_text
 from tars_settings.fleet.display.differences import Difference
-from tars_settings.fleet.display.keys import format_key, with_typed_labels
-from tars_settings.fleet.display.lines import DiffLine, Piece, format_differences, value_text
+from tars_settings.fleet.display.setting_keys import format_key, with_typed_labels
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.snapshot.formatting import format_value
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from itertools import accumulate
 from operator import attrgetter
 
-from tars_settings.fleet.history.log import find_gaps
+from tars_settings.fleet.history.past_pushes import find_gaps
 from tars_settings.protocol.journal import Journal, without_repeats
 from tars_settings.protocol.store import JournalStore
 

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from functools import cached_property
 
 from tars_settings.fleet.history.completeness import Completeness
-from tars_settings.fleet.history.journals import Journals
-from tars_settings.fleet.history.log import PastPush
+from tars_settings.fleet.history.known_pushes import Journals
+from tars_settings.fleet.history.past_pushes import PastPush
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import keys_above, overlap
 

@@ -6,7 +6,7 @@ operator rolls back the push that the value first came from.
 
 from collections.abc import Iterable, Sequence
 
-from tars_settings.fleet.history.log import PastPush
+from tars_settings.fleet.history.past_pushes import PastPush
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import overlap
 from tars_settings.protocol.reasons import Rollback

@@ -12,7 +12,7 @@ from msgspec import UNSET
 
 from tars_settings.errors import PushError
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.history.log import PastPush, rename
+from tars_settings.fleet.history.past_pushes import PastPush, rename
 from tars_settings.fleet.history.restored import find_restored
 from tars_settings.protocol.legacy.markers import restore_marker, undo_marker
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge, split_assignments

@@ -12,7 +12,7 @@ from typing import Any, Literal, NamedTuple
 from msgspec import Struct
 from msgspec.structs import replace
 
-from tars_settings.fleet.history.log import CANARY_MARGIN_S, PastPush
+from tars_settings.fleet.history.past_pushes import CANARY_MARGIN_S, PastPush
 from tars_settings.protocol.legacy.markers import promotion_note, without_marker
 from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import RolloutStep, is_canary

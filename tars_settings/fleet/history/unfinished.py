@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from msgspec import Struct
 
 from tars_settings.errors import PushError
-from tars_settings.fleet.history.journals import Journals
+from tars_settings.fleet.history.known_pushes import Journals
 from tars_settings.fleet.history.past_values import PastValues, Position
 from tars_settings.fleet.history.rollouts import Rollout, Stage
 from tars_settings.protocol.merge import effective

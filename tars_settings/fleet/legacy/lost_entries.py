@@ -6,7 +6,7 @@ from msgspec import UNSET
 
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.legacy.entries import may_predate_entries
-from tars_settings.protocol.legacy.keys import is_entry
+from tars_settings.protocol.legacy.entry_encoding import is_entry
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge
 from tars_settings.protocol.names import keys_above, overlap
 from tars_settings.protocol.store import JournalStore

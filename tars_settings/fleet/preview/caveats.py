@@ -4,9 +4,9 @@ from functools import partial
 
 from msgspec import UNSET
 
+from tars_settings.fleet.display.diff_lines import value_text
 from tars_settings.fleet.display.impacts import ImpactLine, WorkerEffect, describe_effects
-from tars_settings.fleet.display.keys import format_key
-from tars_settings.fleet.display.lines import value_text
+from tars_settings.fleet.display.setting_keys import format_key
 from tars_settings.fleet.display.worker_names import WorkerNames
 from tars_settings.fleet.preview.impact import Caveat, Impact
 from tars_settings.fleet.preview.preview import Preview

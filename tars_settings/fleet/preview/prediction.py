@@ -11,7 +11,7 @@ from typing import Any, Literal, NamedTuple, get_args
 from msgspec import UNSET
 
 from tars_settings.fleet.preview.values import Outcome
-from tars_settings.fleet.snapshot.diff import is_same
+from tars_settings.fleet.snapshot.desired_state import is_same
 from tars_settings.fleet.snapshot.holdings import ASSIGNMENT, WorkerView
 from tars_settings.protocol.merge import Assignment, look_up, merge
 from tars_settings.protocol.names import KeySet, is_at_or_above, keys_above, overlap, quote_name

@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.display.differences import DEFAULT, Difference, find_differences, key_of_part
-from tars_settings.fleet.display.keys import with_typed_labels
+from tars_settings.fleet.display.setting_keys import with_typed_labels
 from tars_settings.fleet.preview.impact import Impact, find_impact
 from tars_settings.fleet.preview.values import Outcome
 from tars_settings.fleet.push.plan import PlannedPush, draft_push

@@ -8,10 +8,10 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from tars_settings.fleet.display.differences import DEFAULT, TEMPORARY, Difference, find_differences, key_of_part
-from tars_settings.fleet.snapshot.application import Application
-from tars_settings.fleet.snapshot.diff import is_same
+from tars_settings.fleet.snapshot.desired_state import is_same
 from tars_settings.fleet.snapshot.formatting import mask_secrets
 from tars_settings.fleet.snapshot.holdings import WorkerView
+from tars_settings.fleet.snapshot.pushes_by_class import Application
 from tars_settings.fleet.snapshot.settings import Setting, build_settings
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, application_of
 from tars_settings.protocol.merge import Assignment, build_origins, effective, look_up, merge, origins_at, overlay, put

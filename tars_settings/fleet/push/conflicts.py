@@ -7,15 +7,15 @@ from typing import NamedTuple
 from msgspec import UNSET
 
 from tars_settings.errors import ConflictError
-from tars_settings.fleet.history.journals import Journals
-from tars_settings.fleet.history.log import list_assignments
+from tars_settings.fleet.history.known_pushes import Journals
+from tars_settings.fleet.history.past_pushes import list_assignments
 from tars_settings.protocol.journal import Delta, Journal
-from tars_settings.protocol.lines import SignedLine
 from tars_settings.protocol.merge import Assignment, effective
 from tars_settings.protocol.names import KeySet
+from tars_settings.protocol.signed_lines import SignedLine
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.twins import Twins, is_part_of
-from tars_settings.protocol.writing.revisions import parent_epoch, unseen_epochs
+from tars_settings.protocol.writing.compare_and_swap import parent_epoch, unseen_epochs
 from tars_settings.text import author
 
 

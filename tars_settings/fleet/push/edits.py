@@ -8,7 +8,7 @@ from typing import Any
 from msgspec import UNSET
 
 from tars_settings.errors import PushError
-from tars_settings.fleet.snapshot.diff import is_same
+from tars_settings.fleet.snapshot.desired_state import is_same
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment, build_origins, look_up, merge, origins_at, put

@@ -21,7 +21,7 @@ from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.limits import MAX_REASON_LENGTH
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.legacy.entries import has_pushed_entries_as_dict, may_predate_entries, tombstones
-from tars_settings.protocol.legacy.keys import ENTRY, is_entry, to_journal_key
+from tars_settings.protocol.legacy.entry_encoding import ENTRY, is_entry, to_journal_key
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge, put
 from tars_settings.protocol.names import KeySet, is_at_or_above, is_key, join_names, names_in
 from tars_settings.protocol.reasons import Rollback, RolloutStep, encode_field, marked_rollback

@@ -20,9 +20,9 @@ from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import CANCEL_TTL_S
+from tars_settings.protocol.writing.compare_and_swap import place_after
 from tars_settings.protocol.writing.epochs import UNSEEN_PUSHES, next_epoch, next_order
 from tars_settings.protocol.writing.journal_writer import REVISION_KEY
-from tars_settings.protocol.writing.revisions import place_after
 from tars_settings.storage.locks import exclusive
 from tars_settings.storage.private_files import write_private_file
 

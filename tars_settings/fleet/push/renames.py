@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from tars_settings.errors import PushError
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.snapshot.diff import diff_values, is_same
+from tars_settings.fleet.snapshot.desired_state import diff_values, is_same
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_OPTIONS
 from tars_settings.protocol.merge import Assignment, effective

@@ -6,9 +6,9 @@ from tars_settings.fleet.observer import Observer
 from tars_settings.limits import MAX_JOURNAL_BYTES
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.lines import SignedLine
+from tars_settings.protocol.signed_lines import SignedLine
 from tars_settings.protocol.writing.journal_writer import sign_journal
-from tars_settings.protocol.writing.takeover import NO_TAKEOVER, Takeover
+from tars_settings.protocol.writing.re_signing import NO_TAKEOVER, Takeover
 
 
 def write_journal(

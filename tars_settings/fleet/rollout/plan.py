@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from tars_settings.errors import PushError
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.history.log import CANARY_MARGIN_S
+from tars_settings.fleet.history.past_pushes import CANARY_MARGIN_S
 from tars_settings.fleet.history.rollouts import GRACE_S
 from tars_settings.fleet.push.publisher import TIMEOUT_S
 from tars_settings.fleet.snapshot.notes import Note

@@ -11,9 +11,9 @@ from typing import Any, Literal, NamedTuple
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from tars_settings.fleet.history.journals import Journals
+from tars_settings.fleet.history.known_pushes import Journals
 from tars_settings.fleet.legacy.old_workers import OldVersions
-from tars_settings.fleet.snapshot.application import Application
+from tars_settings.fleet.snapshot.pushes_by_class import Application
 from tars_settings.fleet.snapshot.settings import Setting, build_settings, expand_shared_names
 from tars_settings.fleet.snapshot.workers import Worker, has_received, may_be_running
 from tars_settings.limits import MAX_STATUS_ITEMS

@@ -7,12 +7,12 @@ from typing import NamedTuple, get_args
 
 from msgspec.structs import replace
 
-from tars_settings.fleet.snapshot.application import Application
-from tars_settings.fleet.snapshot.diff import is_same
+from tars_settings.fleet.snapshot.desired_state import is_same
+from tars_settings.fleet.snapshot.equivalent_workers import WorkersByView
 from tars_settings.fleet.snapshot.holdings import Holding, WorkerView
+from tars_settings.fleet.snapshot.pushes_by_class import Application
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.settings import MAX_OUTLIER_NAMES, OutlierReason, Outliers, Setting
-from tars_settings.fleet.snapshot.views import WorkersByView
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.merge import Assignment, effective, merge, without_removed
 from tars_settings.protocol.names import ALL

@@ -11,26 +11,26 @@ from typing import Any
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.history.completeness import Completeness
 from tars_settings.fleet.history.inversions import find_inversions, is_in_future
-from tars_settings.fleet.history.journals import Journals
-from tars_settings.fleet.history.log import PastPush, rename
+from tars_settings.fleet.history.known_pushes import Journals
+from tars_settings.fleet.history.past_pushes import PastPush, rename
 from tars_settings.fleet.history.rollback import RollbackPlanner
 from tars_settings.fleet.history.rollouts import Rollout, RolloutReader
 from tars_settings.fleet.history.unfinished import require_no_rollout_to_undo
 from tars_settings.fleet.legacy.old_workers import may_differ
-from tars_settings.fleet.snapshot.application import Application
+from tars_settings.fleet.snapshot.equivalent_workers import WorkersByView, WorkerViews
 from tars_settings.fleet.snapshot.health import find_notes
 from tars_settings.fleet.snapshot.index import WorkerIndex
 from tars_settings.fleet.snapshot.notes import Note, describe_problems, in_own_terms
 from tars_settings.fleet.snapshot.outliers import Override, ScopeUsage, find_overrides
+from tars_settings.fleet.snapshot.pushes_by_class import Application
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.settings import Setting, build_settings
 from tars_settings.fleet.snapshot.suggestions import unknown_scope_error
-from tars_settings.fleet.snapshot.views import WorkersByView, WorkerViews
 from tars_settings.fleet.snapshot.workers import Worker, has_received
 from tars_settings.protocol.journal import Delta, Journal
 from tars_settings.protocol.merge import Assignment, effective, merge, without_removed
 from tars_settings.protocol.names import ALL, KeySet, scopes_above, service_of
-from tars_settings.protocol.writing.revisions import epoch_of
+from tars_settings.protocol.writing.compare_and_swap import epoch_of
 from tars_settings.schema.aliases import find_names
 from tars_settings.schema.encoding import encode_value
 from tars_settings.schema.lookup import find_keys

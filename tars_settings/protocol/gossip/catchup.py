@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from enum import Enum
 
 from tars_settings.protocol.events import OtherReceived, Received, Subscribe, Subscribed
-from tars_settings.protocol.lines import VERSION
+from tars_settings.protocol.signed_lines import VERSION
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import Trust
 

@@ -53,9 +53,9 @@ from tars_settings.protocol.gossip.catchup import (
 )
 from tars_settings.protocol.gossip.rebroadcast import Rebroadcasts
 from tars_settings.protocol.gossip.repair import Schedule
-from tars_settings.protocol.lines import join_lines
 from tars_settings.protocol.merge import Assignment, Period, effective
 from tars_settings.protocol.names import Topics
+from tars_settings.protocol.signed_lines import join_lines
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import TemporaryValues
 

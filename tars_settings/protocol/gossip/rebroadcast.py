@@ -21,7 +21,7 @@ from msgspec import Meta, Struct
 from tars_settings.limits import MAX_CONTENT_BYTES, MAX_JOURNAL_BYTES
 from tars_settings.protocol.events import Now, Received
 from tars_settings.protocol.gossip.repair import Schedule
-from tars_settings.protocol.lines import join_lines, parse_json, prepare_parsing
+from tars_settings.protocol.signed_lines import join_lines, parse_json, prepare_parsing
 from tars_settings.protocol.store import JournalStore
 
 CHANGE_DELAY_S = 20.0

@@ -14,10 +14,10 @@ from msgspec.structs import replace
 
 from tars_settings.protocol.journal import Delta, Journal, as_stored, encode_delta, stored_keys
 from tars_settings.protocol.last_write import LastWriteIndex
-from tars_settings.protocol.legacy.keys import ENTRY, from_journal_key, is_entry, to_journal_key, to_marker
-from tars_settings.protocol.lines import encode_over
+from tars_settings.protocol.legacy.entry_encoding import ENTRY, from_journal_key, is_entry, to_journal_key, to_marker
 from tars_settings.protocol.merge import Assignment, Period, effective, look_up, put
 from tars_settings.protocol.names import is_at_or_above, keys_above
+from tars_settings.protocol.signed_lines import encode_over
 from tars_settings.protocol.trust import Writer
 from tars_settings.protocol.writing.compaction import StoredDelta
 

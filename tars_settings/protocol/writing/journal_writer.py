@@ -22,14 +22,14 @@ from tars_settings.protocol.journal import (
     parse_delta,
 )
 from tars_settings.protocol.legacy.entries import add_markers, keep_covering
-from tars_settings.protocol.legacy.keys import ENTRY, is_entry, is_plain, to_journal_key
-from tars_settings.protocol.lines import SignedLine, is_nested_too_deeply, sign_line
+from tars_settings.protocol.legacy.entry_encoding import ENTRY, is_entry, is_plain, to_journal_key
 from tars_settings.protocol.names import is_key, join_names, names_in, top_level_field
 from tars_settings.protocol.reasons import ABSENT
+from tars_settings.protocol.signed_lines import SignedLine, is_nested_too_deeply, sign_line
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import Writer
 from tars_settings.protocol.writing.compaction import COMPLETE_DELTAS, EpochAndKey, StoredDelta, compact
-from tars_settings.protocol.writing.takeover import NO_TAKEOVER, Takeover
+from tars_settings.protocol.writing.re_signing import NO_TAKEOVER, Takeover
 
 REVISION_KEY = "_"
 """A dummy key that cannot collide with a setting, because field names never start with an underscore.

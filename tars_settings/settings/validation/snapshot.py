@@ -9,7 +9,7 @@ identical settings. These rules apply, in order:
 3. A value in effect is not revalidated until its own key changes, whether it is pushed or local. It may be the path of
    a file that has since been deleted, for example.
 4. Otherwise the pushes are replayed in the order in which they were made, and in a conflict the newer one loses: see
-   `conflicts`.
+   `rejections`.
 5. If the replay finds no valid settings, the previous settings stay. At startup, the fallback is the last-known-good
    values, or else the local values alone.
 
@@ -28,9 +28,9 @@ from tars_settings.protocol.status import Refusal, Shadow
 from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.validation.aliases import PushedNames, resolve_shared_names, use_field_names
 from tars_settings.settings.validation.attempt import Attempt, S, assignment_id
-from tars_settings.settings.validation.conflicts import NOTHING, Excluded, Selection
 from tars_settings.settings.validation.fallbacks import with_fallbacks
 from tars_settings.settings.validation.local_keys import LocalKey, local_keys
+from tars_settings.settings.validation.rejections import NOTHING, Excluded, Selection
 from tars_settings.settings.validation.resolver import Purpose, Resolver
 
 

@@ -38,7 +38,7 @@ from tars_settings.ui.answers import (
 )
 from tars_settings.ui.api.rollouts import RolloutThreads
 from tars_settings.ui.api.streams import stream_events, stream_state
-from tars_settings.ui.views.command import write_command
+from tars_settings.ui.views.cli_command import write_command
 from tars_settings.ui.views.overview.cohorts import by_service, count_by_service, find_cohorts
 from tars_settings.ui.views.page_state import MAX_WORKERS, check_text, describe_page
 from tars_settings.ui.views.review import (

@@ -20,7 +20,7 @@ from tars_settings.protocol.status import is_frozen
 from tars_settings.schema.parsing import write_text
 from tars_settings.text import to_text
 from tars_settings.ui.answers import MAX_NAMES, ImpactAnswer, describe_impact
-from tars_settings.ui.views.command import Command
+from tars_settings.ui.views.cli_command import Command
 from tars_settings.ui.views.differences import DiffLine, describe_differences
 
 _PREDICTIVE_FIELDS = attrgetter("groups", "schemas", "refused", "hidden", "assigned", "restart", "local", "entries")

@@ -15,7 +15,7 @@ from pydantic_settings import BaseSettings
 
 from tars_settings import Settings
 from tars_settings.connection import client, saver
-from tars_settings.protocol.lines import join_lines, sign_line
+from tars_settings.protocol.signed_lines import join_lines, sign_line
 from tars_settings.protocol.status import Status
 from tests.cli.advice.scene import SERVICE, AppSettings, Scene, row
 from tests.support.command_line import TOPICS, invent_worker

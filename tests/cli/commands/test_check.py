@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from pydantic import AliasChoices, Field, create_model
 
 from tars_settings import Settings, join
-from tars_settings.cli.compat_check.dry_run import Release
 from tars_settings.cli.compat_check.evidence import collect_evidence
+from tars_settings.cli.compat_check.simulated_startup import Release
 from tars_settings.cli.compat_check.verdict import Startup
 from tars_settings.testing import InMemoryFleet
 from tests.support.command_line import Person, TtsSettings, Workers

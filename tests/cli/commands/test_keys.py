@@ -15,7 +15,7 @@ from dotenv import dotenv_values
 from tars_settings import Fleet, Settings
 from tars_settings.fleet.admin import keys
 from tars_settings.fleet.client import OperatorClient
-from tars_settings.fleet.history import roster as record
+from tars_settings.fleet.history import known_members
 from tars_settings.protocol.crypto import Cipher, FleetKey
 from tars_settings.protocol.status import Status
 from tars_settings.protocol.writing import journal_writer
@@ -296,7 +296,7 @@ def test_a_program_that_forgets_workers_still_knows_writers_who_came_and_left_me
 def test_invented_workers_do_not_fill_the_disk_of_an_operator(
     ann: Person, broker: Mosquitto, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(record, "MAX_WORKERS", 2)
+    monkeypatch.setattr(known_members, "MAX_WORKERS", 2)
     for number in range(3):
         invent_worker(ann.fleet, broker, f"ghost-{number}", Status("ready"))
         ann.type("list")

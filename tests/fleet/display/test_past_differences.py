@@ -8,8 +8,8 @@ from pydantic import BaseModel, Field, SecretStr
 
 from tars_settings import Settings
 from tars_settings.fleet.changes import Changes
+from tars_settings.fleet.display.diff_lines import format_difference
 from tars_settings.fleet.display.differences import Difference
-from tars_settings.fleet.display.lines import format_difference
 from tars_settings.fleet.display.timeline import Timeline
 from tars_settings.fleet.preview.preview import preview_push
 from tars_settings.testing import InMemoryFleet

@@ -16,7 +16,7 @@ from tars_settings.connection.address import BrokerAddress
 from tars_settings.errors import ConflictError, PushError
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.crypto import Cipher
-from tars_settings.protocol.legacy.keys import from_journal_key, to_journal_key
+from tars_settings.protocol.legacy.entry_encoding import from_journal_key, to_journal_key
 from tars_settings.protocol.names import MAX_KEY_LENGTH, Topics, is_key, join_names, names_in
 from tars_settings.protocol.status import encode_status
 from tars_settings.testing import InMemoryFleet

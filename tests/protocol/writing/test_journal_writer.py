@@ -16,7 +16,7 @@ from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.writing.compaction import StoredDelta, prune, rejected_assignments
 from tars_settings.protocol.writing.epochs import next_epoch
 from tars_settings.protocol.writing.journal_writer import sign_journal
-from tars_settings.protocol.writing.takeover import take_over
+from tars_settings.protocol.writing.re_signing import take_over
 from tests.simulator.fleet import COLLEAGUE, DAY_S, LEAVER, NARROW, NEWCOMER, OPS, sign_deltas
 from tests.simulator.world import SERVICE, TOPICS
 from tests.support.journals import KEYS, deltas, journals_of, message, new_store

@@ -12,7 +12,7 @@ from tars_settings.protocol.legacy.markers import undo_marker
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.writing.compaction import StoredDelta, prune, rejected_assignments
 from tars_settings.settings.model import read_local_values
-from tars_settings.settings.validation import conflicts
+from tars_settings.settings.validation import rejections
 from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot
 from tars_settings.testing import InMemoryFleet
 
@@ -170,7 +170,7 @@ def test_a_late_push_does_not_cost_a_value_in_use_when_the_replay_reaches_its_li
     journals = journals_with_a_rejection(130)
     journals.push({"high": 5})
     journals.push_entries(20)
-    monkeypatch.setattr(conflicts, "MAX_WORK", 2000)
+    monkeypatch.setattr(rejections, "MAX_WORK", 2000)
     journals.push({"label": "late"}, GROUP, at=1)
     settings = journals.running.settings
     assert (settings.low, settings.high, settings.label) == (20, 60, "late")
@@ -186,7 +186,7 @@ def test_a_rollback_does_not_cost_a_value_in_use_wherever_the_replay_reaches_its
     journals.push({"workers": 0})
     journals.push({"high": 60})
     journals.push_entries(COMPLETE_PUSHES)
-    monkeypatch.setattr(conflicts, "MAX_WORK", max_work)
+    monkeypatch.setattr(rejections, "MAX_WORK", max_work)
     journals.push({}, GROUP, removed=("workers",), reason=undo_marker(undone))
     settings = journals.running.settings
     assert (settings.low, settings.cert, settings.key) == (20, "first", "second")
@@ -206,7 +206,7 @@ def test_a_replay_that_reaches_its_limit_ends_with_a_retry(monkeypatch):
     journals.push({"limits.a": -1})
     journals.push_entries(60)
     journals.push({"limits.b": -1})
-    monkeypatch.setattr(conflicts, "MAX_WORK", 2500)
+    monkeypatch.setattr(rejections, "MAX_WORK", 2500)
     assert journals.restart().settings.model_dump() == journals.running.settings.model_dump()
 
 

@@ -63,6 +63,6 @@ def test_the_first_writer_key_is_not_named(
 ) -> None:
     tars_fleet.push("app", {"size": 1}, by="kim")
     writer = tars_fleet.history("app")[0].writer
-    monkeypatch.setattr("tars_settings.fleet.display.users.FIRST_WRITER", writer)
+    monkeypatch.setattr("tars_settings.fleet.display.authors.FIRST_WRITER", writer)
     state = describe_page(tars_fleet, "app")
     assert (state.history[0].author, state.rows["size"].author) == ("kim", "kim")

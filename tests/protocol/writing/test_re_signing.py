@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.writing.takeover import NO_TAKEOVER, Takeover, take_over
+from tars_settings.protocol.writing.re_signing import NO_TAKEOVER, Takeover, take_over
 from tests.simulator.fleet import COLLEAGUE, LEAVER, OPS, WRITERS
 from tests.simulator.world import SERVICE
 from tests.support.journals import Message, journals_of, new_store

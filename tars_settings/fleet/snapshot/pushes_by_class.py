@@ -6,7 +6,7 @@ from functools import cached_property
 
 from msgspec.structs import replace
 
-from tars_settings.fleet.history.journals import Journals
+from tars_settings.fleet.history.known_pushes import Journals
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import KeySet, top_level_field

@@ -4,10 +4,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from tars_settings.fleet.history.journals import Journals
+from tars_settings.fleet.history.known_pushes import Journals
 from tars_settings.fleet.legacy.old_workers import OldVersions
-from tars_settings.fleet.snapshot.application import Application
 from tars_settings.fleet.snapshot.holdings import WorkerView
+from tars_settings.fleet.snapshot.pushes_by_class import Application
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.fleet.snapshot.workers import Worker, may_be_running
 from tars_settings.protocol.status import is_frozen

@@ -10,7 +10,7 @@ from pydantic import AliasChoices, BaseModel, Field, SecretStr
 
 import tars_settings
 from tars_settings import Settings
-from tars_settings.cli.formats import dump as saved_values
+from tars_settings.cli.formats import save_values as saved_values
 from tars_settings.testing import InMemoryFleet
 from tests.support.command_line import Person
 from tests.support.waiting import wait_for_worker

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from tars_settings.cli.formats.load import SUFFIXES, parse_dotenv, parse_object
+from tars_settings.cli.formats.read_values import SUFFIXES, parse_dotenv, parse_object
 from tars_settings.cli.terminal.output import Result, is_standard_output
 from tars_settings.errors import StorageError
 from tars_settings.fleet.snapshot import FleetSnapshot, masked_keys, values_to_save

@@ -10,7 +10,7 @@ from typing import Any, Literal
 from msgspec import UNSET, Struct
 
 from tars_settings.fleet.display.differences import TEMPORARY, Difference, key_of_part
-from tars_settings.fleet.display.words import Passage
+from tars_settings.fleet.display.word_diff import Passage
 from tars_settings.mask import MASK
 from tars_settings.protocol.names import top_level_field
 from tars_settings.text import plural

@@ -13,8 +13,8 @@ from types import SimpleNamespace
 import pytest
 
 from tars_settings import Fleet
-from tars_settings.fleet.history import archive as change_log
-from tars_settings.fleet.history.archive import JournalArchive
+from tars_settings.fleet.history import local_archive
+from tars_settings.fleet.history.local_archive import JournalArchive
 from tars_settings.protocol.journal import Delta
 from tars_settings.storage.replica import Replica
 from tars_settings.testing import InMemoryFleet
@@ -109,8 +109,8 @@ def read(directory: Path) -> list[int]:
 def test_a_month_with_many_pushes_has_several_files_that_0_3_0_does_not_take_for_damaged_ones(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, at_once: bool
 ) -> None:
-    monkeypatch.setattr(change_log, "MAX_FILE_BYTES", 50_000)
-    monkeypatch.setattr(change_log, "BATCH_SIZE", 2)
+    monkeypatch.setattr(local_archive, "MAX_FILE_BYTES", 50_000)
+    monkeypatch.setattr(local_archive, "BATCH_SIZE", 2)
     for epochs in [range(1, 31)] if at_once else [[epoch] for epoch in range(1, 31)]:
         save(tmp_path, epochs)
     assert read(tmp_path) == list(range(1, 31))
@@ -118,19 +118,19 @@ def test_a_month_with_many_pushes_has_several_files_that_0_3_0_does_not_take_for
 
 
 def test_a_log_at_its_limit_loses_the_oldest_pushes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(change_log, "MAX_FILE_BYTES", 0)
-    monkeypatch.setattr(change_log, "MAX_FILES", 5)
+    monkeypatch.setattr(local_archive, "MAX_FILE_BYTES", 0)
+    monkeypatch.setattr(local_archive, "MAX_FILES", 5)
     for epoch in range(1, 9):
         save(tmp_path, [epoch])
     assert read(tmp_path) == [4, 5, 6, 7, 8]
 
 
 def test_the_log_has_the_last_13_months(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(change_log, "MAX_FILE_BYTES", 0)
+    monkeypatch.setattr(local_archive, "MAX_FILE_BYTES", 0)
     for number in range(15):
         month = f"{2026 + number // 12}-{number % 12 + 1:02}"
         clock = {"strftime": lambda _, month=month: month, "time_ns": time.time_ns}
-        monkeypatch.setattr(change_log, "time", SimpleNamespace(**clock))
+        monkeypatch.setattr(local_archive, "time", SimpleNamespace(**clock))
         save(tmp_path, [2 * number])
         save(tmp_path, [2 * number + 1])
     assert read(tmp_path) == list(range(4, 30))

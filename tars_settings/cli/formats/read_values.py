@@ -14,13 +14,13 @@ from typing import Any, ClassVar, NamedTuple
 
 from dotenv.parser import parse_stream
 
-from tars_settings.cli.formats.budget import Budget, YamlBudget, require_short_blanks, require_short_toml_keys
+from tars_settings.cli.formats.size_limit import Budget, YamlBudget, require_short_blanks, require_short_toml_keys
 from tars_settings.cli.terminal.output import warn
 from tars_settings.errors import PushError, StorageError
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_CONTENT_BYTES, MAX_FILE_BYTES
-from tars_settings.protocol.lines import is_nested_too_deeply
 from tars_settings.protocol.names import ALL, keys_above, service_of
+from tars_settings.protocol.signed_lines import is_nested_too_deeply
 from tars_settings.schema.lookup import resolve_variables
 from tars_settings.schema.model import Schema
 from tars_settings.schema.parsing import Number, parse_value

@@ -7,8 +7,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from tars_settings.live import exits
-from tars_settings.live.exits import find_crash_type, find_uncaught_exception, is_cancellation
+from tars_settings.live import crash_detection
+from tars_settings.live.crash_detection import find_crash_type, find_uncaught_exception, is_cancellation
 
 
 @pytest.mark.parametrize(
@@ -34,7 +34,7 @@ def test_an_exception_is_a_crash_unless_it_is_an_orderly_way_to_stop(error, cras
 def test_only_an_exception_that_has_ended_the_main_thread_is_uncaught(monkeypatch, obstacle):
     traceback = SimpleNamespace(tb_frame=SimpleNamespace(f_back="caller" if obstacle == "caught" else None))
     error = SimpleNamespace(__traceback__=None if obstacle == "never raised" else traceback)
-    monkeypatch.setattr(exits, "main_thread", lambda: Mock(is_alive=lambda: obstacle == "running"))
+    monkeypatch.setattr(crash_detection, "main_thread", lambda: Mock(is_alive=lambda: obstacle == "running"))
     monkeypatch.setattr(sys, "last_value", None if obstacle == "no exception" else error, raising=False)
     if obstacle == "interactive":
         monkeypatch.setattr(sys, "ps1", ">>> ", raising=False)

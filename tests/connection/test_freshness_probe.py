@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from tars_settings.connection import probe as module
+from tars_settings.connection import freshness_probe
 from tars_settings.connection.address import BrokerAddress
-from tars_settings.connection.probe import FreshnessGuard, ProbeResult, probe, watch
+from tars_settings.connection.freshness_probe import FreshnessGuard, ProbeResult, probe, watch
 from tars_settings.connection.runtime import Runtime
 from tars_settings.errors import BrokerError, LoginRefusedError
 from tars_settings.protocol.events import Disconnected, Publish, PublishDenied, Received, Subscribed
@@ -66,7 +66,7 @@ class Session:
 def script(monkeypatch):
     """Return a runtime whose sessions have the given kinds in turn, and the list of its sessions."""
     clock = SimpleNamespace(now_s=100.0)
-    monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: clock.now_s))
+    monkeypatch.setattr(freshness_probe, "time", SimpleNamespace(monotonic=lambda: clock.now_s))
 
     def script(*kinds):
         sessions = []
@@ -90,9 +90,9 @@ def scopes_of(sessions):
         ("fresh", ProbeResult.FRESH, 1),
         ("late echo", ProbeResult.FRESH, 1),
         ("slow", ProbeResult.FRESH, 3),
-        ("stale", ProbeResult.STALE, len(module.PAUSES_S)),
-        ("silent", ProbeResult.ABSENT, len(module.PAUSES_S)),
-        ("other messages", ProbeResult.ABSENT, len(module.PAUSES_S)),
+        ("stale", ProbeResult.STALE, len(freshness_probe.PAUSES_S)),
+        ("silent", ProbeResult.ABSENT, len(freshness_probe.PAUSES_S)),
+        ("other messages", ProbeResult.ABSENT, len(freshness_probe.PAUSES_S)),
         ("denies reads", ProbeResult.ABSENT, 1),
         ("denies writes", ProbeResult.ABSENT, 1),
     ],

@@ -9,7 +9,7 @@ from msgspec import Struct
 from tars_settings.errors import StorageError
 from tars_settings.limits import MAX_CONTENT_BYTES
 from tars_settings.protocol.crypto import Cipher
-from tars_settings.protocol.lines import parse_json, prepare_parsing
+from tars_settings.protocol.signed_lines import parse_json, prepare_parsing
 from tars_settings.protocol.trust import Writer
 from tars_settings.storage.replica import Replica
 

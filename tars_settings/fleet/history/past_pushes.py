@@ -9,7 +9,7 @@ from typing import Any
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
-from tars_settings.fleet.history.roster import Removal
+from tars_settings.fleet.history.known_members import Removal
 from tars_settings.protocol.journal import Delta, Journal, without_repeats
 from tars_settings.protocol.merge import (
     Assignment,

@@ -1,6 +1,6 @@
 """The writers that a host has seen."""
 
-from tars_settings.fleet.history.roster import Roster
+from tars_settings.fleet.history.known_members import Roster
 from tars_settings.protocol.crypto import Cipher, FleetKey
 from tars_settings.protocol.trust import Writer
 from tars_settings.storage.replica import Replica

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tars_settings.fleet.snapshot.diff import diff_values, keys_to_prune
+from tars_settings.fleet.snapshot.desired_state import diff_values, keys_to_prune
 from tests.support.assignments import push
 
 

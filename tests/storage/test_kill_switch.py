@@ -2,7 +2,7 @@
 
 import tempfile
 
-from tars_settings.storage.pinned import Pin
+from tars_settings.storage.kill_switch import Pin
 
 KEYS = [b"k" * 32]
 

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.history.log import PastPush
+from tars_settings.fleet.history.past_pushes import PastPush
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.settings import Setting
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot

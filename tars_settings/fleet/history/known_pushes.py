@@ -7,17 +7,24 @@ from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple
 
-from tars_settings.fleet.history.archive import JournalArchive
 from tars_settings.fleet.history.inversions import find_order_problems
-from tars_settings.fleet.history.log import PastPush, find_gaps, find_revoked, group_pushes, list_assignments, rename
-from tars_settings.fleet.history.roster import Removal, Roster
+from tars_settings.fleet.history.known_members import Removal, Roster
+from tars_settings.fleet.history.local_archive import JournalArchive
+from tars_settings.fleet.history.past_pushes import (
+    PastPush,
+    find_gaps,
+    find_revoked,
+    group_pushes,
+    list_assignments,
+    rename,
+)
 from tars_settings.fleet.legacy.lost_entries import find_lost_entries
 from tars_settings.protocol.journal import Journal
 from tars_settings.protocol.merge import Assignment, Period
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import ends_at
-from tars_settings.protocol.writing.revisions import current_revision
+from tars_settings.protocol.writing.compare_and_swap import current_revision
 from tars_settings.storage.replica import Replica
 
 

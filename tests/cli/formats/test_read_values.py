@@ -16,7 +16,7 @@ from pydantic import BaseModel, Field, SecretStr, StringConstraints
 from pydantic.alias_generators import to_camel
 
 from tars_settings import Settings
-from tars_settings.cli.formats.load import parse_dotenv, parse_object
+from tars_settings.cli.formats.read_values import parse_dotenv, parse_object
 from tests.support.command_line import Person, Workers
 
 Change = Callable[..., tuple[dict[str, Any], str]]
