@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from tars_settings.connection.client import MAX_WAIT_S
 from tars_settings.connection.handler import ClientHandler
 from tars_settings.errors import NotOpenError
-from tars_settings.fleet.client import OperatorClient
 from tars_settings.fleet.history.known_pushes import Journals, LocalHistory
+from tars_settings.fleet.operator_client import OperatorClient
 from tars_settings.fleet.snapshot.index import WorkerIndex
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker as Worker  # A released import path.

@@ -9,12 +9,12 @@ from tars_settings.connection.runtime import Runtime
 from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.admin.backup import restore_lines
 from tars_settings.fleet.admin.keys import Keys
-from tars_settings.fleet.client import OperatorClient
 from tars_settings.fleet.credentials import MESSAGES_FILE
 from tars_settings.fleet.history.known_members import Removal, Roster
 from tars_settings.fleet.history.known_pushes import LocalHistory
 from tars_settings.fleet.history.local_archive import JournalArchive
 from tars_settings.fleet.observer import WHOLE_FLEET, Focus, Observer
+from tars_settings.fleet.operator_client import OperatorClient
 from tars_settings.fleet.push.publisher import TIMEOUT_S, Publisher
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import Topics, is_scope, scopes_above, service_of

@@ -12,9 +12,9 @@ What the application calls:
 
 Starting:
 
-- `local_values`: reading the environment and files again at `join` and `reload`.
+- `reload_sources`: reading the environment and files again at `join` and `reload`.
 - `required_values`: waiting for the broker if a required value is missing.
-- `startup`: what `fetch` leaves behind for `join`.
+- `fetch_handover`: what `fetch` leaves behind for `join`.
 
 Applying a push:
 
@@ -28,5 +28,5 @@ Reporting to operators:
 - `crash_detection`: whether the process is crashing or shutting down.
 - `status_readback`: checking that the broker still holds the worker's status, and detecting a name clash.
 - `query_responder`: responding to queries, including pre-flight validation.
-- `local_inputs`: the local values that a query for `check` receives.
+- `inputs_for_check`: the local values that a query for `check` receives.
 """

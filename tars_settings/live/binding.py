@@ -12,7 +12,7 @@ from tars_settings.config import FleetConfig
 from tars_settings.connection.client import Client
 from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.live.in_place import update_instance, with_assigned
-from tars_settings.live.local_values import config_at_join, read_at_join, read_at_reload
+from tars_settings.live.reload_sources import config_at_join, read_at_join, read_at_reload
 from tars_settings.live.restart import pending_restart
 from tars_settings.mask import mask_passwords
 from tars_settings.protocol.merge import Assignment

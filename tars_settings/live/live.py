@@ -20,9 +20,9 @@ from tars_settings.connection.notifier import Notifier
 from tars_settings.errors import NotReady
 from tars_settings.live.binding import Binding, read_assignments
 from tars_settings.live.callback import Callback
+from tars_settings.live.fetch_handover import set_stale_start, warned_objects
 from tars_settings.live.in_place import require_mutable_settings
 from tars_settings.live.required_values import load_first_settings
-from tars_settings.live.startup import set_stale_start, warned_objects
 from tars_settings.live.watch import Change, Watch
 from tars_settings.live.worker import (
     FrozenWorker,

@@ -21,8 +21,8 @@ from tars_settings.connection.runtime import Runtime
 from tars_settings.limits import MAX_SHADOWS, MAX_STATUS_ITEMS, MAX_STATUS_KEYS
 from tars_settings.live.binding import SEE_LOG, Binding, log_error, read_assignments
 from tars_settings.live.crash_detection import find_crash_type, find_uncaught_exception, is_cancellation
+from tars_settings.live.fetch_handover import unsaved_messages
 from tars_settings.live.query_responder import Responder
-from tars_settings.live.startup import unsaved_messages
 from tars_settings.live.status_readback import Found, ReadBack
 from tars_settings.protocol.events import Connected, Disconnected, Event, Now, Publish, Received
 from tars_settings.protocol.names import Topics

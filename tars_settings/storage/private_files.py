@@ -4,7 +4,6 @@ Windows has no POSIX modes or user ids. There, files rely on the directory's ACL
 its owner.
 """
 
-import logging
 import os
 import stat
 import time
@@ -14,8 +13,6 @@ from pathlib import Path
 from tars_settings.errors import ConfigurationError, StorageError
 
 HAS_MODES = hasattr(os, "geteuid")
-
-_log = logging.getLogger("tars_settings")
 
 
 def private_directory(path: Path) -> Path:
@@ -111,17 +108,6 @@ def replace_file(file: Path, path: Path) -> Path:
             return file.replace(path)
         time.sleep(0.01)
     return file.replace(path)
-
-
-def quarantine(path: Path) -> None:
-    """Quarantine a corrupt file as `NAME.damaged`, overwriting any earlier one. Raises OSError.
-
-    SQLite deletes a leftover rollback journal itself when it creates the new database.
-    """
-    damaged = path.with_name(f"{path.name}.damaged")
-    with suppress(FileNotFoundError):  # Another process has renamed it.
-        replace_file(path, damaged)
-        _log.warning("%s was corrupt. It was renamed to %s and replaced with a new file", path, damaged.name)
 
 
 def _can_change_mode(path: Path) -> bool:

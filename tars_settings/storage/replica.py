@@ -15,7 +15,8 @@ from urllib.parse import quote
 
 from tars_settings.errors import StorageError
 from tars_settings.limits import MAX_STORED_PAYLOAD_BYTES
-from tars_settings.storage.private_files import private_directory, quarantine
+from tars_settings.storage.corrupt_files import quarantine
+from tars_settings.storage.private_files import private_directory
 
 BUSY_TIMEOUT_S = 1.0
 DAYS_KEPT = 30

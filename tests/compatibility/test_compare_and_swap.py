@@ -5,7 +5,7 @@ from unittest.mock import patch
 from msgspec.structs import replace
 
 from tars_settings.fleet.push import publisher
-from tars_settings.protocol.writing.compare_and_swap import place_after
+from tars_settings.protocol.writing.scope_revision import place_after
 from tests.compatibility.released_fleet import ReleasedFleet
 from tests.compatibility.releases import each_release
 from tests.support.old_release import OldRelease, OldWorker

@@ -12,7 +12,7 @@ from pydantic import ValidationError
 
 from tars_settings import Fleet, Settings, fetch, join
 from tars_settings.live import fetch as fetch_module
-from tars_settings.live import startup
+from tars_settings.live import fetch_handover
 from tars_settings.protocol.gossip import catchup
 from tars_settings.testing import InMemoryFleet, override
 from tests.support.fleets import BrokerFleet
@@ -230,7 +230,7 @@ def test_after_a_silent_network_only_a_process_that_never_joined_makes_the_next_
 
     def resume_and_check(*arguments: Any) -> bool:
         fleet.broker.resume()
-        return startup.has_stale_start(*arguments)
+        return fetch_handover.has_stale_start(*arguments)
 
     forget_own_stale_starts()
     monkeypatch.setattr(fetch_module, "has_stale_start", resume_and_check)

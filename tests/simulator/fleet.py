@@ -19,10 +19,10 @@ from tars_settings.protocol.names import scopes_above
 from tars_settings.protocol.signed_lines import SignedLine, sign_line
 from tars_settings.protocol.trust import Trust, TrustDocument, Writer, encode_document
 from tars_settings.protocol.writing import journal_writer
-from tars_settings.protocol.writing.compare_and_swap import place_after
 from tars_settings.protocol.writing.epochs import next_epoch
 from tars_settings.protocol.writing.journal_writer import sign_journal
 from tars_settings.protocol.writing.re_signing import NO_TAKEOVER, Takeover, take_over
+from tars_settings.protocol.writing.scope_revision import place_after
 from tests.simulator.order import DAY_S, Order
 from tests.simulator.swaps import Swap
 from tests.simulator.world import SERVICE, START_UNIX_S, TOPICS, Broker, Host, Task, World

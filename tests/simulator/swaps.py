@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from itertools import combinations
 from typing import Self
 
-from tars_settings.fleet.push.conflicts import Rivals, find_rivals
+from tars_settings.fleet.push.compare_and_swap import Rivals, find_rivals
 from tars_settings.protocol.events import Connected, Received
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.names import KeySet

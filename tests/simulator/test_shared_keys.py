@@ -6,7 +6,7 @@ import pytest
 
 from tars_settings.fleet.history.past_pushes import group_pushes, list_assignments
 from tars_settings.protocol.crypto import Signer
-from tars_settings.protocol.writing.compare_and_swap import MAX_MERGED, current_revision, unseen_epochs
+from tars_settings.protocol.writing.scope_revision import MAX_MERGED, current_revision, unseen_epochs
 from tests.simulator.fleet import COLLEAGUE, OPS, Fleet
 from tests.simulator.swaps import find_lost_update
 from tests.simulator.world import SERVICE, Host, World, break_bridge, build_bridge

@@ -6,7 +6,8 @@ from unittest.mock import Mock, patch
 import pytest
 
 from tars_settings.storage import private_files
-from tars_settings.storage.private_files import quarantine, replace_file, write_private_file
+from tars_settings.storage.corrupt_files import quarantine
+from tars_settings.storage.private_files import replace_file, write_private_file
 
 
 def test_an_unsynced_write_replaces_the_content_without_a_sync(tmp_path):

@@ -4,7 +4,7 @@ from typing import Any
 
 from tars_settings.connection.client import Client
 from tars_settings.connection.fork import diagnose_fork
-from tars_settings.fleet.history.inversions import find_order_problems
+from tars_settings.fleet.history.order_inversions import find_order_problems
 from tars_settings.fleet.observer import Observer
 from tars_settings.live.worker import LocalWorker
 from tars_settings.protocol import problems

@@ -7,7 +7,7 @@ from typing import Any
 
 from tars_settings import Live
 from tars_settings.connection.fork import clients
-from tars_settings.live import startup
+from tars_settings.live import fetch_handover
 from tars_settings.live.worker import FrozenWorker
 from tars_settings.protocol.crypto import Cipher
 from tars_settings.protocol.events import CatchUpRequested, Disconnected
@@ -67,7 +67,7 @@ def wait_until_reported(live: Live[Any]) -> None:
 
 def forget_own_stale_starts() -> None:
     """Make `fetch` treat the stale starts of this process as those of an earlier one."""
-    startup._own_stale_starts.clear()
+    fetch_handover._own_stale_starts.clear()
 
 
 def close_frozen_workers() -> None:

@@ -6,7 +6,7 @@ from typing import Any
 from tars_settings.protocol.journal import Delta, Journal, parse_delta
 from tars_settings.protocol.signed_lines import SignedLine
 from tars_settings.protocol.twins import Twins
-from tars_settings.protocol.writing.compare_and_swap import current_revision, place_after, unseen_epochs
+from tars_settings.protocol.writing.scope_revision import current_revision, place_after, unseen_epochs
 from tests.vectors.files import cases
 
 

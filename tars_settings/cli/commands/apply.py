@@ -16,12 +16,12 @@ from tars_settings.cli.formats.read_values import (
     read_object_file,
     read_values,
 )
-from tars_settings.cli.options import (
+from tars_settings.cli.pushing import plan_changes, push_and_wait, retrying_fleet
+from tars_settings.cli.shared_options import (
     force_option,
     reason_option,
     timeout_option,
 )
-from tars_settings.cli.pushing import plan_changes, push_and_wait, retrying_fleet
 from tars_settings.cli.terminal.output import EXIT_DIFFERENT, Result
 from tars_settings.cli.views.common import notes_table
 from tars_settings.cli.views.preview import preview, with_differences

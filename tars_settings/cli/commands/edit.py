@@ -14,11 +14,11 @@ from typing import Any
 
 import tars_settings
 from tars_settings.cli.command import command
-from tars_settings.cli.options import (
+from tars_settings.cli.pushing import plan_changes, push_and_wait
+from tars_settings.cli.shared_options import (
     reason_option,
     service_argument,
 )
-from tars_settings.cli.pushing import plan_changes, push_and_wait
 from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, warn
 from tars_settings.cli.terminal.style import error_line
 from tars_settings.cli.views.common import format_type

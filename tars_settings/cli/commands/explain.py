@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 import tars_settings
 from tars_settings.cli.command import command, is_json
-from tars_settings.cli.options import (
+from tars_settings.cli.shared_options import (
     key_argument,
     reveal_option,
     service_argument,

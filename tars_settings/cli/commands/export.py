@@ -5,7 +5,7 @@ from pathlib import Path
 
 import tars_settings
 from tars_settings.cli.command import command
-from tars_settings.cli.options import backup_file_argument
+from tars_settings.cli.shared_options import backup_file_argument
 from tars_settings.cli.terminal.output import Result, is_standard_output
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.storage.private_files import write_private_file

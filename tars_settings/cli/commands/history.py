@@ -12,7 +12,7 @@ from msgspec.structs import asdict
 
 import tars_settings
 from tars_settings.cli.command import command, option
-from tars_settings.cli.options import (
+from tars_settings.cli.shared_options import (
     reveal_option,
     service_argument,
 )

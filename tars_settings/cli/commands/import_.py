@@ -6,7 +6,7 @@ from collections.abc import Sequence
 import tars_settings
 from tars_settings.cli.command import command
 from tars_settings.cli.formats.size_limit import Budget
-from tars_settings.cli.options import backup_file_argument
+from tars_settings.cli.shared_options import backup_file_argument
 from tars_settings.cli.terminal.output import Result
 from tars_settings.errors import StorageError
 from tars_settings.fleet.admin import ScopeComparison, compare_export

@@ -10,7 +10,7 @@ from msgspec.structs import asdict, replace
 
 import tars_settings
 from tars_settings.cli.command import argument, command, is_json, option
-from tars_settings.cli.options import (
+from tars_settings.cli.shared_options import (
     reveal_option,
     service_argument,
 )

@@ -13,7 +13,8 @@ from tars_settings.cli.formats.key_value import (
     reject_misplaced_change,
     split_change,
 )
-from tars_settings.cli.options import (
+from tars_settings.cli.pushing import plan_changes, preview_signable, push_and_wait, retrying_fleet
+from tars_settings.cli.shared_options import (
     complete_changes,
     dry_run_option,
     force_option,
@@ -21,7 +22,6 @@ from tars_settings.cli.options import (
     service_argument,
     timeout_option,
 )
-from tars_settings.cli.pushing import plan_changes, preview_signable, push_and_wait, retrying_fleet
 from tars_settings.cli.terminal.output import Result, is_interactive, warn
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.fleet import focused, require_signable

@@ -4,11 +4,11 @@ from collections.abc import Iterator
 
 import tars_settings
 from tars_settings.cli.command import argument, command, option
-from tars_settings.cli.options import (
+from tars_settings.cli.pushing import plan_changes, preview_signable, push_and_wait
+from tars_settings.cli.shared_options import (
     dry_run_option,
     service_argument,
 )
-from tars_settings.cli.pushing import plan_changes, preview_signable, push_and_wait
 from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, is_interactive, warn
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.fleet import focused

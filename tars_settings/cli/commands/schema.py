@@ -8,7 +8,7 @@ from msgspec import structs, to_builtins
 import tars_settings
 from tars_settings.cli.command import command, option
 from tars_settings.cli.formats.save_values import write_variable
-from tars_settings.cli.options import (
+from tars_settings.cli.shared_options import (
     service_argument,
 )
 from tars_settings.cli.terminal.output import Result

@@ -9,14 +9,14 @@ from tars_settings.cli.formats.key_value import (
     parse_ttl,
     reject_values,
 )
-from tars_settings.cli.options import (
+from tars_settings.cli.pushing import plan_changes, preview_signable, push_and_wait, require_scope
+from tars_settings.cli.shared_options import (
     complete_keys,
     dry_run_option,
     force_option,
     reason_option,
     service_argument,
 )
-from tars_settings.cli.pushing import plan_changes, preview_signable, push_and_wait, require_scope
 from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, is_interactive
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.fleet import focused, require_signable

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 import tars_settings
 from tars_settings.cli.command import command
-from tars_settings.cli.options import (
+from tars_settings.cli.shared_options import (
     service_argument,
 )
 from tars_settings.cli.terminal.output import Result, format_time, warn

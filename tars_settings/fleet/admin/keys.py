@@ -35,10 +35,10 @@ from tars_settings.protocol.signed_lines import join_lines, sign_line
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.protocol.trust import FREE_VERSIONS, TrustDocument, Writer, encode_document, is_grant
-from tars_settings.protocol.writing.compare_and_swap import place_after
 from tars_settings.protocol.writing.epochs import last_epoch, next_epoch, next_order
 from tars_settings.protocol.writing.journal_writer import REVISION_KEY, check_grants
 from tars_settings.protocol.writing.re_signing import take_over
+from tars_settings.protocol.writing.scope_revision import place_after
 from tars_settings.storage.private_files import read_private_file, replace_file, write_private_file
 from tars_settings.text import list_names
 

@@ -7,9 +7,9 @@ from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple
 
-from tars_settings.fleet.history.inversions import find_order_problems
 from tars_settings.fleet.history.known_members import Removal, Roster
 from tars_settings.fleet.history.local_archive import JournalArchive
+from tars_settings.fleet.history.order_inversions import find_order_problems
 from tars_settings.fleet.history.past_pushes import (
     PastPush,
     find_gaps,
@@ -24,7 +24,7 @@ from tars_settings.protocol.merge import Assignment, Period
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import ends_at
-from tars_settings.protocol.writing.compare_and_swap import current_revision
+from tars_settings.protocol.writing.scope_revision import current_revision
 from tars_settings.storage.replica import Replica
 
 

@@ -16,8 +16,9 @@ from tars_settings.errors import StorageError
 from tars_settings.protocol.crypto import decrypt, encrypt
 from tars_settings.protocol.journal import Journal
 from tars_settings.protocol.store import JournalStore
+from tars_settings.storage.corrupt_files import quarantine
 from tars_settings.storage.locks import exclusive
-from tars_settings.storage.private_files import private_directory, quarantine, write_private_file
+from tars_settings.storage.private_files import private_directory, write_private_file
 from tars_settings.storage.replica import Replica
 
 RETENTION_MONTHS = 13

@@ -12,8 +12,8 @@ from msgspec import UNSET
 
 from tars_settings.errors import PushError
 from tars_settings.fleet.changes import Changes
+from tars_settings.fleet.history.back_in_effect import find_restored
 from tars_settings.fleet.history.past_pushes import PastPush, rename
-from tars_settings.fleet.history.restored import find_restored
 from tars_settings.protocol.legacy.markers import restore_marker, undo_marker
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge, split_assignments
 from tars_settings.protocol.names import KeySet, keys_above

@@ -1,7 +1,7 @@
 """The stages of a push: planning it, signing and publishing it, and collecting acknowledgements."""
 
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.push.conflicts import check_expected
+from tars_settings.fleet.push.compare_and_swap import check_expected
 from tars_settings.fleet.push.edits import parse_edits
 from tars_settings.fleet.push.plan import PlannedPush, Validation, draft_push, with_current_names
 from tars_settings.fleet.push.renames import Renames

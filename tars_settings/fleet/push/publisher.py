@@ -13,16 +13,16 @@ from msgspec.structs import replace
 from tars_settings.config import FleetConfig
 from tars_settings.errors import BrokerError, ConfigurationError, StorageError
 from tars_settings.fleet.observer import Observer, Recording
-from tars_settings.fleet.push.conflicts import check_expected, check_seen
+from tars_settings.fleet.push.compare_and_swap import check_expected, check_seen
 from tars_settings.fleet.push.pending import PendingPush
 from tars_settings.fleet.push.result import PushResult
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.temporary import CANCEL_TTL_S
-from tars_settings.protocol.writing.compare_and_swap import place_after
 from tars_settings.protocol.writing.epochs import UNSEEN_PUSHES, next_epoch, next_order
 from tars_settings.protocol.writing.journal_writer import REVISION_KEY
+from tars_settings.protocol.writing.scope_revision import place_after
 from tars_settings.storage.locks import exclusive
 from tars_settings.storage.private_files import write_private_file
 

@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from tars_settings.errors import PushError
 from tars_settings.fleet.history.rollouts import Rollout
-from tars_settings.fleet.push.conflicts import check_seen
+from tars_settings.fleet.push.compare_and_swap import check_seen
 from tars_settings.fleet.push.plan import Validation
 from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.push.result import PushResult

@@ -10,8 +10,8 @@ from typing import Any
 
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.history.completeness import Completeness
-from tars_settings.fleet.history.inversions import find_inversions, is_in_future
 from tars_settings.fleet.history.known_pushes import Journals
+from tars_settings.fleet.history.order_inversions import find_inversions, is_in_future
 from tars_settings.fleet.history.past_pushes import PastPush, rename
 from tars_settings.fleet.history.rollback import RollbackPlanner
 from tars_settings.fleet.history.rollouts import Rollout, RolloutReader
@@ -30,7 +30,7 @@ from tars_settings.fleet.snapshot.workers import Worker, has_received
 from tars_settings.protocol.journal import Delta, Journal
 from tars_settings.protocol.merge import Assignment, effective, merge, without_removed
 from tars_settings.protocol.names import ALL, KeySet, scopes_above, service_of
-from tars_settings.protocol.writing.compare_and_swap import epoch_of
+from tars_settings.protocol.writing.scope_revision import epoch_of
 from tars_settings.schema.aliases import find_names
 from tars_settings.schema.encoding import encode_value
 from tars_settings.schema.lookup import find_keys

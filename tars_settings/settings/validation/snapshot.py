@@ -28,7 +28,7 @@ from tars_settings.protocol.status import Refusal, Shadow
 from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.validation.aliases import PushedNames, resolve_shared_names, use_field_names
 from tars_settings.settings.validation.attempt import Attempt, S, assignment_id
-from tars_settings.settings.validation.fallbacks import with_fallbacks
+from tars_settings.settings.validation.compacted_values import with_fallbacks
 from tars_settings.settings.validation.local_keys import LocalKey, local_keys
 from tars_settings.settings.validation.rejections import NOTHING, Excluded, Selection
 from tars_settings.settings.validation.resolver import Purpose, Resolver

@@ -21,7 +21,7 @@ from tars_settings.schema.parsing import write_text
 from tars_settings.text import to_text
 from tars_settings.ui.answers import MAX_NAMES, ImpactAnswer, describe_impact
 from tars_settings.ui.views.cli_command import Command
-from tars_settings.ui.views.differences import DiffLine, describe_differences
+from tars_settings.ui.views.diff import DiffLine, describe_differences
 
 _PREDICTIVE_FIELDS = attrgetter("groups", "schemas", "refused", "hidden", "assigned", "restart", "local", "entries")
 """The parts of a worker's status that a preview depends on."""

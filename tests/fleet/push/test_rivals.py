@@ -2,7 +2,7 @@
 
 import pytest
 
-from tars_settings.fleet.push.conflicts import find_rivals
+from tars_settings.fleet.push.compare_and_swap import find_rivals
 from tars_settings.protocol.journal import Delta
 from tars_settings.testing import InMemoryFleet
 from tests.support.operators import publish_deltas

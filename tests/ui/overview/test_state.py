@@ -10,7 +10,7 @@ from pydantic import BaseModel, Field, SecretStr
 
 from tars_settings import Fleet, Settings
 from tars_settings.testing import InMemoryFleet
-from tars_settings.ui.views.overview import changes, problems, tables
+from tars_settings.ui.views.overview import problems, rollback_candidates, tables
 from tars_settings.ui.views.page_state import describe_page
 from tests.support.waiting import wait_until
 from tests.ui.fleets import SITES, Crowd, GatewaySettings, incident, ungrouped_thousands
@@ -206,7 +206,7 @@ def test_the_incident_names_the_site_and_its_changes_without_querying_workers(mo
         ]
         (table,) = state.overview.tables
         assert (table.rows[0].name, table.keys[0], state.settings) == ("porto", "log_level", [])
-        monkeypatch.setattr(changes, "RECENT_S", -60)
+        monkeypatch.setattr(rollback_candidates, "RECENT_S", -60)
         assert listed_changes(crowd.fleet) == []
 
 

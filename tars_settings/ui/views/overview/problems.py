@@ -10,8 +10,8 @@ from tars_settings.fleet.snapshot import ADVICE, Advice, FleetSnapshot
 from tars_settings.protocol.status import is_frozen
 from tars_settings.ui.answers import MAX_NAMES
 from tars_settings.ui.views.history import HistoryEntry
-from tars_settings.ui.views.overview.changes import RecentChanges, jaccard_index
 from tars_settings.ui.views.overview.cohorts import Cohort, count_workers
+from tars_settings.ui.views.overview.rollback_candidates import RecentChanges, jaccard_index
 
 MAX_PROBLEMS = 100
 

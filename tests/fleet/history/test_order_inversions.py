@@ -10,7 +10,7 @@ import pytest
 
 from tars_settings import Fleet
 from tars_settings.errors import StorageError
-from tars_settings.fleet.history.inversions import find_order_problems
+from tars_settings.fleet.history.order_inversions import find_order_problems
 from tars_settings.fleet.history.past_pushes import find_gaps
 from tars_settings.fleet.push import publisher
 from tars_settings.protocol.journal import Delta

@@ -15,7 +15,7 @@ from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.signed_lines import SignedLine
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.twins import Twins, is_part_of
-from tars_settings.protocol.writing.compare_and_swap import parent_epoch, unseen_epochs
+from tars_settings.protocol.writing.scope_revision import parent_epoch, unseen_epochs
 from tars_settings.text import author
 
 

@@ -1,7 +1,7 @@
 """A revision counts the pushes that arrive without raising the highest epoch (W9)."""
 
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.writing.compare_and_swap import current_revision, epoch_of, unseen_epochs
+from tars_settings.protocol.writing.scope_revision import current_revision, epoch_of, unseen_epochs
 from tests.simulator.fleet import COLLEAGUE, OPS
 from tests.simulator.world import SERVICE, START_UNIX_S
 from tests.support.journals import journals_of, new_store

@@ -1,0 +1,20 @@
+"""Setting a corrupt file aside, so that a new one can take its place and the old one can still be examined."""
+
+import logging
+from contextlib import suppress
+from pathlib import Path
+
+from tars_settings.storage.private_files import replace_file
+
+_log = logging.getLogger("tars_settings")
+
+
+def quarantine(path: Path) -> None:
+    """Quarantine a corrupt file as `NAME.damaged`, overwriting any earlier one. Raises OSError.
+
+    SQLite deletes a leftover rollback journal itself when it creates the new database.
+    """
+    damaged = path.with_name(f"{path.name}.damaged")
+    with suppress(FileNotFoundError):  # Another process has renamed it.
+        replace_file(path, damaged)
+        _log.warning("%s was corrupt. It was renamed to %s and replaced with a new file", path, damaged.name)
