@@ -3,7 +3,7 @@
 import dataclasses
 import os
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from datetime import date
 from pathlib import Path
@@ -92,26 +92,28 @@ class Keys:
         """Authorize a writer. A grant is `*`, a scope such as `stt-worker`, or a key such as `stt-worker.audio`.
 
         If the writer already exists with this name and key, its grants are replaced. No setting changes. Raises
-        PushError if an argument is invalid, the name or key is in use, or the key was removed earlier.
+        PushError if an argument is invalid, the name or key is in use, the key is this operator's own or was removed
+        earlier, or another change of the operators came first. Raises ConfigurationError without the root key.
         """
-        if not is_name(name):
-            raise PushError(f"{name!r} is not a valid name: use a-z, 0-9, _ and -, starting with a letter")
-        if not re.fullmatch("[0-9a-f]{64}", public_key):
-            raise PushError("this is not a public key", "`tars-settings keys new` prints it as 64 hexadecimal digits")
-        for grant in grants:
-            if not is_grant(grant):
-                raise PushError(f"{grant!r} is not a valid grant: expected *, a service, service@name or service.key")
+        writer = _parse_writer(name, public_key, grants)
         self._require_fresh_server()
-        document, writer = self._document, Writer(name, public_key, tuple(grants))
-        former = document.writer(writer.id)
-        if former and former.name == name:
+        if self._is_listed(writer):
             self._take_over(self._get_other_writer(name), writer.grants)
-        elif name in {other.name for other in document.writers}:
+
+        document = self._document  # Read it only now: another owner may have changed it during the takeover.
+        others = [other for other in document.writers if (other.id, other.name) != (writer.id, name)]
+        if any(other.name == name for other in others):
             raise PushError(f"operator '{name}' already exists with a different key: choose another name")
-        elif former or writer.id in document.removed:
+        if writer.id in document.removed or any(other.id == writer.id for other in others):
             raise PushError("this key is in use, or it was removed", "create a new one with `tars-settings keys new`")
-        others = (other for other in document.writers if other != former)
         self._publish(replace(document, writers=(*others, writer)), f"add {name}")
+        if writer not in self.writers:
+            raise _lost_race_error()
+
+    def _is_listed(self, writer: Writer) -> bool:
+        """Return whether the trust document has a writer with this key and name, whatever its grants."""
+        former = self._document.writer(writer.id)
+        return former is not None and former.name == writer.name
 
     def remove(self, name: str) -> None:
         """Remove a writer without changing any setting: this operator's journals take over its values (X1)."""
@@ -384,8 +386,10 @@ class Keys:
         with suppress(StorageError):
             self._client.save_now(store.topics.journal(scope, writer.id) for scope in store.scopes)
         self._roster.add_writer(writer)
-        writers = tuple(other for other in document.writers if other != writer)
+        writers = tuple(other for other in document.writers if other.id != writer.id)
         self._publish(replace(document, writers=writers, removed=(*document.removed, writer.id)), reason)
+        if self._document.writer(writer.id):
+            raise _lost_race_error()
         scopes = (scope for scope in store.scopes if store.lines(store.topics.journal(scope, writer.id)))
         epochs = {scope: last_epoch(store.journals(scope)) for scope in scopes}
         self._roster.add_removals([writer.id], Removal(self._document.at, epochs))
@@ -421,6 +425,23 @@ class Keys:
 
         if not self._client.signal.wait(is_in_effect, TIMEOUT_S):
             raise BrokerError("the broker did not return the new trust document", "run `tars-settings doctor`")
+
+
+def _parse_writer(name: str, public_key: str, grants: Iterable[str]) -> Writer:
+    """Return a writer for the arguments of `Keys.add`. Raises PushError if one is invalid."""
+    if not is_name(name):
+        raise PushError(f"{name!r} is not a valid name: use a-z, 0-9, _ and -, starting with a letter")
+    if not re.fullmatch("[0-9a-f]{64}", public_key):
+        raise PushError("this is not a public key", "`tars-settings keys new` prints it as 64 hexadecimal digits")
+    grants = (grants,) if isinstance(grants, str) else tuple(grants)
+    for grant in grants:
+        if not is_grant(grant):
+            raise PushError(f"{grant!r} is not a valid grant: expected *, a service, service@name or service.key")
+    return Writer(name, public_key, grants)
+
+
+def _lost_race_error() -> PushError:
+    return PushError("someone else changed the fleet's operators at the same time", "repeat this command")
 
 
 def _has_current_key(recording: Recording, cipher: Cipher) -> bool:

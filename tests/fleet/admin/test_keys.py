@@ -1,11 +1,14 @@
 """Adding and removing writers, and rotating the root key and the fleet key."""
 
+import shutil
 from collections.abc import Iterator
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
 
 from tars_settings import BrokerError, ConfigurationError, Fleet, FleetKey, NotOpenError, PushError, Signer, Status
+from tars_settings.fleet.admin import keys
 from tars_settings.protocol.crypto import Cipher
 from tars_settings.protocol.events import Publish
 from tars_settings.testing import InMemoryFleet
@@ -285,3 +288,57 @@ def test_a_rotation_stays_in_progress_until_the_broker_accepts_every_message(own
         with virtual_time.installed(), pytest.raises(BrokerError, match=f"did not accept the new key on {topic}"):
             operator.keys.finish_read_rotation()
     assert owner.keys.rotate_read() == transitional
+
+
+def test_a_string_is_one_grant(owner: InMemoryFleet) -> None:
+    owner.keys.add("bob", new_signer().public_key, "api")
+    owner.keys.add("cy", new_signer().public_key, iter(["api"]))
+    assert grants(owner) == {"test": ("*",), "bob": ("api",), "cy": ("api",)}
+
+
+def second_owner(owner: InMemoryFleet) -> Fleet:
+    other = other_host(owner, "second owner")
+    other.config.state_dir.mkdir(mode=0o700)
+    shutil.copy(owner.config.state_dir / "root.key", other.config.state_dir)
+    return other
+
+
+@pytest.mark.parametrize(("revoked", "expected"), [("eve", {"ann": ("api",)}), ("ann", {"eve": ("*",)})])
+def test_new_grants_do_not_undo_a_revocation_made_meanwhile(owner, monkeypatch, revoked, expected) -> None:
+    ann = new_signer().public_key
+    owner.keys.add("ann", ann)
+    owner.keys.add("eve", new_signer().public_key)
+    take_over, waiting = keys.take_over, [revoked]
+
+    def revoke_first(*arguments):
+        while waiting:
+            other.keys.revoke(waiting.pop())
+            owner.settle()
+        return take_over(*arguments)
+
+    with second_owner(owner) as other:
+        monkeypatch.setattr(keys, "take_over", revoke_first)
+        with pytest.raises(PushError, match="was removed") if revoked == "ann" else nullcontext():
+            owner.keys.add("ann", ann, ["api"])
+        owner.settle()
+        assert grants(owner) == grants(other) == {"test": ("*",), **expected}
+
+
+@pytest.mark.parametrize("action", ["add", "remove", "revoke"])
+def test_a_change_that_loses_to_a_concurrent_one_is_an_error(owner, monkeypatch, action) -> None:
+    owner.keys.add("eve", new_signer().public_key)
+    sign_line, waiting = keys.sign_line, ["bob", "cy"]
+
+    def add_others_first(*arguments):
+        monkeypatch.setattr(keys, "sign_line", sign_line)
+        for name in waiting:  # Two versions, so that a tie cannot decide.
+            other.keys.add(name, new_signer().public_key)
+        owner.settle()
+        return sign_line(*arguments)
+
+    arguments = ("ann", new_signer().public_key) if action == "add" else ("eve",)
+    with second_owner(owner) as other:
+        monkeypatch.setattr(keys, "sign_line", add_others_first)
+        with pytest.raises(PushError, match="at the same time"):
+            getattr(owner.keys, action)(*arguments)
+    assert list(grants(owner)) == ["test", "eve", "bob", "cy"]
