@@ -70,25 +70,38 @@ def find_lost(before: Sequence[Assignment], after: Sequence[Assignment], writer_
     These are the writer's values that no longer apply, and its unsets that no longer remove a value. Ending a temporary
     value that now returns counts as an unset with a TTL.
     """
-    old = merge(before)
-    new = merge(after)
+    change = _Change(before, after)
     lost = []
     for dropped in _only_in(before, after):
-        if dropped.writer_id != writer_id:
-            continue
-        if not dropped.is_unset or look_up(old, dropped.key) != look_up(new, dropped.key):
+        if dropped.writer_id == writer_id and (not dropped.is_unset or change.affects(dropped.key)):
             lost.append(dropped)
 
+    # The first pass misses a cancellation: it has expired on arrival, so it is not effective.
     own = [assignment for assignment in before if assignment.writer_id == writer_id]
     for returning in _only_in(after, before):
         key = returning.key
         is_listed = any(is_at_or_above(assignment.key, key) for assignment in lost)
-        if is_listed or look_up(old, key) == look_up(new, key):
-            continue
         causes = [assignment for assignment in own if is_at_or_above(assignment.key, key)]
-        if causes:
-            lost.append(replace(causes[-1], key=key, value=None, is_unset=True))
+        if causes and not is_listed and change.affects(key):
+            latest_cause = causes[-1]
+            lost.append(replace(latest_cause, key=key, value=None, is_unset=True))
     yield from lost
+
+
+class _Change:
+    """The values of a scope in two states."""
+
+    def __init__(self, before: Sequence[Assignment], after: Sequence[Assignment]) -> None:
+        self._old = merge(before)
+        self._new = merge(after)
+        self._old_permanent = merge(assignment for assignment in before if not assignment.for_s)
+        self._new_permanent = merge(assignment for assignment in after if not assignment.for_s)
+
+    def affects(self, key: str) -> bool:
+        """Return whether the value at a key differs now, or will once all temporary values have expired."""
+        differs_now: bool = look_up(self._old, key) != look_up(self._new, key)
+        differs_later: bool = look_up(self._old_permanent, key) != look_up(self._new_permanent, key)
+        return differs_now or differs_later
 
 
 def find_replacement(

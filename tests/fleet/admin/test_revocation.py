@@ -154,3 +154,14 @@ def test_a_kept_temporary_value_ends_when_workers_drop_it(elapsed_s: int, is_end
         kept = {"api@hall": journal.deltas}  # That scope's journal does not have the push, as after a compaction.
         plan = plan_revocation(fleet.snapshot(), writer, kept, may_cancel=lambda _: False)
         assert [value.is_ended for value in plan.remaining["api@hall"]] == [is_ended] == [live.current.rate == 1]
+
+
+def test_a_lost_unset_is_listed_although_a_temporary_value_covers_it(owner: InMemoryFleet) -> None:
+    live = owner.join(ApiSettings, instance="kitchen")
+    owner.push("api", {"rate": 2})
+    with colleague(owner, "bob") as bob:
+        bob.push("api", unset=["rate"])
+    temporary = owner.push("api", {"rate": 5}, for_s=600)
+    assert describe(owner.keys.revoke("bob")) == [("api", "rate", "unset")]
+    owner.roll_back("api", temporary.epoch)
+    assert live.current.rate == 2
