@@ -5,7 +5,7 @@ Versions before 0.4.0 know only the whole dict: their workers ignore such an ent
 unknowingly. Where single entries are unsupported, the push contains the whole dict instead.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 from msgspec import UNSET
@@ -148,17 +148,17 @@ def why_entries_unsupported(scope: str, keys: Iterable[str], workers: Iterable[W
 
 def collapse_entries(
     values: Mapping[str, Any],
-    removed: Iterable[str],
+    removed: Collection[str],
     own: Iterable[Assignment],
     pushed: Mapping[str, Any],
-    settings: Iterable[Setting],
+    settings: Sequence[Setting],
     obstacle: str,
 ) -> tuple[dict[str, Any], list[str]]:
     """Return the values and removed keys of a push, with single entries replaced by whole dicts.
 
-    Each dict is built from *own*, the scope's own assignments, so that inherited entries are not copied. *pushed* holds
-    the merged values of all scopes that apply. Raises PushError, citing *obstacle*, if workers would lose entries of
-    the dict's default.
+    Each dict is built from the permanent values among *own*, the scope's own assignments, so that no inherited or
+    temporary entry is copied. *pushed* holds the merged values of all scopes that apply. Raises PushError, citing
+    *obstacle*, if workers would lose entries of the dict's default.
     """
     changes = _ordered_changes(values, removed)
     dicts = {_enclosing_dict(key) for key, _ in changes if is_entry(key)}
@@ -179,7 +179,7 @@ def collapse_entries(
 
 
 def _require_no_default_entries(
-    dicts: Iterable[str], settings: Iterable[Setting], pushed: Mapping[str, Any], obstacle: str
+    dicts: Iterable[str], settings: Sequence[Setting], pushed: Mapping[str, Any], obstacle: str
 ) -> None:
     """Raise PushError, citing *obstacle*, if pushing one of the *dicts* whole would lose entries of its default."""
     for key in sorted(dicts):

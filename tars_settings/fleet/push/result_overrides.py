@@ -27,16 +27,24 @@ def add_overrides(result: PushResult, snapshot: FleetSnapshot, keys: Collection[
     return replace(result, overrides=overrides, hidden=_with_values(result, snapshot, ask))
 
 
-def find_ended(push: Delta, earlier: Iterable[Assignment]) -> tuple[Assignment, ...]:
-    """Return the value for `PushResult.ended`. *earlier* are the assignments of the scope before the push."""
-    # A permanent push is meant to replace temporary values, so only a push with a TTL warns about them.
-    if push.for_s <= CANCEL_TTL_S:
-        return ()
+def find_ended(push: Delta, requested: Collection[str], earlier: Iterable[Assignment]) -> tuple[Assignment, ...]:
+    """Return the value for `PushResult.ended`. *earlier* are the assignments of the scope before the push.
+
+    *requested* are the keys that the operator named. The push has more if a whole dict stands in for an entry.
+    """
     ended = []
     for assignment in earlier:
-        if assignment.for_s and any(is_at_or_above(key, assignment.key) for key in push.keys):
+        if not assignment.for_s or not _is_covered(assignment, push.keys):
+            continue
+        # A permanent push or a cancellation is meant to end the temporary values at its keys.
+        is_intended = push.for_s <= CANCEL_TTL_S and _is_covered(assignment, requested)
+        if not is_intended:
             ended.append(assignment)
     return tuple(ended)
+
+
+def _is_covered(assignment: Assignment, keys: Iterable[str]) -> bool:
+    return any(is_at_or_above(key, assignment.key) for key in keys)
 
 
 def _find_unreported(result: PushResult, snapshot: FleetSnapshot, keys: Collection[str]) -> set[WorkerKey]:
