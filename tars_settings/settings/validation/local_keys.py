@@ -33,21 +33,34 @@ def local_keys(model: type[BaseModel], local: LocalValues) -> list[LocalKey]:
     sources = list(local.by_source)
     fleet_position = sources.index("FleetSettingsSource") if "FleetSettingsSource" in sources else len(sources)
     found: dict[str, LocalKey] = {}
+
+    # The passes go from the highest precedence to the lowest, because `_add` keeps what was found first.
     for source in sources[:fleet_position]:
         for key in _keys_from(model, local, source):
             _add(found, model, LocalKey(key, SOURCE_NAMES.get(source, source), overridable=False))
-    # Nested `BaseSettings` classes read their own sources.
-    for key in _keys_in([model], local.above or {}):
-        if key not in found:
+    for key in _keys_in([model], local.above or {}):  # Nested `BaseSettings` classes read their own sources.
+        if key not in found:  # This saves the search of the environment.
             _add(found, model, LocalKey(key, _nested_source(model, key), overridable=False))
     for source in sources[fleet_position:]:
         for key in _keys_from(model, local, source):
             _add(found, model, LocalKey(key, SOURCE_NAMES.get(source, source), overridable=True))
+
     for key, parent in _lost_defaults([model], local.values):
-        cause = next((other for other in found.values() if parent in keys_above(other.key)), None)
-        if cause is not None:
-            _add(found, model, LocalKey(key, cause.source, overridable=True, indirect=True))
+        cause = _find_cause(model, local, found.values(), key=key, parent=parent)
+        if cause:
+            _add(found, model, LocalKey(key, cause, overridable=True, indirect=True))
     return list(found.values())
+
+
+def _find_cause(model: type[BaseModel], local: LocalValues, found: Iterable[LocalKey], *, key: str, parent: str) -> str:
+    """Return the source that makes *key* lose its default by setting the model at *parent*, or an empty string."""
+    for sibling in found:
+        if parent in keys_above(sibling.key):
+            return sibling.source
+    for source, values in local.by_source.items():  # An empty object sets no key.
+        if source != "DefaultSettingsSource" and (key, parent) in _lost_defaults([model], values):
+            return SOURCE_NAMES.get(source, source)
+    return ""
 
 
 def _keys_from(model: type[BaseModel], local: LocalValues, source: str) -> Iterable[str]:

@@ -1,5 +1,6 @@
 """The settings that a worker reports as set by its own sources."""
 
+from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
@@ -158,3 +159,12 @@ def test_a_local_field_of_a_nested_model_is_not_overridable(monkeypatch: pytest.
     monkeypatch.setenv("MICROPHONE__DEVICE", "hw:1")
     overridable = {it.key: it.overridable for it in reported(FleetFirst)}
     assert overridable == {"microphone.gain": True, "microphone.device": False}
+
+
+@pytest.mark.parametrize(
+    ("variable", "text", "key"), [("STT_AUDIO", "{}", "audio.rate"), ("STT_ROOM", '{"audio": {}}', "room.audio.rate")]
+)
+def test_an_empty_object_loses_the_defaults_of_its_field(monkeypatch, variable, text, key) -> None:
+    monkeypatch.setenv(variable, text)
+    assert attrgetter(key)(Stt()) == 16_000
+    assert reported(Stt) == [LocalKey(key, "environment", overridable=True, indirect=True)]
