@@ -139,36 +139,84 @@ def format_overrides(
     Only their scopes are named if the values are many or long, or if one is pushed under another key.
     """
     key = setting.info.key
-    # A later value of a scope replaces an earlier one, unless its workers reject it.
-    latest = {(it.assignment.scope, it.assignment.key, it.is_rejected): it for it in overrides}
-    relevant = [override for override in latest.values() if sets_value_at(override.assignment, key)]
+    relevant = [override for override in _latest_overrides(overrides) if sets_value_at(override.assignment, key)]
     if not relevant:
         return []
-    scopes = [override.assignment.scope for override in relevant]
-    names = {other: other.removeprefix(f"{service_of(scope)}@") for other in scopes}
-    summary = Span(f"other values pushed to {list_names(list(names.values()), MAX_OVERRIDES)}", "warning")
-    if len(relevant) > MAX_OVERRIDES:
-        return [summary]
+    if len(relevant) > MAX_OVERRIDES or any(override.assignment.key != key for override in relevant):
+        return _summarize_overrides(scope, setting, relevant)
+    texts = [_format_pushed_value(snapshot, setting, override.assignment, reveal=reveal) for override in relevant]
+    if any(len(text) > MAX_OVERRIDE_LENGTH for text in texts):
+        return _summarize_overrides(scope, setting, relevant)
 
     holder_counts = _count_overridden(snapshot, scope, setting)
     spans = []
-    for override in relevant:
+    for override, text in zip(relevant, texts, strict=True):
         push = override.assignment
-        value = push.value if reveal else mask_secrets(snapshot, push.scope, key, push.value, is_secret=push.is_secret)
-        text = MASK if setting.info.secret and not reveal else format_cell(snapshot, push.scope, key, value)
-        if push.key != key or len(text) > MAX_OVERRIDE_LENGTH:
-            return [summary]
-        is_masked = MASK in (value, text)
         span = _format_override(
             snapshot,
             override,
-            name=names[push.scope],
+            name=_short_scope(scope, push),
             text=text,
-            is_same_value=not is_masked and is_same(value, setting.value),
+            is_same_value=text != MASK and _repeats(setting, push),
             holder_count=holder_counts[push.scope],
         )
         spans.append(span)
     return spans
+
+
+def _latest_overrides(overrides: Sequence[Override]) -> list[Override]:
+    """Return the last accepted and the last rejected override for each scope and key."""
+    latest = {}
+    for override in overrides:
+        push = override.assignment
+        latest[push.scope, push.key, override.is_rejected] = override
+    return list(latest.values())
+
+
+def _short_scope(listed_scope: str, push: Assignment) -> str:
+    return push.scope.removeprefix(f"{service_of(listed_scope)}@")
+
+
+def _repeats(setting: Setting, push: Assignment) -> bool:
+    """Return whether a push sets the value that is shown for a setting. A masked value equals no other."""
+    return push.key == setting.info.key and setting.value != MASK and is_same(push.value, setting.value)
+
+
+def _format_pushed_value(snapshot: FleetSnapshot, setting: Setting, push: Assignment, *, reveal: bool) -> str:
+    if reveal:
+        return format_cell(snapshot, push.scope, push.key, push.value)
+    if setting.info.secret:
+        return MASK
+    masked = mask_secrets(snapshot, push.scope, push.key, push.value, is_secret=push.is_secret)
+    return format_cell(snapshot, push.scope, push.key, masked)
+
+
+def _summarize_overrides(scope: str, setting: Setting, overrides: Sequence[Override]) -> list[Span]:
+    """Name the scopes that have other values, those that have the same one, and those whose workers reject theirs."""
+    other = []
+    same = []
+    rejected = []
+    for override in overrides:
+        push = override.assignment
+        if override.is_rejected:
+            rejected.append(_short_scope(scope, push))
+        elif not push.is_secret and _repeats(setting, push):
+            same.append(_short_scope(scope, push))
+        else:
+            other.append(_short_scope(scope, push))
+
+    spans = []
+    if other:
+        spans.append(Span(f"other values pushed to {_list_scopes(other)}", "warning"))
+    if same:
+        spans.append(Span(f"also pushed to {_list_scopes(same)}", "warning"))
+    if rejected:
+        spans.append(Span(f"rejected in {_list_scopes(rejected)}", "bad"))
+    return spans
+
+
+def _list_scopes(names: Sequence[str]) -> str:
+    return list_names(list(dict.fromkeys(names)), MAX_OVERRIDES)
 
 
 def _format_override(

@@ -210,6 +210,16 @@ def test_a_rejected_override_is_not_said_to_apply(ann, start, tars_fleet) -> Non
     assert outliers(ann, "api", "rate") == []
 
 
+def test_a_summary_of_overrides_tells_rejected_equal_and_other_values_apart(ann, start, tars_fleet) -> None:
+    rates = {"berlin": 900, "lyon": 300, "oslo": 1, "rome": 2}
+    workers = [start(Old, f"in-{group}", [group]) for group in rates]
+    tars_fleet.push("api", {"rate": 300})
+    for group, rate in rates.items():
+        tars_fleet.push(f"api@{group}", {"rate": rate}, force=True)
+    assert [worker.current.rate for worker in workers] == [300, 300, 1, 2]
+    assert "other values pushed to oslo, rome; also pushed to lyon; rejected in berlin" in ann.type("list", "api")
+
+
 @pytest.mark.parametrize("for_s", [0, 600])
 def test_a_push_that_uncovers_a_rejected_value_is_not_applied(start, tars_fleet, for_s) -> None:
     worker = start(Small, "a", ["small"])
