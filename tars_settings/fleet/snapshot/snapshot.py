@@ -29,7 +29,7 @@ from tars_settings.fleet.snapshot.suggestions import unknown_scope_error
 from tars_settings.fleet.snapshot.workers import Worker, has_received
 from tars_settings.protocol.journal import Delta, Journal
 from tars_settings.protocol.merge import Assignment, effective, merge, without_removed
-from tars_settings.protocol.names import ALL, KeySet, scopes_above, service_of
+from tars_settings.protocol.names import ALL, KeySet, scopes_above, service_of, top_level_field
 from tars_settings.protocol.writing.scope_revision import epoch_of
 from tars_settings.schema.aliases import find_names
 from tars_settings.schema.encoding import encode_value
@@ -385,25 +385,29 @@ class FleetSnapshot:
         return self._secrets[service]
 
     def _find_secret_keys(self, service: str) -> set[str]:
+        """Return the keys that a push, a class or `_all` marks as secret, under every name that they have."""
         messages = self.reports.schemas(service)
         secret = set(self.pushes.secret_keys(service))
         for message in messages:
             secret.update(info.key for info in parse_setting_infos(message) if info.secret)
-        if service != ALL:
-            inherited = [it.key for it in effective(self.pushes.assignments([ALL])) if not it.is_unset]
-            if inherited:
-                secret.update(KeySet(inherited).overlapping(self._get_secret_keys(ALL)))
+        secret.update(self._find_inherited_secrets(service))
         if not secret:
             return secret
 
-        for schema in map(parse_schema, messages):  # A shared name sets each class's own setting.
-            own_names = [name for name, part in schema.properties.items() if part.common in secret]
-            secret.update(own_names)
+        for message in messages:
+            secret.update(_under_own_names(parse_schema(message), secret))
         if service != ALL:  # A renamed setting still gets the value that was pushed to its old name.
             report = self.report(service)
             new_names = [*report.current_names(secret).values(), *report.find_aliases(secret).values()]
             secret.update(new_names)
         return secret
+
+    def _find_inherited_secrets(self, service: str) -> Iterable[str]:
+        """Return the secret keys at which `_all` gives a service a value."""
+        if service == ALL:
+            return ()
+        inherited = [it.key for it in effective(self.pushes.assignments([ALL])) if not it.is_unset]
+        return KeySet(inherited).overlapping(self._get_secret_keys(ALL)) if inherited else ()
 
     def schema(self, service: str) -> Schema:
         """Return a JSON Schema of all settings of a service, with secrets masked in its defaults."""
@@ -537,3 +541,17 @@ def _is_in_effect(snapshot: FleetSnapshot, push: PastPush) -> bool:
         if assignment.epoch == push.epoch:
             keys_in_effect.add(assignment.key)
     return keys_in_effect.issuperset(push.values)
+
+
+def _under_own_names(schema: Schema, keys: Collection[str]) -> list[str]:
+    """Return those of *keys* that start with a name which classes share, as one class's *schema* calls them."""
+    own_names: dict[str, list[str]] = {}
+    for own_name, part in schema.properties.items():
+        if part.common:
+            own_names.setdefault(part.common, []).append(own_name)
+    renamed = []
+    for key in keys:
+        field = top_level_field(key)
+        for own_name in own_names.get(field, ()):
+            renamed.append(own_name + key.removeprefix(field))
+    return renamed

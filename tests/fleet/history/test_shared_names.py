@@ -5,9 +5,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from pydantic import SecretStr, create_model
 
 from tars_settings import Settings
 from tars_settings.errors import PushError
+from tars_settings.mask import MASK
 from tars_settings.testing import InMemoryFleet
 from tests.support.command_line import Person
 
@@ -90,3 +92,13 @@ def test_a_group_that_overrides_the_other_name_is_no_canary(
     with pytest.raises(PushError, match=f"overrides {override}"):
         tars_fleet.roll_out("api", {key: 9}, canary=["canary"], bake_s=0)
     assert ports()[0] == 7
+
+
+def test_a_secret_field_of_a_shared_model_is_masked_under_each_own_name(tars_fleet: InMemoryFleet) -> None:
+    for base, kind in ((Redis, str), (Db, SecretStr)):
+        login = create_model("Login", phrase=(kind, ""))
+        tars_fleet.join(create_model(base.__name__, __base__=base, login=(login, login())), instance="a")
+    tars_fleet.push("api", {"login.phrase": "sesame"})
+    values = {setting.info.key: setting.value for setting in tars_fleet.settings("api")}
+    assert values["REDIS_LOGIN.phrase"] == "sesame"
+    assert tars_fleet.mask("api", values)["REDIS_LOGIN.phrase"] == MASK
