@@ -6,6 +6,7 @@ fleet key, is still syncing, or has not received a push within the grace period.
 
 from tars_settings.fleet.snapshot.notes import Note, status_notes
 from tars_settings.fleet.snapshot.workers import Worker, has_received
+from tars_settings.protocol.problems import KEY_ROTATED, foreign_trust
 from tars_settings.protocol.store import JournalStore
 
 GRACE_PERIOD_S = 10
@@ -31,8 +32,9 @@ def _find_sync_problem(worker: Worker, store: JournalStore, now_unix_s: float) -
     if not worker.is_online:
         return None
     if store.cipher.read_key_id not in worker.status.read_keys:
-        # The worker may report this too, but only as text, and only if it has noticed the rotation.
-        return Note(worker.name, "old key")
+        # A status has no codes for its problems. Another release's wording only makes this cause appear twice.
+        own_reports = {KEY_ROTATED, foreign_trust(store.topics.trust)}
+        return Note(worker.name, "old key") if own_reports.isdisjoint(worker.status.problems) else None
     if worker.status.state == "catching up":
         return Note(worker.name, "catching up")
 

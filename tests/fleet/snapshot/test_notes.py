@@ -6,6 +6,7 @@ import pytest
 
 from tars_settings import LocalKeys, Note, Refusal, Status
 from tars_settings.fleet.snapshot.advice import advise
+from tars_settings.protocol.problems import KEY_ROTATED
 from tars_settings.protocol.status import FROZEN_MESSAGE
 from tars_settings.testing import InMemoryFleet
 from tests.fleet.members import ApiSettings, get_worker, report
@@ -29,6 +30,7 @@ def test_notes_list_problems_before_remarks(tars_fleet: InMemoryFleet, healthy: 
         ({"read_keys": ("old",), "state": "offline"}, []),
         ({"read_keys": ("old",), "state": "catching up"}, ["old key"]),
         ({"read_keys": ("old",), "problems": ("set TARS_SETTINGS_FLEET_KEY",)}, ["reported", "old key"]),
+        ({"read_keys": ("old",), "problems": ("full disk", KEY_ROTATED)}, ["reported", "reported"]),
         ({"restart": ("rate",), "forged": 4, "problems": ("full disk",)}, ["reported", "restart", "forged"]),
         ({"hidden": ("rate",), "refused": (Refusal("api", 2),)}, ["refused", "hidden"]),
     ]
