@@ -125,7 +125,7 @@ class Holding:
         return next(self.obstacles(), None)
 
     def obstacles(self) -> Iterator[Obstacle]:
-        """Yield every reason that applies, in the order of `Obstacle`."""
+        """Yield the reasons that apply, in the order of `Obstacle`. None follows `offline` or `undefined`."""
         view = self.view
         if not view.is_online:
             yield "offline"
@@ -143,6 +143,7 @@ class Holding:
             yield "restart"
         if any(overlap(self.key, field) for field in view.outdated_fields):
             yield "old version"
+        # A pushed value needs a complete list of rejections, and a default needs the list of local keys.
         is_unreported = view.may_reject_more if self.origins else view.local is None
         if is_unreported or not view.application.is_known:
             yield "unreported"

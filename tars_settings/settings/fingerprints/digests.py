@@ -1,7 +1,8 @@
 """Digests of the code in a settings class, which tell `check` whether a release changes a validator.
 
-They are computed from source text, so they do not depend on the Python version or on values from the environment. A
-digest also covers the application's functions and constants that the validator refers to by name.
+They are computed from source text without its whitespace, so they do not depend on the Python version. A digest also
+covers the application's functions that a validator's body names, the assignments of the constants that it names in its
+own module, and the value of any other number that it names. It does not follow those constants any further.
 """
 
 import ast
@@ -9,6 +10,7 @@ import hashlib
 import inspect
 import re
 import sys
+from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -245,21 +247,23 @@ def _fingerprint(model: type[BaseModel], parts: Sequence[FunctionType | str]) ->
     Workers of different releases compare digests, so the texts and their order must not change.
     """
     texts = [part for part in parts if isinstance(part, str)]
-    functions = [part for part in dict.fromkeys(parts) if not isinstance(part, str)]
-    max_functions = len(functions) + MAX_HELPERS
+    own_functions = [part for part in dict.fromkeys(parts) if not isinstance(part, str)]
+    max_functions = len(own_functions) + MAX_HELPERS
+    seen = set(own_functions)
+    queue = deque(own_functions)
     mentioned: set[str] = set()
-    for function in functions:  # The list grows during the loop.
+    while queue:
+        function = queue.popleft()
         names = sorted(_iter_names(function.__code__))
+        references = list(_iter_references(model, function, names))
         mentioned.update(names)
         texts.append(_source_or_names(function, names))
-        for reference in _iter_references(model, function, names):
-            texts += reference.assignments
-            for value in reference.values:
-                if _is_own(value):
-                    if value not in functions and len(functions) < max_functions:
-                        functions.append(value)
-                elif not reference.assignments and type(value) in (int, float):  # A string could be a secret.
-                    texts.append(repr(value))
+        for reference in references:
+            texts += _describe_constant(reference)
+        for helper in _find_helpers(references):
+            if helper not in seen and len(seen) < max_functions:
+                seen.add(helper)
+                queue.append(helper)
     return Fingerprint(digest=_digest(texts), reads=_fields_mentioned(model, mentioned))
 
 
@@ -278,6 +282,16 @@ class _Reference(NamedTuple):
     """The source of the statements that assign the name in the function's module."""
     values: Sequence[Any]
     """Its value in each namespace that has the name."""
+
+
+def _describe_constant(reference: _Reference) -> Sequence[str]:
+    """Return the assignments of a name, or else its values if they are numbers. A string could be a secret."""
+    return reference.assignments or [repr(value) for value in reference.values if type(value) in (int, float)]
+
+
+def _find_helpers(references: Iterable[_Reference]) -> Iterator[FunctionType]:
+    for reference in references:
+        yield from filter(_is_own, reference.values)
 
 
 def _iter_references(model: type[BaseModel], function: FunctionType, names: Sequence[str]) -> Iterator[_Reference]:
