@@ -36,10 +36,12 @@ def encode_value(key: str, value: Any) -> Any:
 def to_json(value: Any) -> Any:
     """Convert a Python value to a JSON value. Secrets are unwrapped, because pushes are encrypted.
 
-    Raises ValueError, TypeError or RecursionError if JSON cannot represent the value.
+    A dict's keys become strings. Raises ValueError, TypeError or RecursionError if JSON cannot represent the value.
     """
     if hasattr(value, "get_secret_value"):
         return to_json(value.get_secret_value())
+    if getattr(type(value), "__pydantic_root_model__", False):
+        return to_json(value.root)
     if _is_model(value):
         return {name: to_json(inner) for name, inner in value}
     if is_dataclass(value) and not isinstance(value, type):

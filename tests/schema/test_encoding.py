@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pydantic import BaseModel, SecretStr, create_model
+from pydantic import BaseModel, RootModel, SecretStr, create_model
 
 from tars_settings import PushError, Settings, join
 from tars_settings.testing import InMemoryFleet
@@ -42,6 +42,9 @@ VALUES: list[tuple[Any, Any]] = [
     (set[int], {1, 2}),
     (tuple[int, str], (1, "a")),
     (list[Audio], [Audio(gain=5)]),
+    (RootModel[dict[str, Any]], RootModel[dict[str, Any]]({"x": 1})),
+    (RootModel[list[str]], RootModel[list[str]](["a"])),
+    (RootModel[int], RootModel[int](2)),
     (Any, {"a": [None, 1.5, "1.5"]}),
 ]
 NOT_STRICT: list[tuple[Any, Any]] = [(Rights, Rights.READ | Rights.WRITE), (dict[Colour, int], {Colour.RED: 5})]
