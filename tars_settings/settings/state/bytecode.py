@@ -36,6 +36,7 @@ class _Instruction(NamedTuple):
     argument: Any = None
     line: int = 0
     column: int | None = None
+    is_jump_target: bool = False
 
 
 _END = _Instruction("END")
@@ -134,11 +135,12 @@ class _MethodReader:
         elif operation == "STORE_VARIABLE" and argument == self._self_name:
             self._usage.is_opaque = True
         elif operation in ("LOAD_VARIABLE", "LOAD_CLOSURE") and argument != self._self_name:
+            # A closure over `self` is left to `_read_inner_function`, which sees what the closure does with it.
             self._read_other_variable(position, argument)
         elif operation == "BRANCH":
             self._read_branch()
         elif operation in ("RETURN_VALUE", "YIELD_VALUE"):
-            self._read_result(self._at(position - 1))
+            self._read_result(position)
         return position + 1
 
     def _read_other_variable(self, position: int, name: str) -> None:
@@ -154,11 +156,13 @@ class _MethodReader:
         usage.has_branch = True
         usage.checks |= _attributes_read(usage) - usage.fills
 
-    def _read_result(self, result: _Instruction) -> None:
-        """Record the instruction that produces a value to return or yield."""
+    def _read_result(self, position: int) -> None:
+        """Record what the return or yield at a position passes to the caller."""
+        result = self._at(position - 1)
         is_self = result.operation == "LOAD_VARIABLE" and result.argument == self._self_name
         is_constant = result.operation == "LOAD_CONST"
-        if not is_self and not is_constant:
+        has_other_operand = self._at(position).is_jump_target  # as in `return self._url or ""`
+        if has_other_operand or not (is_self or is_constant):
             self._usage.returns_value = True
 
     def _read_self(self, position: int) -> None:
@@ -380,7 +384,14 @@ def _normalize(code: CodeType, original: dis.Instruction, line: int) -> list[_In
     if operation == "BINARY_SUBSCR" or (operation == "BINARY_OP" and original.argrepr == "[]"):
         return [_Instruction("LOAD_SUBSCR", line=line)]
     column = original.positions.col_offset if original.positions else None
-    return [_Instruction(_RENAMED.get(operation, operation), argument=original.argval, line=line, column=column)]
+    instruction = _Instruction(
+        operation=_RENAMED.get(operation, operation),
+        argument=original.argval,
+        line=line,
+        column=column,
+        is_jump_target=original.is_jump_target,
+    )
+    return [instruction]
 
 
 def _variable_instructions(code: CodeType, original: dis.Instruction, line: int) -> list[_Instruction]:

@@ -99,6 +99,12 @@ def test_an_assignment_is_recorded_with_what_it_reads(body: str, reads: set[str]
         ("return self", {"returns_self": True, "returns_value": False}),
         ("return 'a'", {"returns_self": False, "returns_value": False}),
         ("return other", {"returns_value": True}),
+        ("return self.a or 'a'", {"returns_value": True}),
+        ("return self.a and None", {"returns_value": True}),
+        ("return self.a if other else 'a'", {"returns_value": True}),
+        ("yield self.a or 'a'", {"returns_value": True}),
+        ("if other:\n    self.a = 1\nreturn self", {"returns_value": False}),
+        ("if other:\n    self.a = 1", {"returns_value": False}),
         ("yield self.a", {"returns_value": True}),
     ],
 )
