@@ -51,12 +51,34 @@ def _find_shadowed(own: Sequence[Assignment], stronger: Sequence[Assignment]) ->
         key = assignment.key
         if _contains(look_up(in_effect, key), look_up(wanted, key)):
             continue
-        winners = [origin for origin in origins_at(origins, key).values() if origin.push in positions]
-        if not winners:  # A dict from a lower scope may have replaced an intermediate null.
-            winners = [other for other in stronger if overlap(other.key, key) and not other.is_unset]
-        last_winner = max(winners, key=lambda winner: positions[winner.push])
-        shadowed.append((assignment, last_winner))
+        winners = _find_winners(assignment, stronger, origins, wanted=wanted, in_effect=in_effect)
+        shadowed.append((assignment, max(winners, key=lambda winner: positions[winner.push])))
     return shadowed
+
+
+def _find_winners(
+    shadowed: Assignment, stronger: Sequence[Assignment], origins: Any, *, wanted: Any, in_effect: Any
+) -> list[Assignment]:
+    """Return the *stronger* assignments that override a *shadowed* one. There is at least one.
+
+    *wanted* are the values of its scope alone. *in_effect* are those of all scopes, and *origins* says who set them.
+    """
+    contradicting = []
+    adding = []
+    for leaf, origin in origins_at(origins, shadowed.key).items():
+        if origin.scope == shadowed.scope:
+            continue
+        wanted_value = look_up(wanted, leaf)
+        if wanted_value is not UNSET and wanted_value != look_up(in_effect, leaf):
+            contradicting.append(origin)
+        else:
+            adding.append(origin)
+    if contradicting:
+        return contradicting
+    if adding:  # A dict has replaced a single value.
+        return adding
+    # A dict from a lower scope may have replaced an intermediate null.
+    return [other for other in stronger if overlap(other.key, shadowed.key) and not other.is_unset]
 
 
 def unsets_other_entries(scope: str, key: str, assignments: Sequence[Assignment]) -> bool:
