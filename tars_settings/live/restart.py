@@ -55,6 +55,7 @@ def _iter_changed_paths(
         return
     old_children = _find_children(old)
     new_children = _find_children(new)
+    # The root is always compared by field, or no key could be reported.
     has_other_type = bool(path) and type(old) is not type(new)
     is_leaf = old_children is None or new_children is None or has_other_type
     if is_leaf and declared.is_restart_only:
@@ -90,7 +91,7 @@ def _declaration_of(name: str, options: Sequence[Schema], *, is_parent_restart_o
 
 
 def _find_children(value: Any) -> Mapping[Any, Any] | None:
-    """Return the fields or entries of a value. None if it can have neither."""
+    """Return the fields or entries of a value. None if it can have neither, as for a list."""
     if isinstance(value, RootModel):
         return _find_children(value.root)
     fields = field_values(value)

@@ -49,7 +49,7 @@ class SentPush(NamedTuple):
 
 
 def add_acknowledgements(result: PushResult, snapshot: FleetSnapshot, push: SentPush) -> PushResult:
-    """Return *result* with every worker of the scope listed by its outcome."""
+    """Return *result* with the workers of the scope listed by outcome. None has applied a push that was replaced."""
     workers = _group_by_delivery(snapshot, push)
     obstacles = _find_obstacles(snapshot, push, workers[Delivery.ACKNOWLEDGED])
     applied = []

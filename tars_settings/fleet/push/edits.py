@@ -55,7 +55,7 @@ class _Edits:
             put(self._defaults, setting.info.key, setting.info.default)
 
     def add(self, key: str, before: Any, value: Any) -> None:
-        """Add the edit of a key from the masked value *before* to *value*."""
+        """Add the edit of a key from the masked value *before* to *value*. Raises PushError if no push can make it."""
         if not isinstance(before, dict) or not isinstance(value, dict):
             self.values[key] = value
             return
@@ -63,13 +63,18 @@ class _Edits:
         changed = {name: item for name, item in value.items() if not is_same(before.get(name, UNSET), item)}
         removed = [name for name in before if name not in value]
         own = _entries(self._own, key)
-        removed_defaults = [name for name in removed if name not in own]
-        if removed_defaults:
-            self.values[key] = self._without_defaults(key, removed_defaults, removed, changed)
-        elif changed or removed:
+        removed_not_own = [name for name in removed if name not in own]
+        if removed_not_own:  # An unset removes only what this scope has pushed.
+            self.values[key] = self._without_defaults(key, removed_not_own, removed, changed)
+            return
+        if changed or removed:
             self._add_entries(key, before, changed, removed)
-        elif not self._borrowed(key):
-            self.values[key] = self._with_real_entries(key, value)
+            return
+
+        # The user has submitted the dict unchanged, which pins it in this scope, like any other value.
+        if self._borrowed(key):  # That would copy temporary or inherited entries, so nothing is pushed.
+            return
+        self.values[key] = self._with_real_entries(key, value)
 
     def _add_entries(self, key: str, before: dict[str, Any], changed: dict[str, Any], removed: list[str]) -> None:
         """Add the edits of single entries of the dict at *key*, which the user saw as *before*."""

@@ -58,25 +58,33 @@ def sign_journal(
     writer = _check_deltas(store, scope, signer, new_deltas, takeover)
     journals = store.journals(scope)
     own_journals = [journal for journal in journals if journal.writer_id == writer.id and journal.is_used]
-    deltas = collect_deltas(own_journals, takeover.deltas, {encode_delta(delta): delta for delta in new_deltas})
-    if (new_deltas or takeover.deltas) and _is_covered(deltas, writer, own_journals):
-        # The old journal has the same epochs, so peers might prefer it. A write to the dummy key prevents that.
-        revision = _next_dummy_write(deltas)
-        deltas[encode_delta(revision)] = revision
-    entries = sorted((StoredDelta(text, delta) for text, delta in deltas.items()), key=attrgetter("epoch"))
+    deltas = _combine(writer, own_journals, new_deltas, takeover)
+    stored = sorted((StoredDelta(text, delta) for text, delta in deltas.items()), key=attrgetter("epoch"))
     complete_since = max([takeover.complete_since, *(journal.complete_since for journal in own_journals)])
-
     ungranted = _ungranted_assignments(writer, scope, deltas)
-    for kept, since in compact(entries, COMPLETE_DELTAS, complete_since, ungranted, refusals):
+
+    smallest = stored
+    for kept, since in compact(stored, COMPLETE_DELTAS, complete_since, ungranted, refusals):
         # Older versions ignore a whole delta if its writer may not set a marker.
         marked = add_markers(kept, journals) if writer.may_set(scope, ENTRY) else kept
         line = _sign(store, scope, signer, keep_covering(marked, own_journals), since)
         if sealed_size(line.text) <= max_bytes and len(line.text) <= MAX_CONTENT_BYTES:
             return line
+        smallest = kept
     raise PushError(
         f"the values that you set in {scope} are too large for one MQTT message of {max_bytes} bytes; "
-        f"{_describe_largest(kept)}"
+        f"{_describe_largest(smallest)}"
     )
+
+
+def _combine(writer: Writer, own_journals: list[Journal], new_deltas: Collection[Delta], takeover: Takeover) -> Deltas:
+    """Return all deltas for the writer's next journal, such that it supersedes the present ones."""
+    deltas = collect_deltas(own_journals, takeover.deltas, {encode_delta(delta): delta for delta in new_deltas})
+    if (new_deltas or takeover.deltas) and _is_covered(deltas, writer, own_journals):
+        # The old journal has the same epochs, so peers might prefer it. A write to the dummy key prevents that.
+        dummy_write = _next_dummy_write(deltas)
+        deltas[encode_delta(dummy_write)] = dummy_write
+    return deltas
 
 
 def _check_deltas(

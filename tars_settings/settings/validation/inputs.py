@@ -79,6 +79,10 @@ class _Level(NamedTuple):
     prefix: str = ""
     """The object's key and a dot. Empty for the root."""
 
+    def is_overridden(self, field_: ModelField) -> bool:
+        """Return whether the local values that take precedence set a field, or a part of it."""
+        return field_.input_in(self.above) in self.above
+
 
 @dataclass(frozen=True)
 class _Pinned:
@@ -129,14 +133,15 @@ def _place(level: _Level, result: ValidationInput) -> dict[str, Any]:
         # Use the same alias as the local values. Otherwise pydantic would see two values and might pick either.
         input_name = field_.input_in(base_values)
         if isinstance(value, _Pinned):
+            # Over other inputs, it stays wrapped until `override` has merged them. See `_unpin`.
             placed[input_name] = value if is_base_input else value.value
-        elif field_.is_local and not _has_pins(value):
+        elif field_.is_local and not _has_pins(value):  # Pins come from this process, so a local field accepts them.
             result.hidden.append(key)
-        elif _is_deep_merged(level, field_, value):
+        elif _is_deep_merged(level, field_, value):  # Before the next case: an override may set only some parts.
             updated = _place_object(level, field_, key, value, result)
             if updated is not PydanticUndefined:
                 placed[input_name] = updated
-        elif field_.input_in(level.above) in level.above:
+        elif level.is_overridden(field_):
             result.hidden.append(key)
         else:
             placed[input_name] = to_field_input(result.model, field_, value)
