@@ -21,7 +21,7 @@ from benchmarks.workload import SERVICE, TIMEOUT_S, Workers
 from tars_settings import Live, join
 from tars_settings.connection.mqtt import KEEPALIVE_S
 from tars_settings.connection.runtime import Runtime, use_runtime
-from tars_settings.protocol.gossip.rebroadcast import CHANGE_DELAY_S
+from tars_settings.protocol.gossip.bridge_rebroadcast import CHANGE_DELAY_S
 from tars_settings.testing.clock import FakeClock
 from tests.support.brokers import Mosquitto
 from tests.support.servers import packet

@@ -36,12 +36,6 @@ def plural(count: int, noun: str) -> str:
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
-def format_exact_duration(seconds: int) -> str:
-    """Format a duration as it is written on the command line, such as `1h30m5s`."""
-    parts = {"d": seconds // 86400, "h": seconds // 3600 % 24, "m": seconds // 60 % 60, "s": seconds % 60}
-    return "".join(f"{number}{unit}" for unit, number in parts.items() if number) or "0s"
-
-
 def to_text(value: object) -> str:
     """Format a value as it is written on the command line: strings verbatim, everything else as JSON."""
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)

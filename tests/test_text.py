@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from tars_settings.schema.parsing import parse_duration
-from tars_settings.text import author, format_exact_duration, has_words, list_names, plural, printable, to_text
+from tars_settings.durations import format_exact_duration, parse_duration
+from tars_settings.text import author, has_words, list_names, plural, printable, to_text
 
 
 @pytest.mark.parametrize(

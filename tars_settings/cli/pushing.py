@@ -6,10 +6,11 @@ from typing import Any
 
 from msgspec import structs
 
-from tars_settings.cli.terminal.output import Result, confirm, format_duration, progress, warn
+from tars_settings.cli.terminal.output import Result, confirm, progress, warn
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.views.common import describe_rollout_conflicts, impact_lines
 from tars_settings.connection.runtime import resolve_runtime
+from tars_settings.durations import format_duration
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.admin import load_operator_config
 from tars_settings.fleet.display import describe_notes

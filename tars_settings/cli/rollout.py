@@ -15,12 +15,13 @@ from msgspec.structs import replace
 
 from tars_settings.cli.command import emit, is_json
 from tars_settings.cli.pushing import plan_changes, report, report_push, suggest_force
-from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, format_duration, is_interactive, warn
+from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, is_interactive, warn
 from tars_settings.cli.terminal.style import Line, Span, has_colour
 from tars_settings.cli.terminal.table import Table
 from tars_settings.cli.views.common import notes_table
 from tars_settings.cli.views.preview import format_plan, preview
 from tars_settings.cli.views.rollout import describe_rollout, format_stages
+from tars_settings.durations import format_duration
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.display import WorkerNames, format_user
 from tars_settings.fleet.fleet import Fleet, require_signable

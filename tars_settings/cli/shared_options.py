@@ -1,16 +1,37 @@
 """Arguments and options that several commands share. Their completion reads the local cache, so it works offline."""
 
+import math
 from functools import partial
 
 import click
 
 from tars_settings.cli.command import argument, option
+from tars_settings.cli.usage import UsageError
+from tars_settings.durations import parse_duration
 from tars_settings.errors import TarsSettingsError
 from tars_settings.fleet.admin import MESSAGES_FILE, load_operator_config
 from tars_settings.protocol.legacy.markers import as_free_text
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.store import JournalStore
+from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.storage.replica import Replica
+
+
+def parse_duration_option(option: str, text: str) -> int:
+    """Parse an option's duration, such as `10m`, into seconds. Raises UsageError unless it is positive."""
+    try:
+        if seconds := math.ceil(parse_duration(text)):
+            return seconds
+        raise ValueError("the duration must be greater than zero")
+    except ValueError as error:
+        raise UsageError(f"{option}: {error}") from None
+    except OverflowError:
+        raise UsageError(f"{option}: the duration is too long") from None
+
+
+def parse_ttl(text: str) -> int:
+    """Parse `--for` into a TTL in seconds, or 0 for a permanent push. The shortest TTL is reserved for cancelling."""
+    return max(CANCEL_TTL_S + 1, parse_duration_option("--for", text)) if text else 0
 
 
 def complete_scopes(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:

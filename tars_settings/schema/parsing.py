@@ -11,12 +11,12 @@ from contextlib import suppress
 from datetime import timedelta
 from typing import Any
 
+from tars_settings.durations import parse_duration
 from tars_settings.schema.choices import match_choices
 from tars_settings.schema.encoding import to_json
 from tars_settings.schema.model import Schema, options_of, schemas_below, type_name
 from tars_settings.schema.validation import ValueValidator, validation_error
 
-_DURATION = re.compile(r"(?:(\d+)d)?(?:(\d+)h)?(?:(\d+)m)?(?:(\d+(?:\.\d+)?)s?)?", re.IGNORECASE)
 _DECIMAL_COMMA = re.compile(r"[+-]?(0,\d+|\d+,(\d{1,2}|\d{4,}))")
 """Matches `0,7` and `12,5`, but not `1,234`, where the comma could be a thousands separator."""
 _LIST = re.compile(r"(?!\s*')[^]\[{}\"]*(?<!')")
@@ -42,15 +42,6 @@ class Number(str):
             str(number)  # Raises ValueError if there are too many digits.
             return number
         return int(self) if self.lstrip("+-").isdecimal() else float(self)
-
-
-def parse_duration(text: str) -> float:
-    """Parse a duration such as `90`, `90s`, `10m` or `1h30m` into seconds. Raises ValueError if it is invalid."""
-    match = _DURATION.fullmatch(text.strip())
-    if match is None or not any(match.groups()):
-        raise ValueError(f"{text!r} is not a duration: expected a value such as 90s, 10m or 1h30m")
-    days, hours, minutes, seconds = (float(part or 0) for part in match.groups())
-    return ((days * 24 + hours) * 60 + minutes) * 60 + seconds
 
 
 def parse_texts(schemas: Sequence[Schema], texts: Mapping[str, Any]) -> dict[str, Any]:

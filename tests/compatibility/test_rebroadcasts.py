@@ -4,7 +4,7 @@ from random import Random
 
 from tars_settings.protocol.crypto import FleetKey
 from tars_settings.protocol.events import Now
-from tars_settings.protocol.gossip.rebroadcast import Rebroadcasts
+from tars_settings.protocol.gossip.bridge_rebroadcast import Rebroadcasts
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.store import JournalStore
 from tests.compatibility.released_fleet import ReleasedFleet

@@ -16,9 +16,10 @@ from hypothesis import strategies as st
 from pydantic import BaseModel, ConfigDict, Field, Secret, SecretStr
 
 from tars_settings import Settings, SettingsConfigDict
+from tars_settings.durations import parse_duration
 from tars_settings.limits import MAX_SCHEMA_BYTES
 from tars_settings.schema.model import Schema, describe, parse_schema
-from tars_settings.schema.parsing import parse_duration, parse_text
+from tars_settings.schema.parsing import parse_text
 from tars_settings.schema.validation import ValueValidator
 from tars_settings.settings.model import read_local_values
 from tars_settings.settings.schema_builder import encode_schema

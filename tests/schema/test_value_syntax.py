@@ -5,9 +5,10 @@ from typing import Any
 
 import pytest
 
+from tars_settings.durations import parse_duration
 from tars_settings.schema.choices import match_choices
 from tars_settings.schema.model import EnvOptions, Schema
-from tars_settings.schema.parsing import Number, parse_duration, parse_text, parse_texts, parse_value, write_text
+from tars_settings.schema.parsing import Number, parse_text, parse_texts, parse_value, write_text
 
 TEXT, INTEGER, FLOAT, NULL, DICT = map(Schema, ("string", "integer", "number", "null", "object"))
 DURATION, DECIMAL = Schema("string", "duration"), Schema("number", "decimal")

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from tars_settings.protocol.events import Event, PublishDenied, Received
-from tars_settings.protocol.gossip import rebroadcast
+from tars_settings.protocol.gossip import bridge_rebroadcast
 from tars_settings.protocol.names import scopes_above
 from tests.simulator.fleet import CIPHER, FLEET_KEY, LEAVER, OPS, Fleet, shortcuts, without
 from tests.simulator.world import SERVICE, TOPICS, Broker, Host, World, break_bridge, build_bridge
@@ -256,7 +256,7 @@ def test_clock_skew_does_not_block_the_rebroadcast(skew_s: float, is_skewed_afte
 
 
 def test_a_message_without_room_for_a_stamp_is_rebroadcast_without_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rebroadcast, "MAX_CONTENT_BYTES", 0)
+    monkeypatch.setattr(bridge_rebroadcast, "MAX_CONTENT_BYTES", 0)
     fleet = Sites(5)
     fleet.lose_push()
     fleet.start_counting()

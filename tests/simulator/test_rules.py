@@ -15,7 +15,8 @@ from msgspec.structs import replace
 from tars_settings.protocol import merge as merging
 from tars_settings.protocol import store, temporary
 from tars_settings.protocol.events import Effect, Event, Now, Received, Save, SettingsChanged
-from tars_settings.protocol.gossip import catchup, peer, rebroadcast
+from tars_settings.protocol.gossip import bridge_rebroadcast as rebroadcast
+from tars_settings.protocol.gossip import catchup, peer
 from tars_settings.protocol.gossip.peer import Peer
 from tars_settings.protocol.gossip.repair import Schedule
 from tars_settings.protocol.journal import Delta, Journal, encode_delta

@@ -32,6 +32,6 @@ def test_every_file_is_served_with_the_content_security_policy(tars_fleet: InMem
         assert "script-src 'self'" in response.headers["content-security-policy"]
 
 
-@pytest.mark.parametrize("path", ["/state/", f"/{PARENT}/server.py", f"/state/{PARENT}/{PARENT}/server.py"])
+@pytest.mark.parametrize("path", ["/state/", f"/{PARENT}/security.py", f"/state/{PARENT}/{PARENT}/security.py"])
 def test_folders_and_files_outside_are_not_served(tars_fleet: InMemoryFleet, path: str) -> None:
     assert TestClient(create_app(tars_fleet, lambda _: "ann")).get(path).status_code == 404

@@ -3,7 +3,7 @@
 from random import Random
 from typing import Any
 
-from tars_settings.protocol.gossip.rebroadcast import Stamp
+from tars_settings.protocol.gossip.bridge_rebroadcast import Stamp
 from tests.vectors.files import cases
 
 

@@ -16,7 +16,7 @@ from tars_settings.limits import MAX_INTEGER
 from tars_settings.storage.private_files import write_private_file
 from tars_settings.storage.replica import Replica
 from tars_settings.testing import InMemoryFleet
-from tars_settings.ui.server import serve
+from tars_settings.ui.local_server import serve
 from tests.support.command_line import Person
 from tests.support.waiting import wait_for_worker
 

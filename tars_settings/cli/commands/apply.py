@@ -8,7 +8,6 @@ from typing import Any
 from msgspec.structs import replace
 
 from tars_settings.cli.command import argument, command, is_json, option
-from tars_settings.cli.formats.key_value import parse_duration_option
 from tars_settings.cli.formats.read_values import (
     SUFFIXES,
     find_repeated_keys,
@@ -19,6 +18,7 @@ from tars_settings.cli.formats.read_values import (
 from tars_settings.cli.pushing import plan_changes, push_and_wait, retrying_fleet
 from tars_settings.cli.shared_options import (
     force_option,
+    parse_duration_option,
     reason_option,
     timeout_option,
 )

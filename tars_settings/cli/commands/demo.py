@@ -69,7 +69,7 @@ class DemoFleet(InMemoryFleet):
 def demo(ui: bool, browser: bool) -> Iterator[Result]:
     """Serve the web UI until interrupted, or play the scenario, pausing between steps on a terminal."""
     if ui:
-        from tars_settings.ui.server import serve  # Requires the `ui` extra.
+        from tars_settings.ui.local_server import serve  # Requires the `ui` extra.
 
         with DemoFleet() as fleet:
             start_assistant(fleet)

@@ -20,11 +20,11 @@ from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.terminal.style import Line, Span, terminal_width
 from tars_settings.cli.usage import UsageError
 from tars_settings.cli.views.history import format_line, format_records
+from tars_settings.durations import parse_duration
 from tars_settings.fleet.display import Timeline, is_by, masked_history
 from tars_settings.fleet.fleet import focused, require_snapshot
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.names import ALL
-from tars_settings.schema.parsing import parse_duration
 from tars_settings.text import plural
 
 MAX_GAPS = 5

@@ -6,18 +6,14 @@ from typing import Any
 
 import tars_settings
 from tars_settings.cli.command import argument, command, option
-from tars_settings.cli.formats.key_value import (
-    parse_changes,
-    parse_duration_option,
-    parse_ttl,
-    reject_misplaced_change,
-    split_change,
-)
+from tars_settings.cli.formats.key_value import parse_changes, reject_misplaced_change, split_change
 from tars_settings.cli.pushing import plan_changes, preview_signable, push_and_wait, retrying_fleet
 from tars_settings.cli.shared_options import (
     complete_changes,
     dry_run_option,
     force_option,
+    parse_duration_option,
+    parse_ttl,
     reason_option,
     service_argument,
     timeout_option,

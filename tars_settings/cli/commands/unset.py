@@ -5,15 +5,13 @@ from itertools import chain
 
 import tars_settings
 from tars_settings.cli.command import argument, command, option
-from tars_settings.cli.formats.key_value import (
-    parse_ttl,
-    reject_values,
-)
+from tars_settings.cli.formats.key_value import reject_values
 from tars_settings.cli.pushing import plan_changes, preview_signable, push_and_wait, require_scope
 from tars_settings.cli.shared_options import (
     complete_keys,
     dry_run_option,
     force_option,
+    parse_ttl,
     reason_option,
     service_argument,
 )

@@ -1,7 +1,6 @@
 """Parses changes on the command line: `KEY=TEXT`, `KEY:=JSON`, `KEY@FILE`, or a bare `KEY` to prompt for a secret."""
 
 import json
-import math
 import re
 from collections.abc import Iterable
 from pathlib import Path
@@ -12,9 +11,7 @@ from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_FILE_BYTES
 from tars_settings.protocol.names import is_at_or_above
-from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.schema.choices import match_choices
-from tars_settings.schema.parsing import parse_duration
 from tars_settings.storage.text_file import read_text_file
 from tars_settings.text import to_text
 
@@ -80,18 +77,6 @@ def parse_changes(snapshot: FleetSnapshot, scope: str, changes: Iterable[tuple[s
     return read | values
 
 
-def parse_duration_option(option: str, text: str) -> int:
-    """Parse an option's duration, such as `10m`, into seconds. Raises UsageError unless it is positive."""
-    try:
-        if seconds := math.ceil(parse_duration(text)):
-            return seconds
-        raise ValueError("the duration must be greater than zero")
-    except ValueError as error:
-        raise UsageError(f"{option}: {error}") from None
-    except OverflowError:
-        raise UsageError(f"{option}: the duration is too long") from None
-
-
 def _parse_json(name: str, text: str) -> Any:
     try:
         return json.loads(text)
@@ -109,8 +94,3 @@ def _prompt_for_secret(snapshot: FleetSnapshot, scope: str, name: str) -> str:
         hint = f"Use {key}=VALUE, or {key}@FILE to read the value from a file." if is_known else None
         raise UsageError(f"{name} has no value", hint=hint, positional=name)
     return prompt_hidden(f"Value of {name} for {scope} (hidden): ")
-
-
-def parse_ttl(text: str) -> int:
-    """Parse `--for` into a TTL in seconds, or 0 for a permanent push. The shortest TTL is reserved for cancelling."""
-    return max(CANCEL_TTL_S + 1, parse_duration_option("--for", text)) if text else 0

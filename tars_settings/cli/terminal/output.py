@@ -20,9 +20,10 @@ from tars_settings.cli.terminal.table import Table as Table
 from tars_settings.cli.terminal.table import fit, format_plain
 from tars_settings.cli.terminal.wrapping import escape, wrap
 from tars_settings.cli.usage import UsageError
+from tars_settings.durations import format_duration
 from tars_settings.errors import StorageError
 from tars_settings.limits import LATEST_UNIX_S
-from tars_settings.text import format_exact_duration, plural, printable
+from tars_settings.text import plural, printable
 
 EXIT_DIFFERENT = 4
 """The exit code when `apply --dry-run` finds drift, or `check` finds a value that would be lost."""
@@ -117,12 +118,6 @@ def to_local_time(unix_s: float) -> datetime:
 def format_time(unix_s: float) -> str:
     """Format a Unix timestamp in local time."""
     return to_local_time(unix_s).strftime("%Y-%m-%d %H:%M")
-
-
-def format_duration(seconds: float) -> str:
-    """Format a duration such as `1h30m`. Seconds are omitted from one hour up."""
-    seconds = round(seconds)
-    return format_exact_duration(seconds - seconds % 60 if seconds >= 3600 else seconds)
 
 
 def is_interactive() -> bool:

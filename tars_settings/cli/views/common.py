@@ -5,9 +5,10 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
-from tars_settings.cli.terminal.output import Table, format_duration, format_time, is_terminal
+from tars_settings.cli.terminal.output import Table, format_time, is_terminal
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.terminal.table import Column
+from tars_settings.durations import format_duration
 from tars_settings.fleet.admin import Replacement
 from tars_settings.fleet.display import ImpactLine, WorkerNames, format_key, format_reason, format_user
 from tars_settings.fleet.history import PastPush, find_open, for_all_at

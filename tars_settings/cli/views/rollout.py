@@ -7,9 +7,10 @@ from typing import Any, NamedTuple, TextIO
 
 from msgspec import to_builtins
 
-from tars_settings.cli.terminal.output import format_duration, to_local_time
+from tars_settings.cli.terminal.output import to_local_time
 from tars_settings.cli.terminal.style import Line, Span, Style, styled
 from tars_settings.cli.views.common import format_cell
+from tars_settings.durations import format_duration
 from tars_settings.fleet.display import format_key, format_user, mask_rollout
 from tars_settings.fleet.history import Rollout, Stage, StageState
 from tars_settings.fleet.snapshot import FleetSnapshot

@@ -4,9 +4,9 @@ import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from tars_settings.cli.terminal.output import format_duration
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.views.common import format_cell, format_origin, name_workers
+from tars_settings.durations import format_duration
 from tars_settings.fleet.display import WorkerNames, describe_local_count, format_user
 from tars_settings.fleet.queries import format_source
 from tars_settings.fleet.snapshot import (

@@ -6,6 +6,7 @@ from typing import Any, Literal
 
 from msgspec import Struct
 
+from tars_settings.durations import format_exact_duration
 from tars_settings.fleet.display.diff_lines import DiffLine, Piece, format_differences, value_text
 from tars_settings.fleet.display.differences import Difference
 from tars_settings.fleet.display.setting_keys import format_key, with_typed_labels
@@ -14,7 +15,7 @@ from tars_settings.fleet.snapshot.formatting import format_value
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import Rollback
-from tars_settings.text import author, format_exact_duration
+from tars_settings.text import author
 
 
 class TimelineEntry(Struct, frozen=True):

@@ -11,7 +11,7 @@ or less often on a metered link. Between them, each message takes effect immedia
 A broker can lose messages, so the peer compares each topic's retained lines with its own. If a line is missing, it
 schedules a *repair*: it republishes the topic after a random delay, unless another peer does so first. The jitter
 matters because all peers notice the loss at the same time. A peer cannot see what a bridged broker has lost, so it
-also *rebroadcasts* topics as a precaution: see `rebroadcast`.
+also *rebroadcasts* topics as a precaution: see `bridge_rebroadcast`.
 
 Messages may be reordered or duplicated. `JournalStore` converges to the same state regardless.
 """
@@ -42,6 +42,7 @@ from tars_settings.protocol.events import (
     TakenBack,
     Written,
 )
+from tars_settings.protocol.gossip.bridge_rebroadcast import Rebroadcasts
 from tars_settings.protocol.gossip.catchup import (
     FIRST_RETRY_S,
     RETRY_INTERVAL_S,
@@ -51,7 +52,6 @@ from tars_settings.protocol.gossip.catchup import (
     lacks_lines,
     record_retained,
 )
-from tars_settings.protocol.gossip.rebroadcast import Rebroadcasts
 from tars_settings.protocol.gossip.repair import Schedule
 from tars_settings.protocol.merge import Assignment, Period, effective
 from tars_settings.protocol.names import Topics

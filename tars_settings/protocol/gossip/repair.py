@@ -1,4 +1,4 @@
-"""Scheduling of repairs, with jitter and exponential backoff (PROTOCOL section 7)."""
+"""When to republish what the broker has lost: with jitter and exponential backoff (PROTOCOL section 7)."""
 
 import math
 from collections import defaultdict

@@ -8,10 +8,11 @@ from typing import Any
 
 from msgspec import Struct
 
+from tars_settings.durations import format_exact_duration
 from tars_settings.fleet.push import Changes
 from tars_settings.fleet.snapshot import FleetSnapshot, is_same, masked_keys
 from tars_settings.protocol.names import is_at_or_above
-from tars_settings.text import format_exact_duration, to_text
+from tars_settings.text import to_text
 
 
 class Command(Struct, frozen=True):

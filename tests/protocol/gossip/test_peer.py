@@ -23,9 +23,9 @@ from tars_settings.protocol.events import (
     TimerElapsed,
     Written,
 )
+from tars_settings.protocol.gossip.bridge_rebroadcast import CHANGE_DELAY_S
 from tars_settings.protocol.gossip.catchup import catch_up_interval_s
 from tars_settings.protocol.gossip.peer import Peer
-from tars_settings.protocol.gossip.rebroadcast import CHANGE_DELAY_S
 from tars_settings.protocol.gossip.repair import Schedule
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import merge

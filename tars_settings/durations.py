@@ -1,0 +1,26 @@
+"""Durations as people write them, such as `1h30m`."""
+
+import re
+
+_DURATION = re.compile(r"(?:(\d+)d)?(?:(\d+)h)?(?:(\d+)m)?(?:(\d+(?:\.\d+)?)s?)?", re.IGNORECASE)
+
+
+def parse_duration(text: str) -> float:
+    """Parse a duration such as `90`, `90s`, `10m` or `1h30m` into seconds. Raises ValueError if it is invalid."""
+    match = _DURATION.fullmatch(text.strip())
+    if match is None or not any(match.groups()):
+        raise ValueError(f"{text!r} is not a duration: expected a value such as 90s, 10m or 1h30m")
+    days, hours, minutes, seconds = (float(part or 0) for part in match.groups())
+    return ((days * 24 + hours) * 60 + minutes) * 60 + seconds
+
+
+def format_exact_duration(seconds: int) -> str:
+    """Format a duration as it is written on the command line, such as `1h30m5s`."""
+    parts = {"d": seconds // 86400, "h": seconds // 3600 % 24, "m": seconds // 60 % 60, "s": seconds % 60}
+    return "".join(f"{number}{unit}" for unit, number in parts.items() if number) or "0s"
+
+
+def format_duration(seconds: float) -> str:
+    """Format a duration such as `1h30m`. Seconds are omitted from one hour up."""
+    seconds = round(seconds)
+    return format_exact_duration(seconds - seconds % 60 if seconds >= 3600 else seconds)
