@@ -6,9 +6,9 @@ from tests.model.answers import diffs, granted
 from tests.model.answers.changes import Apply, Edit, Push, Rollback
 from tests.model.answers.previews import Moment, check_previews
 from tests.model.answers.reasons import may_reject, must_reject
-from tests.model.answers.releases import VALIDATED
+from tests.model.answers.releases import NEW_NAME, VALIDATED
 from tests.model.answers.results import check_result
-from tests.model.answers.values import look_up
+from tests.model.answers.values import look_up, pushed_numbers
 
 EXIT_DRIFT = 4
 
@@ -64,6 +64,9 @@ class Trial:
         edit = _parse_edit(dry_run.data)
         if self._world.fleet.history(rollback.scope)[0].for_s:  # Only the rollback of a temporary push has a TTL.
             edit = Edit(edit.scope, cancelled=edit.keys)
+        for change in dry_run.data["changes"]:  # A rollback uses the names of the push that it undoes.
+            if change["key"] == NEW_NAME and pushed_numbers(change.get("present")) & self._world.under_one_name:
+                self._world.under_one_name |= pushed_numbers(change.get("new"))
         self._check_outcome([edit], [dry_run.data], [output.data])
 
     def _apply(self, apply):
