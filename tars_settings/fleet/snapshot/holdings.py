@@ -581,14 +581,21 @@ class WorkerView:
         return has_one_name and unsets_other_entries(scope, name, contested)
 
     def _describe(self, shadow: Shadow) -> PushObstacle:
+        """Return an override, with the value that the worker takes from the overriding scope."""
         name = self.own_name(shadow.key)
-        in_scope = [it for it in self.accepted(name) if it.scope == shadow.by]
+        accepted = self.accepted(name)
+        in_scope = [it for it in accepted if it.scope == shadow.by]
         # The worker names the push that it uses. A later one may have removed entries of its value.
-        changes = [it for it in in_scope if it.epoch == shadow.epoch or (it.epoch > shadow.epoch and it.is_unset)]
+        changes = [it for it in in_scope if it.epoch == shadow.epoch]
+        changes += [it for it in effective(in_scope) if it.epoch > shadow.epoch and it.is_unset]
+        stronger = effective(it for it in accepted if it.scope in self.scopes_over(shadow.by))
         for class_key in self.application.find_class_keys(name):
             value = look_up(merge(self._under_name_of(class_key, changes)), class_key)
-            if value is not UNSET:
-                return PushObstacle("override", shadow.key, source=shadow.by, value=value)
+            if value is UNSET:
+                continue
+            if isinstance(value, dict):  # Yet another scope can override some of its entries.
+                value = _without_entries(value, look_up(merge(self._under_name_of(class_key, stronger)), class_key))
+            return PushObstacle("override", shadow.key, source=shadow.by, value=value)
         return PushObstacle("override", shadow.key, source=shadow.by)
 
     def scopes_over(self, scope: str) -> tuple[str, ...]:
@@ -606,3 +613,16 @@ class WorkerView:
         store = self._pushes.store
         is_reading = self._status.state != "catching up" and store.cipher.read_key_id in self._status.read_keys
         return is_reading and has_received(self._worker, store.journals(scope))
+
+
+def _without_entries(value: dict[str, Any], overriding: Any) -> dict[str, Any]:
+    """Return a dict without the entries, at any depth, that an *overriding* dict replaces."""
+    if not isinstance(overriding, dict):
+        return value
+    remaining = {}
+    for name, entry in value.items():
+        if name not in overriding:
+            remaining[name] = entry
+        elif isinstance(entry, dict) and isinstance(overriding[name], dict):
+            remaining[name] = _without_entries(entry, overriding[name])
+    return remaining

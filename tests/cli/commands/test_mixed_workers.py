@@ -336,3 +336,21 @@ def test_a_queried_worker_does_not_stand_for_other_processes_of_its_name(ann, st
     report(tars_fleet, "a~2", status, local=(LocalKeys("environment", ("rate",)),))
     assert "api@a~2 may hold another rate" in ann.type("get", "api@a", "rate")
     assert ann.type("get", "api@a", "burst") == "5\n"
+
+
+def test_an_override_is_described_by_the_entries_that_the_worker_takes_from_it(start, tars_fleet) -> None:
+    worker = start(Old, "a", ["berlin"])
+    tars_fleet.push("api@berlin", {"limits.read": 2, "limits.write": 3})
+    tars_fleet.push("api@a", {"limits.write": 4})
+    (override,) = tars_fleet.push("api", {"limits": {"read": 1}}).stronger
+    assert worker.current.limits == {"read": 2, "write": 4}
+    assert override.message == '{"read": 2}, the entries of api@berlin'
+
+
+def test_a_temporary_unset_that_has_ended_does_not_hide_the_overriding_value(start, tars_fleet) -> None:
+    worker = start(Old, "a", ["berlin"])
+    tars_fleet.push("api@berlin", {"audio": {"gain": 5}})
+    tars_fleet.push("api@berlin", unset=["audio"], for_s=600)
+    tars_fleet.roll_back("api@berlin", tars_fleet.push("api@berlin", {"audio": {"gain": 6}}, for_s=600).epoch)
+    (override,) = tars_fleet.push("api", {"audio.gain": 7}).stronger
+    assert override.message == f"{worker.current.audio.gain}, the value of api@berlin"
