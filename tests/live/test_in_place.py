@@ -14,6 +14,7 @@ from tars_settings import Settings, explain, join
 from tars_settings.testing import InMemoryFleet, override
 from tests.support.processes import run_in_child
 from tests.support.waiting import wait_until
+from tests.support.worker_internals import reload_and_wait
 
 
 class Database(BaseModel):
@@ -80,7 +81,7 @@ def test_what_the_program_has_set_stays_until_somebody_pushes_the_same_setting(t
         assert settings._lock is lock
         tars_fleet.push("app", {"b": 2, "db.host": "new"})
         assert (settings.b, settings.db.host) == (2, "new")
-        live.reload()
+        reload_and_wait(live)
         tars_fleet.push("app", {"b": 3})
         assert settings.port == 8000
 

@@ -11,6 +11,7 @@ from tars_settings import Settings, explain
 from tars_settings.settings.schema_builder import encode_schema
 from tars_settings.testing import InMemoryFleet
 from tests.support.waiting import wait_until
+from tests.support.worker_internals import reload_and_wait
 
 
 class Database(BaseSettings, secrets_dir="secrets", env_prefix="db_"):
@@ -94,9 +95,12 @@ def test_rejections_and_responses_are_masked_even_after_a_rotation(
     live = tars_fleet.join(with_default_instance() if is_instance else App)
     wait_until(lambda: tars_fleet.refresh() or any(worker.status.answers for worker in tars_fleet.workers("app")))
     account.write_text("canary-2")
-    live.reload()
+    reload_and_wait(live)
     if not is_instance:
-        account.write_text("canary-3")  # The factory reads the file again, even without a reload.
+        # The factory reads the file at every build, even without a reload, so it must never be half written.
+        rotated = account.with_suffix(".new")
+        rotated.write_text("canary-3")
+        rotated.replace(account)
     tars_fleet.push("app", {"limit": 9, "database.pool": 2}, force=True)
     wait_until(lambda: live.status.refused)
     assert live.current.database.account.startswith("canary")

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from functools import wraps
 from typing import Any
 
+from tars_settings import Live
 from tars_settings.connection.client import Client
 from tars_settings.live.worker import LocalWorker
 
@@ -38,6 +39,18 @@ def _start_late(run: Callable[[Client], None]) -> Callable[[Client], None]:
     return delayed
 
 
+def _reload_late(reload: Callable[[Live[Any]], None]) -> Callable[[Live[Any]], None]:
+    """Let a reload read its sources after the test's next steps, unless the test waits for the reload."""
+
+    @wraps(reload)
+    def delayed(live: Live[Any]) -> None:
+        time.sleep(LATE_START_S)
+        reload(live)
+
+    return delayed
+
+
+Live._reload = _reload_late(Live._reload)
 Client._run = _start_late(Client._run)
 for _name in "_run", "_connect", "_report":
     setattr(Client, _name, _delay(getattr(Client, _name)))

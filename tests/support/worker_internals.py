@@ -39,6 +39,11 @@ def reconnect(live: Live[Any]) -> None:
     wait_until(lambda: client.transport not in (None, first_transport))
 
 
+def reload_and_wait(live: Live[Any]) -> None:
+    """Block until the worker has re-read its local sources, which `Live.reload` does in the background."""
+    live._reload()
+
+
 def is_read_back_finished(live: Live[Any]) -> bool:
     """Return whether the worker plans neither to check nor to repair its retained status."""
     rule = live._worker._read_back

@@ -21,6 +21,7 @@ from tests.cli.advice.scene import SERVICE, AppSettings, Scene, row
 from tests.support.command_line import TOPICS, invent_worker
 from tests.support.runtimes import SkewedClock, change_runtime
 from tests.support.waiting import wait_until
+from tests.support.worker_internals import reload_and_wait
 from tests.support.worker_mishaps import full_disk, get_last_will, wait_for_subscriptions
 
 Steps = Iterator[None]
@@ -233,7 +234,7 @@ def failed_update(scene: Scene) -> Steps:
 def invalid_local_value(scene: Scene) -> Steps:
     live = scene.join()
     with patch.dict(os.environ, APP_VOLUME="loud"):
-        live.reload()
+        reload_and_wait(live)
     yield
     live.reload()
 
