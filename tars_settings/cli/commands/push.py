@@ -22,6 +22,7 @@ from tars_settings.cli.terminal.output import Result, is_interactive, warn
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.fleet import focused, require_signable
 from tars_settings.fleet.push import Changes, Renames, check_expected
+from tars_settings.fleet.rollout import would_change
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.names import ALL
 
@@ -90,7 +91,7 @@ def push(
     reject_misplaced_change(service, changes)
     timeout_s = parse_duration_option("--timeout", timeout)
     for_s = parse_ttl(for_)
-    after_s = parse_duration_option("--bake", "10m" if bake is None else bake)
+    bake_s = parse_duration_option("--bake", "10m" if bake is None else bake)
     groups = _parse_groups(service, canary, has_bake_time=bake is not None)
     if groups and (for_s or expect_epoch is not None):
         raise UsageError("--canary cannot be combined with --for or --expect-revision")
@@ -104,19 +105,20 @@ def push(
             return
 
         new = Changes(values, reason=reason, for_s=for_s)
-        is_rollout = bool(groups and Renames(fleet.snapshot(service), service).diff(values))
+        # Repeating a completed rollout is an ordinary push, which reports whether the workers have the values.
+        is_rollout = bool(groups) and would_change(fleet.snapshot(service), service, values)
         # A rollout exposes only its first group to unchecked values, and validates before each later stage.
         plan = plan_changes(fleet, service, new, force=force, ask=not (dry_run or is_rollout))
         _warn_of_null_strings(values)
         if dry_run:
             check_expected(fleet.snapshot(service).pushes, service, expect_epoch)
             if is_rollout:
-                _check_rollout(fleet, service, new, groups, after_s, force=force)
+                _check_rollout(fleet, service, new, groups, bake_s, force=force)
             yield preview_signable(fleet, plan)
         elif is_rollout:
             from tars_settings.cli.rollout import run_rollout  # Rarely needed, so imported lazily.
 
-            yield from run_rollout(fleet, new, plan, timeout_s, canary=groups, bake_s=after_s, force=force)
+            yield from run_rollout(fleet, new, plan, timeout_s, canary=groups, bake_s=bake_s, force=force)
         else:
             yield from push_and_wait(fleet, plan, expect_epoch=expect_epoch, timeout_s=timeout_s)
 

@@ -6,7 +6,15 @@
 
 from tars_settings.fleet.rollout.ending import find_rollout, plan_abort
 from tars_settings.fleet.rollout.exemptions import Exemptions
-from tars_settings.fleet.rollout.plan import DEFAULT_BAKE_S, parse_groups
+from tars_settings.fleet.rollout.plan import DEFAULT_BAKE_S, parse_groups, would_change
 from tars_settings.fleet.rollout.runner import RolloutResult
 
-__all__ = ["DEFAULT_BAKE_S", "Exemptions", "RolloutResult", "find_rollout", "parse_groups", "plan_abort"]
+__all__ = [
+    "DEFAULT_BAKE_S",
+    "Exemptions",
+    "RolloutResult",
+    "find_rollout",
+    "parse_groups",
+    "plan_abort",
+    "would_change",
+]

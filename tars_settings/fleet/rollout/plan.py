@@ -13,6 +13,7 @@ from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.history.past_pushes import CANARY_MARGIN_S
 from tars_settings.fleet.history.rollouts import GRACE_S
 from tars_settings.fleet.push.publisher import TIMEOUT_S
+from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.legacy.markers import canary_marker, with_note
@@ -68,6 +69,23 @@ def parse_groups(service: str, canary: Iterable[str]) -> tuple[str, ...]:
     if isinstance(canary, str):
         raise PushError("canary must be a list of groups, not a string", f"use [{canary!r}]")
     return tuple(dict.fromkeys(name.removeprefix(f"{service}@") for name in canary))
+
+
+def would_change(snapshot: FleetSnapshot, service: str, values: Mapping[str, Any]) -> bool:
+    """Return whether pushing *values* to a service can change what its workers are given."""
+    renames = Renames(snapshot, service)
+    if renames.diff(values):
+        return True
+    assignments = snapshot.assignments(service)
+    temporary_keys = KeySet(it.key for it in assignments if it.for_s)
+    pushed_keys = {it.key for it in assignments if not it.is_unset}
+    for key, value in values.items():
+        names = renames.names_of(key)
+        if any(map(temporary_keys.overlaps, names)):  # The push ends the temporary change.
+            return True
+        if isinstance(value, dict) and pushed_keys.isdisjoint(names):  # Unlike its entries, it replaces the default.
+            return True
+    return False
 
 
 def require_testable(scope: str, keys: Iterable[str], online: set[str], notes: Collection[Note]) -> None:

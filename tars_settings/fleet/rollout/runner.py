@@ -11,11 +11,10 @@ from tars_settings.errors import PushError
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.push.compare_and_swap import check_seen
 from tars_settings.fleet.push.plan import Validation
-from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.rollout.canaries import Canaries
 from tars_settings.fleet.rollout.ending import find_rollout
-from tars_settings.fleet.rollout.plan import Plan, check_stages, describe_untested
+from tars_settings.fleet.rollout.plan import Plan, check_stages, describe_untested, would_change
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.protocol.journal import Delta
 from tars_settings.schema.encoding import encode_value
@@ -75,7 +74,7 @@ class Runner:
         snapshot = fleet.snapshot(plan.service)
         encoded = {key: encode_value(key, value) for key, value in promotion.changes.values.items()}
         check_seen(snapshot.pushes, plan.service, Delta(epoch=0, at=0, values=encoded), seen_epoch)
-        if not Renames(snapshot, plan.service).diff(values):
+        if not would_change(snapshot, plan.service, values):
             raise PushError(f"{plan.service} already has these values, so there is nothing to roll out")
         check_stages(snapshot, plan)
         if fleet.config.writer_key:  # Users without a writer key can still preview a rollout.

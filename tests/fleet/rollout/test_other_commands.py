@@ -119,3 +119,34 @@ def test_a_rollout_that_can_run_beside_another_is_warned(tars_fleet, abandoned, 
 )
 def test_a_push_of_the_same_setting_to_the_same_workers_is_warned(ann, abandoned, command, count):
     assert ann.run(*command.split()).stderr.count(ABORT) == count
+
+
+@pytest.mark.parametrize(("change", "pool"), [({"values": {"pool": 9}}, 9), ({"unset": ["pool"]}, 1)])
+def test_a_rollout_ends_a_temporary_change_in_stages(tars_fleet, ann, held, change, pool):
+    tars_fleet.push("api", for_s=3600, **change)
+    ann.type("push", "api", "pool=50", "--canary", "nowhere", exit_code=1)
+    assert held() == [(1, pool), (1, pool)]
+
+    seen = []
+    result = tars_fleet.roll_out(
+        "api", {"pool": 50}, canary=["canary"], bake_s=0, on_progress=lambda _: seen.append(held())
+    )
+    assert result.is_ok
+    assert seen[0] == [(1, 50), (1, pool)]
+    assert held() == [(1, 50), (1, 50)]
+    with pytest.raises(PushError, match="nothing to roll out"):
+        tars_fleet.check_rollout("api", {"pool": 50}, canary=["canary"])
+
+
+def test_a_whole_dict_that_drops_only_default_entries_is_a_rollout(tars_fleet, ann):
+    class Quotas(Settings, service="api"):
+        quotas: dict[str, int] = {"free": 10}
+
+    live = tars_fleet.join(Quotas, groups=["canary"])
+    tars_fleet.push("api", {"quotas.pro": 100})
+    ann.type("push", "api", 'quotas={"pro": 100}', "--canary", "nowhere", exit_code=1)
+    assert live.current.quotas == {"free": 10, "pro": 100}
+    assert tars_fleet.roll_out("api", {"quotas": {"pro": 100}}, canary=["canary"], bake_s=0).is_ok
+    assert live.current.quotas == {"pro": 100}
+    with pytest.raises(PushError, match="nothing to roll out"):
+        tars_fleet.check_rollout("api", {"quotas": {"pro": 100}}, canary=["canary"])
