@@ -403,6 +403,17 @@ class WorkerView:
     def _outdated_keys(self) -> Sequence[str]:
         return self._old.differing_keys(self._worker.status, self._worker.scopes) if self.is_online else ()
 
+    def has_assigned(self, keys: Collection[str]) -> bool:
+        """Return whether the application has assigned a value over any of these pushed keys."""
+        return any(map(self._with_own_names(keys).overlaps, self._status.assigned))
+
+    def _with_own_names(self, keys: Collection[str]) -> KeySet:
+        """Return pushed keys together with what the worker's classes call them."""
+        names = list(keys)
+        for key in keys:
+            names += self.application.own_names(key)
+        return KeySet(names)
+
     def overriding_source(self, key: str) -> str:
         """Return the local source that takes precedence over a push of *key*. Empty if the worker has reported none."""
         name = self.own_name(key)
@@ -456,10 +467,7 @@ class WorkerView:
         *uncovering* are those of *keys* that the push unsets or cancels, so that other pushed values apply again.
         """
         pushed = KeySet(keys)
-        names = list(keys)
-        for key in keys:
-            names += self.application.own_names(key)
-        under_any_name = KeySet(names)
+        under_any_name = self._with_own_names(keys)
 
         rejections = [*self._find_outdated(under_any_name), *self._find_rejections(scope, epoch, pushed, uncovering)]
         local = self._find_hidden(pushed, under_any_name)

@@ -351,11 +351,7 @@ class FleetSnapshot:
             return True
         if any(epoch == push.epoch for epoch, _ in self.refusals(scope)):
             return True
-        for worker in self.workers(scope):
-            for key in worker.status.assigned:
-                if keys.overlaps(key):
-                    return True
-        return False
+        return any(view.has_assigned(push.keys) for view in workers_by_view(self, scope))
 
     # Schemas
 

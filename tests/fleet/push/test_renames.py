@@ -223,3 +223,15 @@ def test_two_values_for_one_setting_are_refused(
     assert "two names" in ann.run("apply", write(tmp_path, {"api": {"threshold": 1, "gate": 2}})).stderr
     assert "pass only one value" in ann.run("push", "api", "threshold=1", "gate=2").stderr
     assert workers[-1].current.gate == 20
+
+
+@pytest.mark.parametrize("name", ["gate", "threshold"])
+def test_a_repeated_push_replaces_an_assigned_value_under_either_name(tars_fleet: InMemoryFleet, name: str) -> None:
+    settings = Both()
+    live = tars_fleet.join(settings)
+    tars_fleet.push("api", {name: 60})
+    settings.gate = 7
+    live.set_problem("gate", "assigned")  # The worker reports the assignment with its next status.
+    tars_fleet.settle()
+    tars_fleet.push("api", {name: 60})
+    assert settings.gate == 60
