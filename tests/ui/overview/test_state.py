@@ -123,6 +123,16 @@ def test_dict_entries_and_temporary_values_are_those_of_the_worker(lamps: InMemo
     assert column_names(lamps) == ["limits.b"]
 
 
+def test_a_rejected_entry_is_not_blamed_on_another_entry_that_differs(lamps: InMemoryFleet) -> None:
+    lamps.join(LampSettings, instance="a")
+    live = lamps.join(LampSettings, instance="b")
+    lamps.push("lamp@b", {"limits.b": 2})
+    lamps.push("lamp", {"limits.a": "many"}, force=True)
+    assert live.current.limits == {"a": 1, "b": 2}
+    assert column_names(lamps) == ["limits"]
+    assert column(lamps, "limits") == {"a": [("rejected", "", 1)], "b": [("rejected", "", 1)]}
+
+
 def test_a_dict_with_many_differences_leaves_a_column_for_other_settings(lamps: InMemoryFleet) -> None:
     lamps.join(LampSettings, instance="a")
     lamps.join(LampSettings, instance="b")

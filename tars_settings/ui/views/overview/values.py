@@ -49,23 +49,31 @@ def find_differing(snapshot: FleetSnapshot, service: str, cohorts: Sequence[Coho
         if key not in candidates:
             continue
         holdings = [view.holding(view.own_name(key)) for view in views]
-        held = {}
-        variants = set[object]()
-        for holding in holdings:
-            obstacle = holding.obstacle
-            configured = _describe(snapshot, holding)
-            held[holding.view] = Held(obstacle) if obstacle else configured
-            # Workers that are offline or syncing add no column, so that columns do not come and go with each push.
-            if obstacle == "local":
-                variants.add(obstacle)
-            else:
-                variants.add(_identify(configured, holding))
-            if obstacle in ("rejected", "restart", "old version"):
-                variants.add(obstacle)
-        if len(variants) > 1:
-            whole = SettingColumn(key, entry=(), held=held)
-            columns += _split_by_entry(snapshot, whole, holdings) or [whole]
+        columns += _build_columns(snapshot, key, holdings)
     return columns
+
+
+def _build_columns(snapshot: FleetSnapshot, key: str, holdings: Sequence[Holding]) -> list[SettingColumn]:
+    """Return the columns for one setting, or none if it neither differs nor is left unapplied by any worker."""
+    held = {}
+    configured_values = set()
+    for holding in holdings:
+        configured = _describe(snapshot, holding)
+        obstacle = holding.obstacle
+        held[holding.view] = Held(obstacle) if obstacle else configured
+        if obstacle != "local":
+            configured_values.add(_identify(configured, holding))
+    whole = SettingColumn(key, entry=(), held=held)
+
+    # Workers that are offline or syncing add no column, so that columns do not come and go with each push.
+    kinds = {it.kind for it in held.values()}
+    is_unapplied = not kinds.isdisjoint(("rejected", "restart", "old version"))
+    if is_unapplied:
+        return [whole]  # The entries that differ need not be the ones that are not applied.
+    is_local_on_some = "local" in kinds and bool(configured_values)
+    if is_local_on_some or len(configured_values) > 1:
+        return _split_by_entry(snapshot, whole, holdings) or [whole]
+    return []
 
 
 def _split_by_entry(snapshot: FleetSnapshot, whole: SettingColumn, holdings: Sequence[Holding]) -> list[SettingColumn]:
