@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import Enum, auto
 from itertools import islice
-from typing import Any
+from typing import Any, NamedTuple
 
 from msgspec import UNSET
 from msgspec.structs import replace
@@ -47,8 +47,25 @@ def parse_source(text: str) -> Source:
 
 
 def format_source(text: str) -> str:
-    """Return `InUse.source`, or an item of `InUse.hides`, for display. On the wire, a revision is called a push."""
-    return re.sub(r"(^| from )fleet, push (\d+) to ", r"\1fleet, revision \2 of ", text, count=1)
+    """Return `InUse.source` for display. On the wire, a revision is called a push."""
+    return re.sub(r"^fleet, push (\d+) to ", r"fleet, revision \1 of ", text)
+
+
+class OverriddenValue(NamedTuple):
+    """A value that a source with higher precedence overrides on a worker."""
+
+    value: Any
+    source: str
+    """In the format of `InUse.source`."""
+
+
+def parse_overridden(text: str) -> OverriddenValue | None:
+    """Parse an item of `InUse.hides`, such as `"sesame" from environment: PASSWORD`. Return None if it is malformed."""
+    try:
+        value, end = json.JSONDecoder().raw_decode(text)
+    except (ValueError, RecursionError):  # Any fleet member can forge a response.
+        return None
+    return OverriddenValue(value, source=text[end:].removeprefix(" from "))
 
 
 def ask(
@@ -174,12 +191,12 @@ def _mask_strings(value: Any) -> Any:
 def _map_values(answer: Answer, change: Callable[[str, Any, Source], Any]) -> Answer:
     """Return a response with every value replaced by `change(key, value, source)`."""
 
-    def change_hidden(key: str, text: str) -> str:  # For example, `"sesame" from environment: PASSWORD`
-        try:
-            value, end = json.JSONDecoder().raw_decode(text)
-        except (ValueError, RecursionError):  # Any fleet member can forge a response.
+    def change_hidden(key: str, text: str) -> str:
+        overridden = parse_overridden(text)
+        if overridden is None:
             return MASK
-        return json.dumps(change(key, value, parse_source(text[end:].removeprefix(" from ")))) + text[end:]
+        value = change(key, overridden.value, parse_source(overridden.source))
+        return f"{json.dumps(value)} from {overridden.source}"
 
     settings = []
     for setting in answer.settings:

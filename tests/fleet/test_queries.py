@@ -391,3 +391,13 @@ def test_without_a_key_only_single_settings_are_explained(ann: Person, join: Joi
     join("kitchen")
     guest = Person("guest", tmp_path, ann.fleet)
     assert "querying a worker requires a writer key" in guest.type("explain", "stt-worker@kitchen", exit_code=2)
+
+
+def test_explain_shows_an_overridden_string_that_looks_like_a_source(ann: Person, join: Join) -> None:
+    class Greeting(Settings, service="stt-worker"):
+        text: str = "grüße from fleet, push 1 to all"
+
+    join("kitchen", Greeting)
+    ann.type("push", "stt-worker", "text=hello")
+    output = ann.type("explain", "stt-worker@kitchen", "text")
+    assert 'text overrides "grüße from fleet, push 1 to all" from default' in output

@@ -1,5 +1,6 @@
 """`explain`: where a value comes from, and which workers override it."""
 
+import json
 from collections.abc import Collection, Sequence
 from functools import partial
 
@@ -27,7 +28,7 @@ from tars_settings.cli.views.settings import (
 )
 from tars_settings.fleet.display import WorkerNames, format_key, format_reason, format_user
 from tars_settings.fleet.fleet import ask_worker, focused, require_snapshot
-from tars_settings.fleet.queries import format_source
+from tars_settings.fleet.queries import format_source, parse_overridden
 from tars_settings.fleet.snapshot import (
     FleetSnapshot,
     Note,
@@ -208,7 +209,10 @@ def _layers_table(
 
 def _format_overridden(snapshot: FleetSnapshot, scope: str, key: str, text: str) -> str:
     """Format an item of `InUse.hides`, which is a JSON value followed by its source."""
-    value, separator, source = text.partition(" from ")
-    unquoted = value.strip('"')
-    short = format_value(snapshot, scope, key, unquoted)
-    return format_source(f"{value if short == unquoted else short}{separator}{source}")
+    overridden = parse_overridden(text)
+    if overridden is None:
+        return text
+    shown = format_value(snapshot, scope, key, overridden.value)
+    if shown == overridden.value:  # A plain string needs quotes inside a sentence.
+        shown = json.dumps(shown, ensure_ascii=False)
+    return f"{shown} from {format_source(overridden.source)}"
