@@ -340,8 +340,8 @@ def _markers_in(stored: Delta) -> list[str]:
     """Return the keys of a delta in wire format that exist only for older versions (K2)."""
     # The marker of a key such as `a.küche` has an escaped name. It is recognised by the key that it accompanies.
     plain = {key for key in stored.keys if not key.startswith(ENTRY)}
-    twins = {key for key in stored.removed if key.startswith(ENTRY) and from_journal_key(key) in plain}
-    return [key for key in stored.keys if is_marker(key) or key in twins]
+    escaped = {key for key in stored.removed if key.startswith(ENTRY) and from_journal_key(key) in plain}
+    return [key for key in stored.keys if is_marker(key) or key in escaped]
 
 
 def _with_keys(delta: Delta, convert: Callable[[str], str]) -> Delta:

@@ -134,8 +134,8 @@ def _allows_format(options: Iterable[Schema], format_: str) -> bool:
 def parse_text(schema: Schema, key: str, text: str) -> Any:
     """Parse a user-supplied string into the JSON value to push. The result is not necessarily valid.
 
-    Numbers, booleans, durations, lists and objects are converted. Any other string is pushed unchanged, and workers
-    parse it like an environment variable.
+    Numbers, booleans, durations, lists and objects are converted. A choice gets its declared spelling, and `null`
+    becomes None unless the setting accepts a string. Workers parse what remains a string like an environment variable.
     """
     if schema.env and text == schema.env.parse_none_str:
         return None
