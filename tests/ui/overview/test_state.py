@@ -299,3 +299,16 @@ def test_each_affected_group_has_its_latest_push_before_wider_ones(lamps: InMemo
     wait_until(lambda: home(lamps).worker_problems.affected == 2)
     expected = [("gateway@gpu", "log_level"), ("gateway@paris", "log_level"), ("gateway", "poll_s")]
     assert listed_changes(lamps) == expected
+
+
+@pytest.mark.parametrize("changed_sites", [2, 4])
+def test_pushes_to_some_groups_do_not_displace_those_to_all_affected_workers(lamps, changed_sites) -> None:
+    sick = [lamps.join(GatewaySettings, instance=f"in-{site}", groups=[site]) for site in SITES[:4]]
+    lamps.push("gateway", {"log_level": "TRACE"})
+    for site in SITES[:changed_sites]:
+        lamps.push(f"gateway@{site}", {"batch_size": 1})
+    lamps.push("gateway", {"poll_s": 5})
+    for live in sick:
+        live.set_problem("disk", "almost full")
+    wait_until(lambda: home(lamps).worker_problems.affected == 4)
+    assert listed_changes(lamps) == [("gateway", "poll_s"), (f"gateway@{site}", "batch_size"), ("gateway", "log_level")]

@@ -16,8 +16,8 @@ from tars_settings.ui.views.history import HistoryEntry, describe_push
 from tars_settings.ui.views.overview.cohorts import Cohort, count_workers
 
 MAX_CHANGES = 3
-MAX_OWN_SCOPES = 4
-"""The number of groups and workers whose latest own push is listed, even beyond `MAX_CHANGES`."""
+MAX_OWN_SCOPES = MAX_CHANGES - 1
+"""The number of groups and workers whose latest own push comes first. One place remains for the latest other push."""
 RECENT_S = 7 * 86_400
 """The age up to which a push is listed."""
 MIN_OVERLAP = 0.5
@@ -50,7 +50,7 @@ class RecentChanges:
     def list_in_effect(self, affected: Sequence[Cohort]) -> list[HistoryEntry]:
         """Return the latest pushes to some workers of one service.
 
-        The latest push to each of their groups, or to one of them, comes first. The others follow, newest first.
+        If a few groups make up these workers, the latest push to each comes first. The others follow, newest first.
         Except for the very latest of those, the ones that went to about the same workers are preferred.
         """
         counts = self._count_workers(affected)
@@ -59,10 +59,12 @@ class RecentChanges:
         reach = self._count_reach(affected[0].first.service)
         total = count_workers(affected)
         own = _choose_own_pushes(counts)
+        if sum(counts[push] for push in own) < total:
+            own = []
         others = sorted(counts.keys() - own, reverse=True)
         latest, earlier = others[:1], others[1:]
         earlier.sort(key=lambda push: jaccard_index(counts[push], reach[push], total) <= MIN_OVERLAP)
-        room = max(0, MAX_CHANGES - len(own) - len(latest))
+        room = MAX_CHANGES - len(own) - len(latest)
         chosen = [*own, *sorted([*latest, *earlier[:room]], reverse=True)]
         return self._describe((push.scope, push.epoch) for push in chosen)
 
