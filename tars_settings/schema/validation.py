@@ -65,8 +65,8 @@ _EXPECTED = {
 class ValueValidator:
     """Validates values as far as the schema allows. The workers' own validation is authoritative."""
 
-    def __init__(self, parts: Sequence[Schema]) -> None:
-        self._is_secret = any(part.secret for part in parts)
+    def __init__(self, parts: Sequence[Schema], *, is_secret: bool = False) -> None:
+        self._is_secret = is_secret or any(part.secret for part in parts)
         self._nodes_left = MAX_NODES
         from pydantic_core import SchemaError, SchemaValidator  # Deferred: read-only commands do not need it.
 
@@ -150,12 +150,14 @@ def _constraints_of(schema: Schema, kind: str) -> dict[str, Any]:
     return constraints
 
 
-def validation_error(schema: Schema, key: str, value: Any, *, for_shell: bool = True) -> str | None:
+def validation_error(
+    schema: Schema, key: str, value: Any, *, for_shell: bool = True, is_secret: bool = False
+) -> str | None:
     """Validate a value against one schema. Return the error message, or None if the value appears valid."""
     parts = schema.find(key)
     if parts and is_ambiguous(parts, value):
         return f"cannot be a {type(value).__name__}: workers would take it for another type. Push a string or a number"
-    return ValueValidator(parts).validation_error(
+    return ValueValidator(parts, is_secret=is_secret).validation_error(
         encode_value(key, value), schema.secret_name(key), for_shell=for_shell
     )
 

@@ -28,7 +28,8 @@ def preview(fleet: Fleet, plan: PlannedPush, together_with: Collection[PlannedPu
     lines += [Line(Span(f"  = {format_key(snapshot, scope, key)}: unchanged", "dim")) for key in effects.unchanged]
     lines += impact_lines(describe_caveats(snapshot, effects))
     data = {"scope": scope, "changes": _whole_values(fleet, snapshot, plan), **to_builtins(effects)}
-    return Result(data, lines, describe_rollout_conflicts(snapshot, scope, with_current_names(snapshot, plan)))
+    conflicts = describe_rollout_conflicts(snapshot, scope, with_current_names(snapshot, plan))
+    return Result(data, lines, [*plan.objections, *conflicts])
 
 
 def format_plan(snapshot: FleetSnapshot, plan: PlannedPush) -> list[Line]:

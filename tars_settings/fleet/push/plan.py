@@ -17,6 +17,7 @@ from tars_settings.fleet.push.result import WorkerKey
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.crypto import Signer
 from tars_settings.protocol.journal import Delta
+from tars_settings.protocol.names import KeySet
 from tars_settings.protocol.reasons import RolloutStep, marked_rollback
 from tars_settings.protocol.trust import Writer
 
@@ -144,7 +145,8 @@ def _check_schemas(snapshot: FleetSnapshot, plan: PlannedPush) -> None:
     snapshot.require(plan.scope)
     report.check_keys(values)
     snapshot.require(plan.scope, *_under_field_names(snapshot, plan, dict.fromkeys(plan.compatible.unset)))
-    report.check_values(values)
+    secret_keys = filter(KeySet(plan.delta.secret).overlaps, plan.compatible.values)
+    report.check_values(values, _under_field_names(snapshot, plan, dict.fromkeys(secret_keys)))
 
 
 def _under_field_names(snapshot: FleetSnapshot, plan: PlannedPush, values: Mapping[str, Any]) -> dict[str, Any]:

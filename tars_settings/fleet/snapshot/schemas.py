@@ -289,21 +289,25 @@ class ScopeSchema:
             if not any(schema.find(key) for schema in self.schemas):
                 raise unknown_key_error(key, self._service, self.schemas, self.settings)
 
-    def check_values(self, values: Mapping[str, Any]) -> None:
-        """Raise ObjectionError if one of the Python *values* is invalid, or if its setting is local-only."""
+    def check_values(self, values: Mapping[str, Any], secret_keys: Collection[str] = ()) -> None:
+        """Raise ObjectionError if one of the Python *values* is invalid, or if its setting is local-only.
+
+        The message never quotes the values of *secret_keys*, even if the schemas no longer call them secret.
+        """
         for key in values:
             if any(part.local for part in self.find(key)):
                 text = f"{key} never comes from the fleet: set it in the environment of each worker"
                 raise ObjectionError(text, is_mistake=True)
-        if message := self._describe_errors(values, for_shell=False):
-            raise ObjectionError(message, is_mistake=True, shell_message=self._describe_errors(values, for_shell=True))
+        if message := self._describe_errors(values, secret_keys, for_shell=False):
+            shell_message = self._describe_errors(values, secret_keys, for_shell=True)
+            raise ObjectionError(message, is_mistake=True, shell_message=shell_message)
 
-    def _describe_errors(self, values: Mapping[str, Any], *, for_shell: bool) -> str:
+    def _describe_errors(self, values: Mapping[str, Any], secret_keys: Collection[str], *, for_shell: bool) -> str:
         """Return the distinct validation errors as one message. Empty if every class accepts the values."""
         errors = []
         for schema in self.schemas:
             for key, value in values.items():
-                error = validation_error(schema, key, value, for_shell=for_shell)
+                error = validation_error(schema, key, value, for_shell=for_shell, is_secret=key in secret_keys)
                 if error:
                     errors.append(f"{key} {error}")
         distinct = list(dict.fromkeys(errors))

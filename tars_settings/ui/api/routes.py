@@ -137,7 +137,7 @@ class Routes:
 
     def plan(self, scope: ScopeName, epoch: UndoneEpoch) -> RollbackPlan:
         """Preview a rollback: return its changes, with values as strings, and the `seen_epoch` to send with it."""
-        return describe_rollback(self._fleet.snapshot(scope), scope, epoch)
+        return describe_rollback(self._fleet, scope, epoch)
 
     def preview(
         self,

@@ -9,9 +9,9 @@ from msgspec import Struct
 
 from tars_settings.errors import PushError, TarsSettingsError
 from tars_settings.fleet.display import WorkerNames, format_key
-from tars_settings.fleet.fleet import Fleet, ask_worker
+from tars_settings.fleet.fleet import Fleet, ask_worker, make_plan
 from tars_settings.fleet.preview import describe_caveats, preview_plan, summarize_impact, with_plan
-from tars_settings.fleet.push import Changes, PlannedPush, draft_push, parse_edits
+from tars_settings.fleet.push import Changes, PlannedPush, Validation, parse_edits
 from tars_settings.fleet.rollout import Exemptions, parse_groups
 from tars_settings.fleet.snapshot import FleetSnapshot, Worker, masked_settings
 from tars_settings.mask import MASK
@@ -54,6 +54,8 @@ class RollbackPlan(Struct, frozen=True):
     for_s: int
     seen_epoch: int
     preview: PreviewAnswer
+    objections: Sequence[str] = ()
+    """Why the workers' schemas do not allow the restored values. A rollback is published regardless."""
 
 
 def parse_changes(
@@ -82,7 +84,7 @@ def describe_preview(snapshot: FleetSnapshot, plan: PlannedPush) -> PreviewAnswe
     impact = preview.impact
     caveats = [describe_impact(line) for line in describe_caveats(snapshot, preview)]
     diff = describe_differences(snapshot, scope, preview.differences)
-    is_complete = 0 < impact.workers == impact.online + impact.offline
+    is_complete = 0 < impact.workers == impact.online + impact.offline and not plan.objections
     unchanged = [format_key(snapshot, scope, key) for key in preview.unchanged]
     return PreviewAnswer(
         diff=diff, unchanged=unchanged, summary=summarize_impact(impact), is_complete=is_complete, caveats=caveats
@@ -118,11 +120,12 @@ def describe_refusal(fleet: Fleet, service: str, changes: Changes, canary: Seque
     return ""
 
 
-def describe_rollback(snapshot: FleetSnapshot, scope: str, epoch: int) -> RollbackPlan:
+def describe_rollback(fleet: Fleet, scope: str, epoch: int) -> RollbackPlan:
     """Return the plan for rolling back a push. Raises PushError if there is nothing to roll back."""
+    snapshot = fleet.snapshot(scope)
     changes = snapshot.plan_rollback(scope, epoch)
     schema = snapshot.schema(service_of(scope))
-    plan = draft_push(snapshot, scope, changes, None)
+    plan = make_plan(fleet, scope, changes, Validation.WARN)
     masked = with_plan(snapshot, plan).mask(scope, changes.values)
     texts = {key: write_text(schema, key, value) for key, value in masked.items()}
     preview = describe_preview(snapshot, plan)
@@ -133,6 +136,7 @@ def describe_rollback(snapshot: FleetSnapshot, scope: str, epoch: int) -> Rollba
         for_s=changes.for_s,
         seen_epoch=snapshot.last_epoch(scope),
         preview=preview,
+        objections=plan.objections,
     )
 
 

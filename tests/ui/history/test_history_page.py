@@ -3,6 +3,7 @@
 import re
 import time
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from playwright.sync_api import Page, expect
@@ -15,6 +16,7 @@ from tars_settings.fleet.rollout.plan import Plan
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
 from tars_settings.ui.views.page_state import describe_page
+from tests.support.command_line import Person
 from tests.support.waiting import wait_until
 from tests.support.web import serve_app
 from tests.ui.actions import (
@@ -245,3 +247,32 @@ def test_a_merged_dict_is_not_said_to_come_from_the_environment(
     page.goto(f"{address}/#app")
     expect(page.locator("#chips-quotas")).to_contain_text("entries in its environment, resulting in {")
     assert "as\N{NO-BREAK SPACE}ann" in page.locator(".brand").inner_text()
+
+
+def test_a_rollback_is_confirmed_again_if_the_inherited_value_has_changed(
+    page: Page, address: str, tars_fleet: InMemoryFleet, apps: list[Live[App]]
+) -> None:
+    tars_fleet.push("app@porto", {"limit": 2})
+    page.goto(f"{address}/#_changes")
+    page.get_by_role("button", name="Roll back revision 1 of app@porto").click()
+    form = page.get_by_label("Rollback", exact=True)
+    expect(form).to_contain_text("default")
+    tars_fleet.push("app", {"limit": 999})
+    form.get_by_role("button", name="Roll back").click()
+    expect(form).to_contain_text(re.compile("Review it again.*999"))
+    assert apps[0].current.limit == 2
+    form.get_by_role("button", name="Roll back").click()
+    wait_until(lambda: apps[0].current.limit == 999)
+
+
+def test_a_rollback_warns_of_an_invalid_value(
+    page: Page, address: str, tars_fleet: InMemoryFleet, apps: list[Live[App]], tmp_path: Path
+) -> None:
+    tars_fleet.push("app", {"limit": "many"}, force=True)
+    epoch = tars_fleet.push("app", {"limit": 80}).epoch
+    assert "must be an integer" in Person("ann", tmp_path).type("rollback", "app", "--dry-run")
+    page.goto(f"{address}/#_changes")
+    page.get_by_role("button", name=f"Roll back revision {epoch} of app").click()
+    form = page.get_by_label("Rollback", exact=True)
+    expect(form).to_contain_text("must be an integer")
+    expect(form.locator(".complete")).to_have_count(0)

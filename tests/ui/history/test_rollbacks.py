@@ -1,12 +1,16 @@
 """A push whose value a rollback has restored can itself be rolled back."""
 
+from pathlib import Path
+
 import pytest
+from pydantic import SecretStr
 from starlette.testclient import TestClient
 
 from tars_settings import Live, Settings
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
 from tars_settings.ui.views.page_state import describe_page
+from tests.support.command_line import Person
 from tests.support.waiting import wait_until
 
 
@@ -66,3 +70,25 @@ def test_the_first_writer_key_is_not_named(
     monkeypatch.setattr("tars_settings.fleet.display.authors.FIRST_WRITER", writer)
     state = describe_page(tars_fleet, "app")
     assert (state.history[0].author, state.rows["size"].author) == ("kim", "kim")
+
+
+def test_the_objection_to_a_past_secret_does_not_quote_it(tars_fleet: InMemoryFleet, tmp_path: Path) -> None:
+    class Old(Settings, service="app"):
+        size: SecretStr = SecretStr("")
+
+    old = tars_fleet.join(Old)
+    tars_fleet.push("app", {"size": "sesame"})
+    epoch = tars_fleet.push("app", unset=["size"]).epoch
+    old.close()
+    tars_fleet.join(App)
+    ann = Person("ann", tmp_path)
+    ann.type("status", "--forget")
+    client = TestClient(create_app(tars_fleet, lambda _: "ann"))
+    outputs = [
+        client.get(f"/api/plan?scope=app&epoch={epoch}").text,
+        ann.type("rollback", "app", "--dry-run"),
+        ann.type("rollback", "app", exit_code=1),
+    ]
+    for output in outputs:
+        assert "size must be an integer" in output
+        assert "sesame" not in output

@@ -307,13 +307,30 @@ export async function startRollout(body) {
   refresh();
 }
 
+const fetchUndoPlan = ({ scope, epoch }) => ask(`api/plan?${new URLSearchParams({ scope, epoch })}`);
+
 /** Fetch and show the preview of a rollback. */
 export async function planUndo(push) {
   const own = here();
-  const plan = await ask(`api/plan?${new URLSearchParams({ scope: push.scope, epoch: push.epoch })}`);
+  const plan = await fetchUndoPlan(push);
   own.plan = plan && { ...push, plan };
   model.update();
   document.getElementById("undo")?.focus();
+}
+
+/**
+ * Return whether the rollback that awaits confirmation would still do what it shows. If not, show what it would do now.
+ * The server detects only changes to the rollback's own scope, and not those to a value that it would inherit.
+ */
+export async function recheckUndo() {
+  const own = here();
+  const shown = own.plan;
+  const plan = await fetchUndoPlan(shown);
+  if (here().plan !== shown) return false; // The user has cancelled it, confirmed it twice, or left the page.
+  if (plan && JSON.stringify(plan.preview.diff) === JSON.stringify(shown.plan.preview.diff)) return true;
+  own.plan = plan && { ...shown, plan, hasChanged: true };
+  model.update();
+  return false;
 }
 
 /** Roll back a push. `seenEpoch` is the latest revision of the scope that the user has seen. */
