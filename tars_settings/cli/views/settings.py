@@ -228,6 +228,8 @@ def _format_override(
         return Span(f"{name} sets {text} ({state})", "bad")
 
     push = override.assignment
+    if isinstance(push.value, dict):  # Workers merge it with the entries of other scopes.
+        text = f"entries {text}"
     details = ["temporary"] if push.for_s else []
     if not override.is_in_effect:
         verb = "sets"

@@ -62,7 +62,9 @@ class Chip(Struct, frozen=True):
     """What `subject` leaves out, such as `23 workers`."""
     is_plural: bool = False
     is_merged: bool = False
-    """Whether the local value is a dict, so that `text` can include pushed and default entries."""
+    """Whether the value is a dict, whose entries can have several sources. For an override, `text` has only its own."""
+    is_of_override: bool = False
+    """For a rejection, whether the value was pushed to an overriding scope, and so is not the one in the field."""
 
 
 class _AssignedPart(Struct, frozen=True):
@@ -91,7 +93,7 @@ def list_chips(
     Blocks while it queries a few workers for the values that only they know.
     """
     keys = [setting.info.key for setting in settings]
-    reported = _reported_facts(notes, keys) | _local_facts(snapshot, scope, settings)
+    reported = _reported_facts(notes, keys, snapshot.scopes_over(scope)) | _local_facts(snapshot, scope, settings)
     facts = _with_worker_values(fleet, snapshot, reported) | _override_facts(snapshot, scope, keys)
     facts |= _class_facts(snapshot, scope, settings)
     roster = WorkerNames(snapshot.workers(scope) if facts else ())
@@ -153,21 +155,22 @@ def _find_holders(
     return holders
 
 
-def _reported_facts(notes: Iterable[Note], keys: Sequence[str]) -> dict[Chip, set[str]]:
+def _reported_facts(notes: Iterable[Note], keys: Sequence[str], overriding_scopes: set[str]) -> dict[Chip, set[str]]:
     """Return the problems and pending restarts that workers report."""
-    reports = defaultdict[tuple[Kind, str, str], set[str]](set)
+    reports = defaultdict[Chip, set[str]](set)  # Under the reported key, which can be an entry or a whole model.
     for note in notes:
         if note.kind == "refused":
-            reports["rejected", note.key, note.message].add(note.worker)
+            is_of_override = note.scope in overriding_scopes
+            reports[Chip("rejected", note.key, detail=note.message, is_of_override=is_of_override)].add(note.worker)
         elif note.kind == "restart":
-            reports["restart", note.key, ""].add(note.worker)
+            reports[Chip("restart", note.key)].add(note.worker)
         elif note.is_problem:
-            reports["problem", note.key, str(note)].add(note.worker)
+            reports[Chip("problem", note.key, detail=str(note))].add(note.worker)
     facts = defaultdict[Chip, set[str]](set)
-    for (kind, reported_key, detail), names in reports.items():
+    for report, names in reports.items():
         for key in keys:
-            if overlap(key, reported_key):
-                facts[Chip(kind, key, detail=detail)] |= names
+            if overlap(key, report.key):
+                facts[replace(report, key=key)] |= names
     return facts
 
 
@@ -286,6 +289,7 @@ def _override_facts(snapshot: FleetSnapshot, scope: str, keys: Sequence[str]) ->
             has_value=True,
             text=_format_text(snapshot, name, part.key, masked),
             noun=nouns.get(name, "scope" if "@" in name else "service"),
+            is_merged=isinstance(masked, dict),
         )
         facts[chip].add(name)
     return facts

@@ -14,7 +14,7 @@ from tars_settings.fleet.history import ACTIVE_STATES
 from tars_settings.fleet.push import parse_edits
 from tars_settings.fleet.snapshot import FleetSnapshot, Note, Worker, mask_secrets, masked_settings
 from tars_settings.mask import MASK
-from tars_settings.protocol.names import ALL, service_of
+from tars_settings.protocol.names import ALL, keys_above, service_of
 from tars_settings.protocol.status import is_frozen
 from tars_settings.schema.parsing import write_text
 from tars_settings.ui.answers import (
@@ -53,6 +53,7 @@ class Temporary(Struct, frozen=True):
     author: str
     at: int
     for_s: int
+    is_reset: bool
     is_canary: bool
     """Whether the value belongs to a running or stalled rollout."""
 
@@ -264,15 +265,20 @@ def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str
 
 
 def _list_temporary(snapshot: FleetSnapshot, scope: str, rollouts: Iterable[HistoryEntry]) -> list[Temporary]:
-    """Return the overrides that have a TTL, then the scope's own resets that have one."""
+    """Return the overrides that have a TTL, then the scope's own resets and dict entries that have one."""
     canary_revisions = set[tuple[str, int]]()
     for entry in rollouts:
         if entry.rollout and entry.rollout.state in ACTIVE_STATES:
             canary_revisions.update((stage.scope, stage.epoch) for stage in entry.rollout.stages)
 
-    resets = [assignment for assignment in snapshot.assignments(scope) if assignment.is_unset]
+    settings = snapshot.report(scope).settings
+    own = []  # A setting's row shows the expiry of a whole value.
+    for assignment in snapshot.assignments(scope):
+        is_entry = any(key in settings for key in keys_above(assignment.key)[1:])
+        if assignment.is_unset or is_entry:
+            own.append(assignment)
     temporaries = []
-    for assignment in (*snapshot.overrides(scope), *resets):
+    for assignment in (*snapshot.overrides(scope), *own):
         if not assignment.for_s:
             continue
         key = assignment.key
@@ -285,6 +291,7 @@ def _list_temporary(snapshot: FleetSnapshot, scope: str, rollouts: Iterable[Hist
             author=format_user(snapshot, assignment),
             at=assignment.at,
             for_s=assignment.for_s,
+            is_reset=assignment.is_unset,
             is_canary=(assignment.scope, assignment.epoch) in canary_revisions,
         )
         temporaries.append(temporary)

@@ -140,16 +140,16 @@ function tick() {
 }
 
 /**
- * Render the temporary overrides of groups and workers, except those that a rollout's card shows.
+ * Render the temporary changes that neither a setting's row nor a rollout's card shows.
  * @param {PageState} state
  */
-export function temporaryOverrides({ scope: shown, temporary, settings }) {
+export function temporaryOverrides({ temporary, settings }) {
   return temporary.filter((value) => !value.is_canary).map((value) => {
     const { scope, key, text, epoch, at, for_s: forS } = value;
     const info = settings.find((setting) => setting.info.key === key)?.info ?? {};
     return h("p", { key: `trial ${scope}/${key}` },
       quote(value.author),
-      scope === shown
+      value.is_reset
         ? [" temporarily reset ", linkTo(scope, key), ". The previous value is restored "]
         : [" temporarily set ", linkTo(scope, key), " = ", quote(toLabel(info, text)), ` in ${scope}. Expires `],
       time(at + forS), ". ",

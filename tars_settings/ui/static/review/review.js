@@ -36,13 +36,15 @@ export function pushForm(state) {
     model.update();
   };
   const reason = { id: "reason", placeholder: "Reason", "aria-label": "Reason", "aria-keyshortcuts": "Control+S" };
+  // A push ends the temporary changes of its own scope, and aborts a rollout of the same setting.
+  const cancellable = state.temporary.filter((change) => change.is_canary || change.scope === state.scope);
   return h("form", { key: "form", class: "panel review", "aria-label": "Your changes", onsubmit },
     h("div", { key: "changes" },
       h("h2", {}, count(edited.length, "change"), " to ", quote(state.scope === "_all" ? "all services" : state.scope)),
       preview ? plan(preview, state.scope) : h("p", { class: "mono" }, edited.map(({ info }) => info.key).join(", "))),
     problems.map((setting) => h("p", { key: setting.info.key, class: "error" },
       problemOf(state.scope, setting, edits[setting.info.key]))),
-    state.temporary.filter(({ key }) => edited.some(({ info }) => overlap(key, info.key))).map((override) =>
+    cancellable.filter(({ key }) => edited.some(({ info }) => overlap(key, info.key))).map((override) =>
       h("p", { key: `trial ${override.scope}/${override.key}`, class: "warning" },
         quote(override.author), ` has a ${override.is_canary ? "canary" : "temporary override"} of `,
         linkTo(override.scope, override.key), ` in ${override.scope}. Your push may cancel it.`)),

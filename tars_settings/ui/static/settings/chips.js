@@ -66,7 +66,7 @@ function overrideChip(info, fact, scope, isOpen, open) {
   const { count: total, noun, holders, detail } = fact;
   const who = isOpen || total <= MAX_NAMES ? links(fact, scope) : h("button", { type: "button", onclick: open }, count(total, noun));
   const isCounted = holders > 0 && (noun !== "worker" || holders !== total);
-  return chip("", who, holders > 0 ? " keep" : " set", total === 1 ? "s " : " ", valueOf(info, fact),
+  return chip("", who, holders > 0 ? " keep" : " set", total === 1 ? "s " : " ", fact.is_merged && "entries ", valueOf(info, fact),
     isCounted && ` (${count(holders, "worker")})`, detail && [" · ", quote(detail)]);
 }
 
@@ -81,7 +81,7 @@ function workerChip(info, fact, scope, isOpen, open) {
   const value = fact.has_value && [" ", valueOf(info, fact)];
   const ending = isPlural ? "" : "s";
   const what = {
-    rejected: [` reject${ending} it`, value && [` and keep${ending}`, value]],
+    rejected: [` reject${ending} ${fact.is_of_override ? "an override" : "it"}`, value && [` and keep${ending}`, value]],
     problem: [isPlural ? " have" : " has", " a problem"],
     default: [value, fact.has_value ? " · default" : " · another default"],
     undefined: detail ? [" · named ", quote(detail)] : " · not defined",
