@@ -8,13 +8,13 @@ and which member of a union it is, depends on the enclosing defaults and on the 
 - A push to one field of an existing model leaves the other fields as they are, unless it selects another member.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import Any, Literal, NamedTuple
 
 from msgspec import UNSET
 
 from tars_settings.limits import MAX_OPTIONS
-from tars_settings.protocol.names import join_names, names_in
+from tars_settings.protocol.names import join_names, names_in, quote_name
 from tars_settings.schema.model import Schema
 
 
@@ -53,6 +53,36 @@ def find_default(schemas: Iterable[Schema], key: str, pushed: Mapping[str, Any])
     if not defaults or any(default != defaults[0] for default in defaults):
         return UNKNOWN_DEFAULT
     return defaults[0]
+
+
+def merge_with_default(schemas: Sequence[Schema], key: str, *, default: Any, pushed: Any, whole_keys: Set[str]) -> Any:
+    """Return the value that a worker makes of a default and of the *pushed* value, which is UNSET if there is none.
+
+    At every depth, pushed entries extend the default, and a dict in *whole_keys* replaces it. A model always keeps the
+    other fields of its default.
+    """
+    if pushed is UNSET:
+        return default
+    if not (isinstance(pushed, dict) and isinstance(default, dict)):
+        return pushed
+    if key in whole_keys and not _is_same_model(schemas, key, default, pushed):
+        return pushed
+    merged = dict(default)
+    for name, entry in pushed.items():
+        entry_key = f"{key}.{quote_name(name)}"
+        merged[name] = merge_with_default(
+            schemas, entry_key, default=default.get(name), pushed=entry, whole_keys=whole_keys
+        )
+    return merged
+
+
+def _is_same_model(schemas: Sequence[Schema], key: str, default: Mapping[str, Any], pushed: Mapping[str, Any]) -> bool:
+    """Return whether the default and the pushed value at a key are fields of the same model."""
+    for schema in schemas:
+        for part in schema.find(key):
+            if any(member.properties and _fits(member, default) and _fits(member, pushed) for member in part.options):
+                return True
+    return False
 
 
 def _list_possible_defaults(root: Schema, names: Sequence[str], pushed: Mapping[str, Any]) -> list[Default]:

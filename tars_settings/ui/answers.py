@@ -23,10 +23,11 @@ from tars_settings.fleet.snapshot import (
     describe_problems,
     masked_settings,
 )
-from tars_settings.protocol.merge import Assignment, effective, look_up, overlay, whole_keys_of
+from tars_settings.protocol.merge import Assignment, effective, look_up, whole_keys_of
 from tars_settings.protocol.names import service_of
 from tars_settings.protocol.query import InUse
 from tars_settings.protocol.status import Refusal
+from tars_settings.schema.defaults import merge_with_default
 from tars_settings.schema.model import Schema, SettingInfo
 from tars_settings.schema.parsing import write_text
 from tars_settings.text import has_words
@@ -281,14 +282,13 @@ def _find_inherited(snapshot: FleetSnapshot, scope: str, settings: Iterable[Sett
     pushed = snapshot.inherited(scope)
     assignments = snapshot.pushes.assignments(snapshot.scopes_above(scope)[:-1])
     whole_keys = whole_keys_of(effective(snapshot.with_current_names(assignments, scope)))
+    schemas = snapshot.report(scope).schemas
     values = {}
     for setting in settings:
         key, default = setting.info.key, setting.info.default
         value = look_up(pushed, key)
-        if isinstance(value, dict) and isinstance(default, dict) and key not in whole_keys:
-            values[key] = overlay(default, value)  # Individually pushed entries extend the default.
-        elif value is not UNSET:
-            values[key] = value
+        if value is not UNSET:
+            values[key] = merge_with_default(schemas, key, default=default, pushed=value, whole_keys=whole_keys)
     return values
 
 

@@ -25,7 +25,7 @@ from tars_settings.protocol.merge import (
     whole_keys_of,
 )
 from tars_settings.protocol.names import KeySet, is_at_or_above, keys_above, quote_name
-from tars_settings.schema.defaults import Default, find_default
+from tars_settings.schema.defaults import Default, find_default, merge_with_default
 
 DEFAULT_OR_INHERITED = "default or inherited"
 UNKNOWN = "unknown"
@@ -63,12 +63,13 @@ class PastView:
         setting = self._setting_of(key)
         if setting is None:
             return self._get_model(key)
-        value = look_up(self._pushed, setting)
-        default = self._shown_default(setting)
-        if value is UNSET:
-            value = default
-        elif isinstance(value, dict) and isinstance(default, dict) and setting not in self._whole_keys:
-            value = overlay(default, value)  # Individually pushed entries extend the default.
+        value = merge_with_default(
+            self.report.schemas,
+            setting,
+            default=self._shown_default(setting),
+            pushed=look_up(self._pushed, setting),
+            whole_keys=self._whole_keys,
+        )
         tree: dict[str, Any] = {}
         put(tree, setting, value)
         return look_up(tree, key)

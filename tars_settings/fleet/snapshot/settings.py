@@ -5,7 +5,7 @@ from itertools import chain
 from operator import attrgetter
 from typing import Any, Literal
 
-from msgspec import UNSET, Struct
+from msgspec import Struct
 from msgspec.structs import replace
 
 from tars_settings.protocol.merge import (
@@ -16,12 +16,11 @@ from tars_settings.protocol.merge import (
     merge,
     order_by_specificity,
     origins_at,
-    overlay,
     whole_keys_of,
     without_hidden,
 )
 from tars_settings.protocol.names import KeySet, overlap, service_of, top_level_field
-from tars_settings.schema.defaults import find_default
+from tars_settings.schema.defaults import find_default, merge_with_default
 from tars_settings.schema.model import Schema, SettingInfo
 
 USAGE_FIELDS = ("required", "workers", "set_locally", "local_sources", "refused", "unreported", "outliers")
@@ -117,11 +116,8 @@ def build_settings(
     settings = []
     for key, declared in listed.items():
         info = _with_default_in_effect(declared, all_schemas, values)
-        value = look_up(values, key)
-        if value is UNSET:
-            value = info.default
-        elif isinstance(value, dict) and isinstance(info.default, dict) and key not in whole_keys:
-            value = overlay(info.default, value)  # Individually pushed entries are merged into the default.
+        pushed = look_up(values, key)
+        value = merge_with_default(all_schemas, key, default=info.default, pushed=pushed, whole_keys=whole_keys)
         latest = max(origins_at(origins, key).values(), key=attrgetter("push"), default=None)
         settings.append(Setting(info, value, assignment=latest, services=_find_services(key, schemas)))
     return settings
