@@ -14,6 +14,7 @@ from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import is_at_or_above
 from tars_settings.protocol.query import Answer
+from tars_settings.protocol.reasons import marked_rollback
 from tars_settings.protocol.shadowing import shadowed_values, unsets_other_entries
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 
@@ -32,13 +33,14 @@ def find_ended(push: Delta, requested: Collection[str], earlier: Iterable[Assign
 
     *requested* are the keys that the operator named. The push has more if a whole dict stands in for an entry.
     """
+    restores_values = not push.for_s and marked_rollback(push.reason) is not None
     ended = []
     for assignment in earlier:
         if not assignment.for_s or not _is_covered(assignment, push.keys):
             continue
-        # A permanent push or a cancellation is meant to end the temporary values at its keys.
+        # A permanent push or a cancellation is meant to end the temporary values at its keys. A rollback is not.
         is_intended = push.for_s <= CANCEL_TTL_S and _is_covered(assignment, requested)
-        if not is_intended:
+        if restores_values or not is_intended:
             ended.append(assignment)
     return tuple(ended)
 

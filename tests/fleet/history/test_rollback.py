@@ -139,3 +139,17 @@ def test_a_temporary_value_that_is_taken_back_ends_everywhere_at_once(ann: Perso
     ann.type("push", "stt-worker", "vad_threshold=0.7", "--for", "2s")
     wait_until(lambda: kitchen.current.vad_threshold == 0.5)
     assert "has already expired" in ann.type("rollback", "stt-worker", exit_code=1)
+
+
+def test_a_rollback_names_the_later_temporary_value_that_it_ends(tars_fleet):
+    class Lamp(Settings, service="lamp"):
+        level: int = 0
+
+    live = tars_fleet.join(Lamp)
+    epoch = tars_fleet.push("lamp", {"level": 2}).epoch
+    tars_fleet.push("lamp", {"level": 3}, for_s=3600)
+    assert tars_fleet.roll_back("lamp").ended == ()
+    tars_fleet.push("lamp", {"level": 4}, for_s=3600)
+    result = tars_fleet.roll_back("lamp", epoch)
+    assert live.current.level == 0
+    assert [assignment.value for assignment in result.ended] == [4]
