@@ -72,7 +72,8 @@ class Session:
                     f"no fleet on {server} matches your fleet key. Run `tars-settings doctor` to compare the servers"
                 )
             raise BrokerError(
-                "no fleet on this broker matches your fleet key. Check the broker URL. "
+                "no fleet on this broker matches your fleet key. "
+                "Check the broker URL, and whether the key was rotated. "
                 "If the broker has lost its data, start a worker or import a backup"
             )
         self._widen_if_needed()

@@ -118,7 +118,7 @@ def _format_local_origin(setting: Setting) -> str:
 def _summarize(outliers: Outliers) -> str:
     who = outliers.workers[0] if outliers.count == 1 else plural(outliers.count, "worker")
     if outliers.reason == "undefined" and outliers.sources:
-        return f"named {', '.join(outliers.sources)} on {who}"
+        return f"see {', '.join(outliers.sources)} for {who}"
     return f"{_SUMMARIES[outliers.reason]} on {who}"
 
 
@@ -398,8 +398,11 @@ def class_warnings(settings: Sequence[Setting]) -> Iterator[str]:
         if other := _find_outliers(setting, "default"):
             yield f"{key} has another default on {_list_workers(other)}."
         if other := _find_outliers(setting, "undefined"):
-            state = f"is named {', '.join(other.sources)}" if other.sources else "is not defined"
-            yield f"{key} {state} on {_list_workers(other)}."
+            workers = _list_workers(other)
+            if other.sources:
+                yield f"{key} is named {', '.join(other.sources)} on {workers}, where its value may differ."
+            else:
+                yield f"{key} is not defined on {workers}."
         if other := _find_outliers(setting, "old version"):
             yield f"An older version of tars-settings computes other entries of {key} on {_list_workers(other)}."
 

@@ -245,7 +245,7 @@ def _format_place(source: str, *, is_plural: bool) -> str:
 def _format_source(source: str, *, is_plural: bool) -> str:
     if source == DEFAULT:
         return "their own default" if is_plural else "its own default"
-    return source or "other scopes"
+    return source or "other scopes or defaults"
 
 
 def describe_notes(

@@ -135,7 +135,7 @@ def test_a_worker_lists_only_its_own_settings(ann, start, tars_fleet) -> None:
     tars_fleet.push("api", {"retries": 4})
     assert list(rows(ann, "api@a")) == ["rate", "burst", "port", "wait", "limits", "audio.gain"]
     assert outliers(ann, "api", "retries") == [("undefined", ["api@a"], [])]
-    assert "burst is named peak on api@b." in ann.type("get", "api", "burst")
+    assert "burst is named peak on api@b, where its value may differ." in ann.type("get", "api", "burst")
 
 
 @pytest.mark.parametrize(
