@@ -153,9 +153,12 @@ def test_a_canary_rollout_starts_from_the_panel(page: Page, ben: Fleet, workers:
     expect(page.get_by_role("form").locator("code")).to_have_text(command)
     start = page.get_by_role("button", name="Start rollout on rev-b")
     page.route("**/api/rollout", lambda route: (route.fetch(), route.abort()), times=1)
+    # A new preview would find the running rollout, and disable the button before the request is repeated.
+    page.route("**/api/preview", lambda route: route.fulfill(json={}))
     start.click()
     expect(page.get_by_role("status")).to_have_text("No response")
-    start.click()
+    expect(page.locator(".rollout")).to_be_visible()
+    start.press("Enter")  # Unlike a click, this cannot miss a button that the new preview moves.
     expect(page.get_by_role("status")).to_have_text("Rollout started on rev-b")
     expect(page.get_by_role("form")).to_have_count(0)
     wait_until(lambda: workers["studio"].state.settings["vad_threshold"] == 0.65)
