@@ -1,11 +1,11 @@
 """Validation of values on the operator's side, with a pydantic-core validator built from the workers' schema."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from typing import Any
 
 from tars_settings.limits import MAX_OPTIONS, MAX_STATUS_TEXT_LENGTH
-from tars_settings.mask import mask_value
+from tars_settings.mask import MASK, mask_value
 from tars_settings.schema.encoding import encode_value, is_ambiguous
 from tars_settings.schema.model import Schema, options_of
 
@@ -67,6 +67,7 @@ class ValueValidator:
 
     def __init__(self, parts: Sequence[Schema], *, is_secret: bool = False) -> None:
         self._is_secret = is_secret or any(part.secret for part in parts)
+        self._field_names = set[str]()
         self._nodes_left = MAX_NODES
         from pydantic_core import SchemaError, SchemaValidator  # Deferred: read-only commands do not need it.
 
@@ -92,7 +93,10 @@ class ValueValidator:
         except ValueError as error:
             is_short = isinstance(value, str) and 0 < len(value) <= MAX_SHOWN_LENGTH
             is_shown = is_short and mask_value(value, self._is_secret, secret_name) == value
-            message = _format_error(error, for_shell) + (f", not {value!r}" if is_shown else "")
+            public_names = self._field_names if self._is_secret else None  # The keys of a dict can be secret too.
+            message = _format_error(error, for_shell=for_shell, public_names=public_names)
+            if is_shown:
+                message += f", not {value!r}"
             return message[:MAX_STATUS_TEXT_LENGTH]
         return None
 
@@ -130,6 +134,7 @@ class ValueValidator:
     def _model(self, schema: Schema, depth: int) -> Any:
         fields = {}
         for name, part in schema.properties.items():
+            self._field_names.update([name, *part.names])
             fields[name] = {
                 "type": "typed-dict-field",
                 "schema": self._union([part], depth),
@@ -162,13 +167,16 @@ def validation_error(
     )
 
 
-def _format_error(error: Any, for_shell: bool) -> str:
-    """Format a pydantic ValidationError as one message. Each member of a union can contribute an error."""
+def _format_error(error: Any, *, for_shell: bool, public_names: Container[str] | None) -> str:
+    """Format a pydantic ValidationError as one message. Each member of a union can contribute an error.
+
+    Unless *public_names* is None, the names of all other entries are masked.
+    """
     texts = []
     for line in error.errors(include_url=False, include_input=False, include_context=False)[:MAX_OPTIONS]:
         if line["type"].startswith("none"):  # That the value could also be null does not help to correct it.
             continue
-        place = ", ".join(_format_place(part) for part in line["loc"] if part != _MEMBER_LABEL)
+        place = ", ".join(_format_place(part, public_names) for part in line["loc"] if part != _MEMBER_LABEL)
         requirement = _format_requirement(line, for_shell)
         if not place:
             texts.append(requirement)
@@ -179,8 +187,12 @@ def _format_error(error: Any, for_shell: bool) -> str:
     return " or ".join(dict.fromkeys(texts))
 
 
-def _format_place(part: int | str) -> str:
-    return f"item {part + 1}" if isinstance(part, int) else f"entry {part!r}"
+def _format_place(part: int | str, public_names: Container[str] | None) -> str:
+    if isinstance(part, int):
+        return f"item {part + 1}"
+    if public_names is None or part in public_names:
+        return f"entry {part!r}"
+    return f"entry {MASK}"
 
 
 def _format_requirement(line: Any, for_shell: bool) -> str:

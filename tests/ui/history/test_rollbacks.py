@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from pydantic import SecretStr
+from pydantic import Secret, SecretStr
 from starlette.testclient import TestClient
 
 from tars_settings import Live, Settings
@@ -92,3 +92,15 @@ def test_the_objection_to_a_past_secret_does_not_quote_it(tars_fleet: InMemoryFl
     for output in outputs:
         assert "size must be an integer" in output
         assert "sesame" not in output
+
+
+def test_the_objection_to_a_secret_dict_names_no_entry(tars_fleet: InMemoryFleet) -> None:
+    class Quotas(Settings, service="app"):
+        quotas: Secret[dict[str, int]] | None = None
+
+    tars_fleet.join(Quotas)
+    tars_fleet.push("app", {"quotas": {"sesame": "many"}}, force=True)
+    epoch = tars_fleet.push("app", unset=["quotas"]).epoch
+    plan = TestClient(create_app(tars_fleet, lambda _: "ann")).get(f"/api/plan?scope=app&epoch={epoch}").text
+    assert "must be an integer" in plan
+    assert "sesame" not in plan
