@@ -17,9 +17,10 @@ from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.legacy.markers import canary_marker, with_note
-from tars_settings.protocol.merge import look_up
+from tars_settings.protocol.merge import look_up, whole_keys_of
 from tars_settings.protocol.names import ALL, KeySet, overlap, quote_name
 from tars_settings.protocol.reasons import RolloutStep
+from tars_settings.schema.encoding import encode_value
 
 DEFAULT_BAKE_S = 600
 UNUSED_KINDS = ("hidden", "unknown", "restart")
@@ -78,14 +79,24 @@ def would_change(snapshot: FleetSnapshot, service: str, values: Mapping[str, Any
         return True
     assignments = snapshot.assignments(service)
     temporary_keys = KeySet(it.key for it in assignments if it.for_s)
-    pushed_keys = {it.key for it in assignments if not it.is_unset}
+    whole_keys = whole_keys_of(assignments)
     for key, value in values.items():
         names = renames.names_of(key)
         if any(map(temporary_keys.overlaps, names)):  # The push ends the temporary change.
             return True
-        if isinstance(value, dict) and pushed_keys.isdisjoint(names):  # Unlike its entries, it replaces the default.
+        encoded = encode_value(key, value)
+        if not any(_is_already_whole(name, encoded, whole_keys) for name in names):  # The push drops default entries.
             return True
     return False
+
+
+def _is_already_whole(key: str, value: Any, whole_keys: Collection[str]) -> bool:
+    """Return whether every dict in a value has been pushed as a whole, and not entry by entry."""
+    if not isinstance(value, dict):
+        return True
+    if key not in whole_keys:
+        return False
+    return all(_is_already_whole(f"{key}.{quote_name(name)}", entry, whole_keys) for name, entry in value.items())
 
 
 def require_testable(scope: str, keys: Iterable[str], online: set[str], notes: Collection[Note]) -> None:

@@ -1,6 +1,7 @@
 """What other commands do while a rollout is in effect, and after one that was never promoted."""
 
 import pytest
+from pydantic import BaseModel
 
 from tars_settings import PushError, Settings
 from tests.support.command_line import Person
@@ -150,3 +151,23 @@ def test_a_whole_dict_that_drops_only_default_entries_is_a_rollout(tars_fleet, a
     assert live.current.quotas == {"pro": 100}
     with pytest.raises(PushError, match="nothing to roll out"):
         tars_fleet.check_rollout("api", {"quotas": {"pro": 100}}, canary=["canary"])
+
+
+def test_a_dict_inside_a_model_is_a_rollout_until_it_has_replaced_its_default(tars_fleet):
+    class Billing(BaseModel):
+        days: int = 0
+        quotas: dict[str, int] = {"free": 10}
+
+    class Shop(Settings, service="api"):
+        billing: Billing = Billing()
+
+    live = tars_fleet.join(Shop, groups=["canary"])
+    tars_fleet.push("api", {"billing": {"days": 1}})
+    tars_fleet.push("api", {"billing.quotas.pro": 2})
+    assert live.current.billing.quotas == {"free": 10, "pro": 2}
+    assert tars_fleet.roll_out(
+        "api", {"billing": Billing(days=1, quotas={"pro": 2})}, canary=["canary"], bake_s=0
+    ).is_ok
+    assert live.current.billing.quotas == {"pro": 2}
+    with pytest.raises(PushError, match="nothing to roll out"):
+        tars_fleet.check_rollout("api", {"billing.quotas": {"pro": 2}}, canary=["canary"])
