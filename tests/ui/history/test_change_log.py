@@ -22,6 +22,7 @@ def test_an_undo_says_what_became_of_it_wherever_the_user_is(page: Page, ben: Fl
     expect(page.get_by_role("status")).to_contain_text("of tts-worker: 1 of 1 worker applied it")
     ben.push("tts-worker", {"volume": 32})
     confirmation = undo_change("→ 32")
+    expect(confirmation).to_be_visible()
     ben.push("tts-worker", {"volume": 33})
     confirmation.click()
     expect(page.get_by_role("status")).to_contain_text("of tts-worker: Nothing was changed")

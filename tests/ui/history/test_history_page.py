@@ -259,8 +259,11 @@ def test_a_rollback_is_confirmed_again_if_the_inherited_value_has_changed(
     expect(form).to_contain_text("default")
     tars_fleet.push("app", {"limit": 999})
     form.get_by_role("button", name="Roll back").click()
-    expect(form).to_contain_text(re.compile("Review it again.*999"))
+    expect(page.get_by_label("Last push")).to_contain_text(re.compile("Nothing was changed.*since the preview"))
     assert apps[0].current.limit == 2
+    expect(page.locator(".log")).to_contain_text("999")
+    page.get_by_role("button", name="Roll back revision 1 of app@porto").click()
+    expect(form).to_contain_text("999")
     form.get_by_role("button", name="Roll back").click()
     wait_until(lambda: apps[0].current.limit == 999)
 

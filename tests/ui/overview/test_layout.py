@@ -4,6 +4,7 @@ from playwright.sync_api import Page, expect
 
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
+from tars_settings.ui.views.overview.rollback_candidates import MAX_CHANGES
 from tars_settings.ui.views.overview.tables import MAX_COLUMNS, MAX_MARKS, MAX_VARIANTS
 from tests.support.web import serve_app
 from tests.ui.actions import assert_accessible, set_screen
@@ -66,7 +67,7 @@ def test_no_text_overlaps_or_is_clipped_in_the_fullest_table(tab: Page) -> None:
         crowd.report(f"{LONG_GROUP}-2", state="offline")
         tab.goto(url)
         expect(tab.locator("thead .mono")).to_have_count(MAX_COLUMNS)
-        expect(tab.get_by_label("Health").locator(".entry")).to_have_count(MAX_VARIANTS + 1)
+        expect(tab.get_by_label("Health").locator(".entry")).to_have_count(MAX_CHANGES)
         expect(tab.locator("footer")).to_contain_text("Also different or not applied: ")
         for width in WIDTHS:
             set_screen(tab, width)

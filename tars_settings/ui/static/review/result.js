@@ -2,7 +2,7 @@
 
 import { diff } from "../common/diff.js";
 import { button, focusAfter, h, paragraphs, quietButton } from "../common/dom.js";
-import { here, model, planUndo, recheckUndo, rolloutOf, undo } from "../state/model.js";
+import { here, model, planUndo, rolloutOf, undo } from "../state/model.js";
 import { impactItem, previewDiff, previewImpact } from "./preview.js";
 
 const UNANSWERED = "The server may not have received this change. If it does not appear in the history shortly, try again.";
@@ -59,23 +59,19 @@ export function pushResult(push) {
 
 /**
  * Render the preview and confirmation of a rollback.
- * @param {{scope: string, epoch: number, plan: RollbackPlan, hasChanged?: boolean}} push
+ * @param {{scope: string, epoch: number, plan: RollbackPlan}} push
  */
-export function undoForm({ scope, epoch, plan, hasChanged }) {
-  const confirm = async () => {
-    if (!(await recheckUndo())) return;
-    focusAfter("result", () => {
-      closePanels();
-      undo(scope, epoch, plan.seen_epoch);
-    });
-  };
+export function undoForm({ scope, epoch, plan }) {
+  const confirm = () => focusAfter("result", () => {
+    closePanels();
+    undo(scope, epoch, plan);
+  });
   return h("section", { key: "undo", class: "panel", "aria-label": "Rollback" },
     h("h2", {}, `Roll back revision ${epoch} of ${scope}?`),
-    hasChanged && h("p", { class: "warning", role: "alert" }, "Another change has altered this rollback. Review it again."),
     previewDiff(plan.preview),
     previewImpact(plan.preview, scope),
     paragraphs(plan.objections, "error"),
-    h("div", { key: "actions", class: "actions" },
+    h("div", { class: "actions" },
       h("button", { id: "undo", type: "button", class: "primary", onclick: confirm }, "Roll back"),
       quietButton("Cancel", () => focusAfter("main", closePanels))));
 }

@@ -307,36 +307,36 @@ export async function startRollout(body) {
   refresh();
 }
 
-const fetchUndoPlan = ({ scope, epoch }) => ask(`api/plan?${new URLSearchParams({ scope, epoch })}`);
+const planPath = (scope, epoch) => `api/plan?${new URLSearchParams({ scope, epoch })}`;
 
 /** Fetch and show the preview of a rollback. */
 export async function planUndo(push) {
   const own = here();
-  const plan = await fetchUndoPlan(push);
+  const plan = await ask(planPath(push.scope, push.epoch));
   own.plan = plan && { ...push, plan };
   model.update();
   document.getElementById("undo")?.focus();
 }
 
 /**
- * Return whether the rollback that awaits confirmation would still do what it shows. If not, show what it would do now.
- * The server detects only changes to the rollback's own scope, and not those to a value that it would inherit.
+ * Roll back a push.
+ * @param {RollbackPlan} [confirmed] The plan that the user has seen, if any.
  */
-export async function recheckUndo() {
-  const own = here();
-  const shown = own.plan;
-  const plan = await fetchUndoPlan(shown);
-  if (here().plan !== shown) return false; // The user has cancelled it, confirmed it twice, or left the page.
-  if (plan && JSON.stringify(plan.preview.diff) === JSON.stringify(shown.plan.preview.diff)) return true;
-  own.plan = plan && { ...shown, plan, hasChanged: true };
-  model.update();
-  return false;
+export const undo = (scope, epoch, confirmed) => send("api/undo", { scope, epoch, seen_epoch: confirmed?.seen_epoch }, {}, confirmed);
+
+/**
+ * Throw if a rollback would no longer do what the user has confirmed. The server detects only changes to the rollback's
+ * own scope, and not those to a value that the scope would inherit.
+ * @param {RollbackPlan} confirmed
+ */
+async function requireSamePlan(scope, epoch, confirmed) {
+  const current = await (await request(planPath(scope, epoch))).json();
+  if (JSON.stringify(current.preview.diff) !== JSON.stringify(confirmed.preview.diff)) {
+    throw new Error("The values have changed since the preview. Review the rollback again.");
+  }
 }
 
-/** Roll back a push. `seenEpoch` is the latest revision of the scope that the user has seen. */
-export const undo = (scope, epoch, seenEpoch) => send("api/undo", { scope, epoch, seen_epoch: seenEpoch }, {});
-
-async function send(path, body, edits) {
+async function send(path, body, edits, confirmedRollback) {
   const { history } = model.state;
   const known = history.filter(({ scope }) => scope === body.scope).map(({ epoch }) => epoch);
   const seenEpoch = body.seen_epoch ?? Math.max(0, ...known);
@@ -345,6 +345,7 @@ async function send(path, body, edits) {
   const push = (own.push = { scope: body.scope, undone: body.epoch, seenEpoch, edits, sent: edits, isRunning: true });
   model.update();
   try {
+    if (confirmedRollback) await requireSamePlan(body.scope, body.epoch, confirmedRollback);
     for await (const result of receive(path, { body })) {
       Object.assign(push, result);
       forgetPushedEdits(own);
