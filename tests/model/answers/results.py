@@ -56,6 +56,10 @@ def _find_missed_keys(world, edit, application):
     """Return the keys for which an application's object does not follow the edit."""
     tree, missed = application.read_object(), []
     for key, value in leaves("", edit.values).items():
+        if key in edit.unset:  # A rollback can restore a dict together with the unset of one of its entries.
+            if edit.scope in world.origins(look_up(tree, key)):
+                missed.append(key)
+            continue
         is_meant_for_it = edit.scope != "_all" or application.defines(key)
         if is_meant_for_it and not matches(value, look_up(tree, key)):
             missed.append(key)

@@ -7,7 +7,7 @@ import pytest
 
 from tests.model.answers import health, reads
 from tests.model.answers.applications import Application
-from tests.model.answers.changes import Edit, Push
+from tests.model.answers.changes import Edit, Push, Rollback
 from tests.model.answers.releases import TOO_HIGH, Release
 from tests.model.answers.results import check_result
 from tests.model.answers.trial import Trial
@@ -167,3 +167,13 @@ def test_a_preview_does_not_demand_a_restart_for_the_startup_value():
     with start(NEW, NEW) as world:
         prepare(world, "app", {"port": 1000})
         check_push(world, "app", unset=("port",))
+
+
+def test_a_rollback_restores_a_dict_without_the_entry_that_was_unset():
+    with start(NEW, NEW) as world:
+        prepare(world, "app", {"limits": {"read": 1000}})
+        prepare(world, "app", unset=["limits.read"])
+        assert world.find("app@a").read_object()["limits"] == {}
+        prepare(world, "app", unset=["limits"])
+        Trial(world, Random(0)).perform(Rollback("app", ()))
+        assert world.find("app@a").read_object()["limits"] == {}
