@@ -8,6 +8,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from tars_settings.protocol.events import Received
 from tars_settings.protocol.gossip.peer import Peer
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.legacy.entry_encoding import to_journal_key
@@ -124,8 +125,8 @@ class Storm:
             action(self)
 
     def calm_down(self) -> None:
-        self.world.log("=== the storm is over")
         """End all faults. If the bridge is down, it connects again, maybe when nobody is left at one of the brokers."""
+        self.world.log("=== the storm is over")
         self.world.is_stormy = False
         self.start_all()
         if self.brokers[0].other is None:
@@ -303,7 +304,10 @@ class Storm:
             for broker in self.brokers if isinstance(host.peer, Peer) else ():
                 store = host.peer.store
                 for topic in (TOPICS.trust, *store.journal_topics()):
-                    shown = store.copy().add(topic, broker.retained.get(topic, b""))
+                    payload = broker.retained.get(topic, b"")
+                    if broker is not host.broker and Received(topic, payload, False) in host.missed:
+                        continue  # A documented limit. `check` still demands the repair once other peers return.
+                    shown = store.copy().add(topic, payload)
                     if not shown.issuperset(line.id for line in store.lines(topic)):
                         raise BrokenPromiseError(f"broker {broker.name} lacks what {host.name} has for {topic}")
 

@@ -305,3 +305,20 @@ def test_two_quick_swaps_heal_although_an_earlier_release_has_been_republishing(
     assert (sites.read(sites.office)[0], sites.read(sites.site)[0]) == ({"a": "old"}, {"a": "new"})
     sites.wait(120)
     assert sites.read(sites.office)[0] == {"a": "new"}
+
+
+def test_a_swap_that_looks_like_a_rebroadcast_is_repaired_by_the_next_peer_to_connect() -> None:
+    """A documented limit: the only peer has missed the first swap, and the second cancels its rebroadcast (P7)."""
+    fleet = Sites()
+    old = fleet.office.retained[JOURNAL]
+    fleet.set("new")
+    fleet.wait(10)
+    fleet.site.retained[JOURNAL] = old  # The first swap, whose message never reaches the worker.
+    build_bridge(fleet.office, fleet.site)
+    fleet.wait(120)
+    (worker,) = fleet.workers
+    assert (fleet.read(fleet.office)[0], worker.settings) == ({"a": "old"}, {"a": "new"})
+    worker.stop()
+    worker.start()
+    fleet.wait(120)
+    assert fleet.read(fleet.office)[0] == {"a": "new"}

@@ -160,6 +160,7 @@ class Link:
         if can_be_late and self.world.is_stormy:
             if (luck := random.random()) < 0.03:
                 self.world.log(self.host.name, "misses", event)
+                self.host.missed.append(event)
                 return
             if luck < 0.1:
                 self.world.after(random.random() * 0.5, self._carry, self.host.handle, event)
@@ -199,6 +200,8 @@ class Host:
         self.fleet_key, self.scopes = fleet_key, scopes
         self.disk: dict[str, bytes] = {}
         self.events: list[Event] = []
+        self.missed: list[Event] = []
+        """The messages that were lost on a connection that stayed open."""
         self.older_disks: list[dict[str, bytes]] = []
         """What the disk contained before each of the last saves."""
         self.clock_error_s = 0.0
