@@ -161,7 +161,8 @@ class History:
         """Return a key and a new value for a setting, for a part of it, or for the model that contains it."""
         world, random = self._world, self._random
         number = world.new_number(scope, is_too_high=canonical(key) in VALIDATED and random.random() < 0.4)
-        if key == NEW_NAME and not world.knows_both_names:
+        has_old_release = any(application.release is Release.OLD for application in world.members(scope))
+        if key == NEW_NAME and not (world.knows_both_names and has_old_release):
             world.under_one_name.add(number)
         if key == SECRET:
             return key, f"{SECRET_PREFIX}{number}"

@@ -23,7 +23,7 @@ class World:
         self.temporary = set()
         """The numbers that were pushed with a TTL."""
         self.under_one_name = set()
-        """The numbers of the renamed setting that were pushed while operators could not know both of its names."""
+        """The numbers of the renamed setting that were pushed while its old name was unknown, or not needed."""
         self._offsets = count()
         self._stack = ExitStack()
 
