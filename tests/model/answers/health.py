@@ -5,7 +5,7 @@ import re
 
 from tests.model.answers.applications import State
 from tests.model.answers.reasons import find_reasons, is_local, may_reject, must_reject
-from tests.model.answers.releases import NEW_NAME, OLD_NAME, RESTART_ONLY, SECRET, SHARED_KEYS, VALIDATED
+from tests.model.answers.releases import DICT, NEW_NAME, OLD_NAME, RESTART_ONLY, SECRET, SHARED_KEYS, VALIDATED
 from tests.model.answers.values import DEFAULT, MASK, canonical, look_up, matches, pushed_numbers
 
 NOT_SET = "not set"
@@ -46,6 +46,8 @@ def check_overview(world, scope, key):
             (share,) = cell["shares"]
             _check_cell(world, world.find(row["scope"]), column, entry, share)
     shown = set(map(canonical, table["keys"] + table["other_keys"]))
+    if any(other.startswith(f"{DICT}.") for other in table["other_keys"]):  # Without a column, an entry is named.
+        shown.add(DICT)
     for other in sorted({*SHARED_KEYS, NEW_NAME} - shown):
         held = [application.uses(other) for application in world.running("app")]
         assert all(value == held[0] for value in held), f"the overview omits {other}, which differs: {held}"
