@@ -4,7 +4,7 @@ It covers the scope, the scopes that it inherits from, and those that override i
 membership and the service's settings are today's, because workers do not report their past.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import cached_property, partial
 from operator import attrgetter
@@ -213,7 +213,7 @@ class Timeline:
             keys = self._own_keys(push)
             for key, value in (*push.values.items(), *push.former.items()):
                 if key in keys:
-                    masked = self._mask([push.scope], key, value, is_secret=key in push.secret)
+                    masked = self._mask(push.scope, key, value, is_secret=key in push.secret)
                     yield f"{key}={to_text(masked)}"
 
     # What an action changed
@@ -243,7 +243,7 @@ class Timeline:
         for key in sorted(keys):
             if key in push.values:
                 is_secret = self._is_marked_secret(action, scope, key)
-                values[key] = self._mask([scope], key, push.values[key], is_secret=is_secret)
+                values[key] = self._mask(scope, key, push.values[key], is_secret=is_secret)
             is_within_other_key = any(upper != key and upper in keys for upper in keys_above(key))
             if not is_cancellation and not is_within_other_key:
                 differences += self._find_differences(action, scope, key)
@@ -279,7 +279,7 @@ class Timeline:
         is_scalar = not any(value is UNSET or isinstance(value, dict) for value in (old, new))
         if is_old_known and is_single_name and is_scalar:
             # Only a missing value or a dict lets defaults and inherited values show through.
-            mask = partial(self._mask, [scope], key, is_secret=is_secret)
+            mask = partial(self._mask, scope, key, is_secret=is_secret)
             return find_differences(key, old, new, mask, report.find(key))
         return self._compare_with_past(action, scope, key, is_secret=is_secret)
 
@@ -294,10 +294,21 @@ class Timeline:
         after = [*before, *(replace(assignment, scope=scope) for assignment in assignments_of(push, context))]
         involved = [assignment for assignment in before if overlap(assignment.key, key) and not assignment.is_unset]
         is_secret = is_secret or any(assignment.is_secret for assignment in involved)
-        scopes = list({scope, *(assignment.scope for assignment in involved)})
+        sources = {assignment.scope for assignment in involved} - {scope}
         old_view = PastView(report, scope, before, fallback=fallback, is_secret=is_secret)
         new_view = PastView(report, scope, after, fallback=fallback, is_secret=is_secret)
-        return list(compare_views(key, old_view, new_view, partial(self._mask, scopes, is_secret=is_secret)))
+        mask = partial(self._mask_inherited, scope, sources, is_secret=is_secret)
+        return list(compare_views(key, old_view, new_view, mask))
+
+    def _mask_inherited(self, scope: str, sources: set[str], key: str, value: Any, *, is_secret: bool) -> Any:
+        """Mask what is secret in a scope, or in any of the other scopes that a value can come from."""
+        for source in sources:
+            name = key
+            if "@" in source:  # A group masks a key that its workers do not define, so use their name for the setting.
+                known_names = filter(self._snapshot.report(source).find, self._names_of(scope, key))
+                name = next(known_names, key)
+            value = self._mask(source, name, value, is_secret=is_secret)
+        return self._mask(scope, key, value, is_secret=is_secret)
 
     def _assignments_before(self, action: _Action, scope: str, key: str) -> tuple[list[Assignment], str]:
         """Return the known assignments that overlap a key before an action, and the source of any other value."""
@@ -344,15 +355,13 @@ class Timeline:
         replaced = self._history(scope).assignments_before(action.position, key) or ()
         return any(assignment.is_secret for assignment in replaced)
 
-    def _mask(self, scopes: Sequence[str], key: str, value: Any, *, is_secret: bool) -> Any:
-        """Mask what is secret in any of the scopes that a value can come from."""
+    def _mask(self, scope: str, key: str, value: Any, *, is_secret: bool) -> Any:
+        """Mask what is secret in a scope."""
         if self._reveal:
             return value
-        if ALL in scopes:  # A fleet that is focused on a service must mask the values of `_all` as the service's.
-            scopes = [*scopes, service_of(self._scope)]
-        for scope in scopes:
-            value = mask_secrets(self._snapshot, scope, key, value, is_secret=is_secret)
-        return value
+        if scope == ALL:  # A fleet that is focused on a service must mask the values of `_all` as the service's.
+            value = mask_secrets(self._snapshot, service_of(self._scope), key, value, is_secret=is_secret)
+        return mask_secrets(self._snapshot, scope, key, value, is_secret=is_secret)
 
 
 def is_by(push: PastPush, name: str) -> bool:

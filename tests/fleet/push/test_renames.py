@@ -235,3 +235,16 @@ def test_a_repeated_push_replaces_an_assigned_value_under_either_name(tars_fleet
     tars_fleet.settle()
     tars_fleet.push("api", {name: 60})
     assert settings.gate == 60
+
+
+def test_the_history_shows_a_value_that_a_group_knows_under_its_old_name(
+    tars_fleet: InMemoryFleet, ann: Person
+) -> None:
+    tars_fleet.join(Old, instance="a", groups=["site"])
+    tars_fleet.join(Both, instance="b")
+    member = tars_fleet.join(Both, instance="c", groups=["site"])
+    tars_fleet.push("api@site", {"threshold": 60})
+    tars_fleet.push("api@c", {"gate": 70})
+    member.close()
+    tars_fleet.settle()
+    assert "gate: 60 (api@site) → 70" in ann.type("history", "api@c")
