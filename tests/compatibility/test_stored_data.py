@@ -6,14 +6,14 @@ from unittest.mock import patch
 import pytest
 
 from tars_settings import Fleet
-from tests.compatibility.released_fleet import ENTRIES_FOLDER, FOLDERS, ROLLOUT_FOLDER, ReleasedFleet, read_fleet
+from tests.compatibility.released_fleet import ENTRIES_FOLDER, FOLDERS, ROLLOUT_FOLDERS, ReleasedFleet, read_fleet
 from tests.compatibility.settings import SttSettings, SttSettingsWithQuotas
 from tests.support.command_line import Person
 
 pytestmark = pytest.mark.usefixtures("short_waits")
 
 each_fleet = pytest.mark.parametrize(
-    "fleet", [*FOLDERS, ENTRIES_FOLDER, ROLLOUT_FOLDER], indirect=True, ids=lambda folder: folder.name
+    "fleet", [*FOLDERS, ENTRIES_FOLDER, *ROLLOUT_FOLDERS], indirect=True, ids=lambda folder: folder.name
 )
 
 
@@ -81,8 +81,15 @@ def test_an_operator_restores_an_empty_broker(fleet: ReleasedFleet, model: type[
 
 
 @pytest.mark.parametrize("source", ["broker", "export", "operator"])
-@pytest.mark.parametrize("fleet", [ROLLOUT_FOLDER], indirect=True, ids=["0.5.0"])
-def test_a_stored_rollout_keeps_its_stages_and_its_outcome(fleet: ReleasedFleet, source: str) -> None:
+@pytest.mark.parametrize(
+    ("fleet", "rollout_id", "epochs"),
+    [(ROLLOUT_FOLDERS[0], "45adedd7", (17279412, 17279415)), (ROLLOUT_FOLDERS[1], "82865bb8", (17279410, 17279413))],
+    indirect=["fleet"],
+    ids=["0.5.0", "0.6.0"],
+)
+def test_a_stored_rollout_keeps_its_stages_and_its_outcome(
+    fleet: ReleasedFleet, rollout_id: str, epochs: tuple[int, int], source: str
+) -> None:
     carol = Person("carol", fleet.directory, fleet.variables)  # has never seen this fleet
     if source == "export":
         fleet.broker.restart(empty=True)
@@ -93,9 +100,9 @@ def test_a_stored_rollout_keeps_its_stages_and_its_outcome(fleet: ReleasedFleet,
     with patch.dict(os.environ, carol.environment), Fleet() as operator:
         (rollout,) = operator.snapshot().rollouts()
     # Only the `rollout` field has this ID. A rollout that is inferred from the reasons gets another one.
-    assert (rollout.id, rollout.state, rollout.by, rollout.reason) == ("45adedd7", "completed", "ann", "more staff")
+    assert (rollout.id, rollout.state, rollout.by, rollout.reason) == (rollout_id, "completed", "ann", "more staff")
     assert (rollout.values, rollout.bake_s) == ({"quotas.staff": 25}, 2)
     assert [(stage.scope, stage.state, stage.epoch) for stage in rollout.stages] == [
-        ("stt-worker@rev-b", "done", 17279412),
-        ("stt-worker", "done", 17279415),
+        ("stt-worker@rev-b", "done", epochs[0]),
+        ("stt-worker", "done", epochs[1]),
     ]
