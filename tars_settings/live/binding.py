@@ -28,6 +28,7 @@ from tars_settings.settings.model import (
 from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.redact import Redactor, iter_field_secrets, iter_source_secrets
 from tars_settings.settings.schema_builder import encode_schema
+from tars_settings.settings.state.known_samples import has_failed_self_test
 from tars_settings.settings.state.object_tree import are_equal
 from tars_settings.settings.stored_values import encode_assignments, fill_gaps, load_assignments, load_last_known_good
 from tars_settings.settings.validation.resolver import Purpose
@@ -42,7 +43,13 @@ MAX_PREVIOUS_SECRETS = 100
 SEE_LOG = "see the worker's log, fix the cause and restart the worker"
 """The advice for a problem that an exception has caused."""
 _INIT_SUBJECT = "__init__"
-"""The problem subject for a skipped `__init__`. That problem concerns the class, so it survives a fork."""
+_PYTHON_SUBJECT = "Python version"
+_LASTING_SUBJECTS = (_INIT_SUBJECT, _PYTHON_SUBJECT)
+"""These problems concern the class or the interpreter, so they survive a fork."""
+_UNKNOWN_PYTHON = (
+    "tars-settings cannot read its bytecode, so pushes rebuild all derived state, and miss what a getter has stored: "
+    "upgrade tars-settings, or use an older Python"
+)
 
 _log = logging.getLogger("tars_settings")
 
@@ -157,6 +164,9 @@ class Binding(Generic[S]):
                 self.instance, local, assignments, previous=self.snapshot, last_known_good=self._load_last_known_good
             )
             self._set_problem("assigned values", problem)
+        if has_failed_self_test() and _PYTHON_SUBJECT not in self.problems:
+            _log.warning("%s: %s", _PYTHON_SUBJECT, _UNKNOWN_PYTHON)
+            self._set_problem(_PYTHON_SUBJECT, _UNKNOWN_PYTHON)
         if self.snapshot:
             self._remember_secrets(self.snapshot.settings, snapshot.settings)
         if local.by_source is not self._local.by_source:
@@ -258,7 +268,7 @@ class Binding(Generic[S]):
     def restart_after_fork(self) -> None:
         """Reset the lock and the problems in a forked child, and restart the threads, which it does not inherit."""
         self.lock = threading.Lock()
-        self.problems = {subject: text for subject, text in self.problems.items() if subject == _INIT_SUBJECT}
+        self.problems = {subject: text for subject, text in self.problems.items() if subject in _LASTING_SUBJECTS}
         for start in self._thread_starters:
             start()
 

@@ -46,19 +46,19 @@ def list_local_inputs(
         for values in local.by_source.values():
             redactors.append(Redactor(model, values))
         for entry in (*_iter_variables(model, local, binding.environ, wanted), *_iter_other_inputs(model, local)):
-            found.append(entry if _is_public(entry, model, may_read) else replace(entry, value=UNSET))
+            found.append(entry if _is_public(entry, model, local, may_read) else replace(entry, value=UNSET))
     if not may_read_any:
         return None
     return _withhold_secrets(_drop_unread_duplicates(found), redactors)
 
 
-def _is_public(entry: LocalInput, model: type[Settings], may_read: Callable[[str], bool]) -> bool:
+def _is_public(entry: LocalInput, model: type[Settings], local: LocalValues, may_read: Callable[[str], bool]) -> bool:
     """Return whether a value may leave the worker, as far as one class can tell."""
     if entry.value == "":
         return True
     if not entry.key or not may_read(entry.key):
         return False
-    return not is_secret_input(model, entry.key, entry.source, entry.value)
+    return not is_secret_input(model, local, entry.key, entry.source, entry.value)
 
 
 def _drop_unread_duplicates(entries: Sequence[LocalInput]) -> list[LocalInput]:

@@ -133,7 +133,7 @@ def _is_assigned(settings: Settings, path: Sequence[ModelField]) -> bool:
 
 def _mask(path: Sequence[ModelField], key: str, value: Any, sources: Sequence[str], redactor: Redactor) -> Any:
     """Return a value with its secrets masked, given the *sources* that may have contributed to it."""
-    if any(is_from_secret_source(path[-1], source) for source in sources):
+    if any(is_from_secret_source(path[-1], source, redactor.local) for source in sources):
         return MASK
     # A nested class reads its own directory for whatever the sources omit, which looks like a default from outside.
     has_secret = value is not None and has_nested_secret(path, redactor.nested_secrets)

@@ -15,8 +15,12 @@ from typing import Any
 
 from pydantic_settings import BaseSettings, DotEnvSettingsSource, SecretsSettingsSource
 
+from tars_settings.settings.source_names import find_secret_sources, make_names_unique
+
 LOCAL_FILES = "<files>"
 """The key of the `LocalFiles` among the merged values of all sources. No field can have this name."""
+SECRET_SOURCES = "<secret sources>"
+"""The key of the result of `find_secret_sources` among them."""
 _HOOK = "settings_customise_sources"
 
 
@@ -77,9 +81,12 @@ def _find_env_file(path: Path, depth: int) -> Path | None:
 
 
 class LocalFilesSource:
-    """A settings source that passes `LocalFiles` to the object being created."""
+    """A settings source that passes `LocalFiles`, and the names of the secret sources, to the object being created."""
 
-    def __init__(self, dotenv: DotEnvSettingsSource, secrets: SecretsSettingsSource) -> None:
+    def __init__(
+        self, dotenv: DotEnvSettingsSource, secrets: SecretsSettingsSource, secret_sources: frozenset[str]
+    ) -> None:
+        self._secret_sources = secret_sources
         # Some versions of python-dotenv leave a byte order mark in the first name.
         variables = {name.removeprefix("\ufeff"): value for name, value in dotenv.env_vars.items()}
         env_files, secrets_dirs = to_paths(dotenv.env_file), to_paths(secrets.secrets_dir)
@@ -100,8 +107,8 @@ class LocalFilesSource:
         )
 
     def __call__(self) -> dict[str, Any]:
-        """Return the files under the key `LOCAL_FILES`."""
-        return {LOCAL_FILES: self._files}
+        """Return them under the keys `LOCAL_FILES` and `SECRET_SOURCES`."""
+        return {LOCAL_FILES: self._files, SECRET_SOURCES: self._secret_sources}
 
 
 def record_local_files(model: type[BaseSettings]) -> None:
@@ -128,7 +135,10 @@ class _RecordingHook:
             if not arguments or inspect.getattr_static(arguments[0], _HOOK, None) is not self:
                 return sources
             dotenv, secrets = built.get("dotenv_settings"), built.get("file_secret_settings")
-            return (*sources, LocalFilesSource(dotenv, secrets)) if dotenv and secrets else sources
+            if not (dotenv and secrets):
+                return sources
+            make_names_unique(sources)
+            return *sources, LocalFilesSource(dotenv, secrets, find_secret_sources(sources))
 
         return customise_sources
 

@@ -18,7 +18,13 @@ from tars_settings.protocol.names import is_name
 from tars_settings.settings.constructor import STEP, Call, capture_arguments
 from tars_settings.settings.fields import declare_restart, fields_of, settings_classes_in
 from tars_settings.settings.fingerprints.digests import record_source_code
-from tars_settings.settings.local_files import LOCAL_FILES, LocalFiles, LocalFilesSource, record_local_files
+from tars_settings.settings.local_files import (
+    LOCAL_FILES,
+    SECRET_SOURCES,
+    LocalFiles,
+    LocalFilesSource,
+    record_local_files,
+)
 from tars_settings.settings.nested_secrets import read_nested_secrets
 from tars_settings.settings.provenance import LocalValues, Provenance, local_values_of
 from tars_settings.settings.redact import Redactor
@@ -50,7 +56,7 @@ class SettingsConfigDict(pydantic_settings.SettingsConfigDict, total=False):
 class FleetSettingsSource(PydanticBaseSettingsSource):
     """The settings source for pushed values, for use in `settings_customise_sources`.
 
-    `Settings` places it last, so every other source overrides the fleet. A class that overrides
+    `Settings` places it after the standard sources, so they override the fleet. A class that overrides
     `settings_customise_sources` must include `FleetSettingsSource(settings_cls)` at the precedence it wants.
     """
 
@@ -79,6 +85,7 @@ class _SourceValues(BaseModel):
     def __init__(self, /, **values: Any) -> None:
         above, by_source = values.pop(_OTHER_SOURCES, (None, {}))
         files = values.pop(LOCAL_FILES, None) or LocalFiles()
+        secret_sources = values.pop(SECRET_SOURCES, frozenset())
         by_source.pop(LocalFilesSource.__name__, None)
         if by_source:
             # Drop the source's reference to this same dict: the cycle would keep it in memory.
@@ -90,6 +97,7 @@ class _SourceValues(BaseModel):
             above=above,
             by_source=by_source,
             files=files,
+            secret_sources=secret_sources,
             nested_secrets=nested,
         )
         object.__setattr__(self, "__provenance__", Provenance(local))
@@ -115,7 +123,8 @@ class Settings(BaseSettings, _SourceValues):
     problem, but still receives pushes:
 
     - `__init__` has required arguments, and you pass the class to `join`. Pass an instance instead.
-    - `__init__` belongs to a base class that is listed after `Settings`. Write `class AppSettings(Mixin, Settings)`.
+    - `__init__` belongs to a base class that is listed after `Settings`. Write `class AppSettings(Mixin, Settings)`,
+      and repeat `model_config = Mixin.model_config` in it, because pydantic takes the options of the last base class.
     """
 
     __slots__ = ("__arguments__", "__called_with__", "__copied__", "__copied_local__", "__provenance__", STEP)
@@ -174,9 +183,20 @@ class Settings(BaseSettings, _SourceValues):
         dotenv_settings: PydanticBaseSettingsSource,
         file_secret_settings: PydanticBaseSettingsSource,
     ) -> tuple[PydanticBaseSettingsSource, ...]:
-        """Return the sources, highest precedence first. An override must include `FleetSettingsSource` itself."""
-        fleet_settings = FleetSettingsSource(settings_cls)
-        return init_settings, env_settings, dotenv_settings, file_secret_settings, fleet_settings
+        """Return the sources, highest precedence first. An override must include `FleetSettingsSource` itself.
+
+        Further sources of a base class that is listed after `Settings` come last, below the fleet.
+        """
+        standard = init_settings, env_settings, dotenv_settings, file_secret_settings
+        inherited = super().settings_customise_sources(
+            settings_cls,
+            init_settings=init_settings,
+            env_settings=env_settings,
+            dotenv_settings=dotenv_settings,
+            file_secret_settings=file_secret_settings,
+        )
+        others = [it for it in inherited if it not in standard and not isinstance(it, FleetSettingsSource)]
+        return *standard, FleetSettingsSource(settings_cls), *others
 
     if not TYPE_CHECKING:  # Type checkers would accept any attribute.
 
@@ -263,7 +283,10 @@ def skipped_init(model: type[Settings], local: LocalValues) -> str | None:
     for base in bases:
         if "__init__" in vars(base):
             name = base.__name__
-            return f"pushes do not run {name}.__init__: list {name} before Settings among the base classes"
+            return (
+                f"pushes do not run {name}.__init__: list {name} before tars_settings.Settings among the base classes, "
+                f"and add `model_config = {name}.model_config` to keep its env_prefix and other options"
+            )
     return None
 
 

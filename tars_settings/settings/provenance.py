@@ -40,6 +40,8 @@ class Displaced(NamedTuple):
     value: Any
     sources: frozenset[tuple[str, ...]]
     """The paths that the value depends on. It is forgotten when one of them changes."""
+    owners: tuple[type, ...]
+    """The classes of the objects around the value. Another member of a union can have a field of the same name."""
 
 
 class FetchedFrom(NamedTuple):
@@ -61,6 +63,8 @@ class LocalValues:
     by_source: Mapping[str, Mapping[str, Any]] = field(repr=False)
     """The values of each source by its class name, highest precedence first."""
     files: LocalFiles = field(default_factory=LocalFiles)
+    secret_sources: frozenset[str] = frozenset()
+    """The keys in `by_source` whose values are secret whatever their type and name."""
     call: Call | None = field(default=None, repr=False)
     """The arguments for the class's own `__init__`. None if there is none to run."""
     assigned: Mapping[tuple[str, ...], Assigned] = field(default_factory=dict, repr=False)

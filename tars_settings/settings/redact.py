@@ -1,5 +1,6 @@
 """Masking secrets in values and errors."""
 
+import dataclasses
 import json
 import re
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
@@ -19,25 +20,18 @@ from tars_settings.settings.fields import (
     fields_of_types,
     input_at,
     is_secret,
+    is_secret_type,
     path_to,
     types_in,
 )
 from tars_settings.settings.nested_secrets import NestedSecrets, read_nested_secrets
-from tars_settings.settings.provenance import SECRETS_DIR, SOURCE_NAMES, LocalValues, local_values_of
+from tars_settings.settings.provenance import SECRETS_DIR, LocalValues, local_values_of
 
 if TYPE_CHECKING:
     from tars_settings.protocol.merge import Assignment
 
 ErrorId = tuple[str, tuple[int | str, ...]]
 _ERROR_TYPES = frozenset(get_args(ErrorType))
-_SECRET_SOURCES = {
-    SECRETS_DIR,
-    "NestedSecretsSettingsSource",
-    "AWSSecretsManagerSettingsSource",
-    "AzureKeyVaultSettingsSource",
-    "GoogleSecretManagerSettingsSource",
-}
-"""The sources whose values are secret whatever their type and name, spelled as in `Origin.source`."""
 
 
 class Redactor:
@@ -58,6 +52,7 @@ class Redactor:
         previous_secrets: Iterable[str] = (),
         local: LocalValues | None = None,
     ) -> None:
+        self.local = local
         self._model = model
         self._assignments = tuple(assignments)
         self._hide_input = model.model_config.get("hide_input_in_errors", False)
@@ -206,22 +201,57 @@ def error_id(line: Any) -> ErrorId:
 def iter_secrets(annotation: Any, value: Any, key: str = "") -> Iterator[str]:
     """Yield the secrets in a value as strings, given the annotation and key of its field.
 
-    If a list or dict mixes secrets with other values, all of its values count as secrets.
+    If a list or dict mixes secrets with other values, all count as secrets, except the other fields of its models.
     """
-    values = vars(value) if isinstance(value, BaseModel) else value
+    values = _attributes(value)
     fields = fields_of_types(types_in(annotation))
     if fields and isinstance(values, Mapping):
         for field in fields:
             for name in {field.name, *field.inputs} & values.keys():
                 yield from iter_field_secrets(field, values[name], _key_below(key, field.name))
-    elif is_secret(annotation) or has_secret_name(key):
+    elif has_secret_name(key):
         yield from _strings(value)
+    elif is_secret(annotation):
+        yield from _iter_mixed_secrets(types_in(annotation), value, key)
     elif isinstance(values, Mapping):
         for name, inner in values.items():
             yield from iter_secrets(_item_type(annotation), inner, _key_below(key, name))
     elif isinstance(values, list | tuple):
         for inner in values:
             yield from iter_secrets(_item_type(annotation), inner, key)
+
+
+def _iter_mixed_secrets(types: Sequence[Any], value: Any, key: str) -> Iterator[str]:
+    """Yield all strings in a value of one of these types, except those that a model declares as ordinary fields."""
+    values = _attributes(value)
+    models = [type_ for type_ in (*types, type(value)) if fields_of(type_)]
+    item_types = []
+    for type_ in types:
+        for argument in get_args(type_):
+            item_types += types_in(argument)
+
+    if any(map(is_secret_type, types)) or has_secret_name(key) or not isinstance(values, Mapping | list | tuple):
+        yield from _strings(value)
+    elif not isinstance(values, Mapping):
+        for item in values:
+            yield from _iter_mixed_secrets(item_types, item, key)
+    elif not models:
+        for name, inner in values.items():
+            yield from _iter_mixed_secrets(item_types, inner, _key_below(key, name))
+    else:
+        for model in models:
+            yield from iter_secrets(model, values, key)
+        declared = _names_of(fields_of_types(models))
+        yield from _strings([inner for name, inner in values.items() if name not in declared])
+
+
+def _attributes(value: Any) -> Any:
+    """Return the attributes of a model or dataclass by name. Any other value stays as it is."""
+    if isinstance(value, BaseModel):
+        return {**(value.model_extra or {}), **vars(value)}
+    if dataclasses.is_dataclass(type(value)):
+        return {field.name: getattr(value, field.name, None) for field in dataclasses.fields(value)}
+    return value
 
 
 def _key_below(key: str, name: object) -> str:
@@ -242,9 +272,10 @@ def iter_field_secrets(field: ModelField, value: Any, key: str) -> Iterator[str]
     return iter_secrets(field.annotation, value, key if field.can_mask_by_name else "")
 
 
-def is_from_secret_source(field: ModelField, source: str) -> bool:
-    """Return whether a field's value is secret because of its source, such as a secrets directory."""
-    return source in _SECRET_SOURCES and not field.is_public
+def is_from_secret_source(field: ModelField, source: str, local: LocalValues | None) -> bool:
+    """Return whether a field's value is secret because of its source, which is spelled as in `Origin.source`."""
+    is_secret_source = source == SECRETS_DIR or (local is not None and source in local.secret_sources)
+    return is_secret_source and not field.is_public
 
 
 def iter_source_secrets(model: type[BaseModel], local: LocalValues | None) -> Iterator[str]:
@@ -252,15 +283,14 @@ def iter_source_secrets(model: type[BaseModel], local: LocalValues | None) -> It
     if local is None:
         return
     for class_name, values in local.by_source.items():
-        source = SOURCE_NAMES.get(class_name, class_name)
-        if source in _SECRET_SOURCES:
-            yield from _iter_secrets_from(source, model, values)
+        if class_name in local.secret_sources:
+            yield from _iter_private_strings(model, values)
     yield from _iter_nested_secrets(local.nested_secrets)
 
 
 def _iter_nested_secrets(nested: Iterable[NestedSecrets]) -> Iterator[str]:
     for secrets in nested:
-        yield from _iter_secrets_from(SECRETS_DIR, secrets.model, secrets.values)
+        yield from _iter_private_strings(secrets.model, secrets.values)
 
 
 def has_nested_secret(path: Sequence[ModelField], nested: Iterable[NestedSecrets]) -> bool:
@@ -270,7 +300,7 @@ def has_nested_secret(path: Sequence[ModelField], nested: Iterable[NestedSecrets
         if setting_contains_class and any(_iter_nested_secrets([secrets])):
             return True
         if _supplies_setting(secrets, path):
-            return is_from_secret_source(path[-1], SECRETS_DIR)
+            return not path[-1].is_public
     return False
 
 
@@ -284,7 +314,8 @@ def _supplies_setting(secrets: NestedSecrets, path: Sequence[ModelField]) -> boo
     return False
 
 
-def _iter_secrets_from(source: str, annotation: Any, value: Any) -> Iterator[str]:
+def _iter_private_strings(annotation: Any, value: Any) -> Iterator[str]:
+    """Yield the strings in a value, except those of fields that are declared as not secret."""
     fields = fields_of_types(types_in(annotation))
     if not (fields and isinstance(value, Mapping)):
         yield from _strings(value)
@@ -294,14 +325,14 @@ def _iter_secrets_from(source: str, annotation: Any, value: Any) -> Iterator[str
         by_name |= dict.fromkeys((field.name, *field.inputs), field)
     for name, inner in value.items():
         field = by_name.get(name) or ModelField(name, Any, ())
-        if is_from_secret_source(field, source):
-            yield from _iter_secrets_from(source, field.annotation, inner)
+        if not field.is_public:
+            yield from _iter_private_strings(field.annotation, inner)
 
 
-def is_secret_input(model: type[BaseModel], key: str, source: str, value: Any) -> bool:
+def is_secret_input(model: type[BaseModel], local: LocalValues, key: str, source: str, value: Any) -> bool:
     """Return whether the value that a local source supplies for a key is secret, or contains a secret."""
     path = path_to(model, key)
-    if is_secret(path[-1].annotation) or is_from_secret_source(path[-1], source):
+    if is_secret(path[-1].annotation) or is_from_secret_source(path[-1], source, local):
         return True
     forms = [value]
     with suppress(ValueError, TypeError, RecursionError):

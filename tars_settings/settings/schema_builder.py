@@ -118,7 +118,7 @@ class _Generator(GenerateJsonSchema):
 
 def _extra_keywords(schema: Any) -> JsonSchemaValue:
     match schema["type"]:
-        case "model-field":
+        case "model-field" | "dataclass-field":
             names = _alias_names(schema.get("validation_alias"))
             return {"names": names} if names else {}
         case "default":

@@ -12,6 +12,7 @@ import subprocess
 import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from itertools import count, product
 from pathlib import Path
 from typing import Any
@@ -43,6 +44,18 @@ class Database(BaseModel):
     password: SecretStr = SecretStr("hush-nested-default")
 
 
+class Account(BaseModel, extra="allow"):
+    host: str = "mail"
+    code: SecretStr = SecretStr("")
+    api_key: str = ""
+
+
+@dataclass
+class Relay:
+    code: SecretStr
+    host: str = "relay"
+
+
 class OpenAi(BaseModel):
     key: str = ""
 
@@ -69,6 +82,9 @@ class AppSettings(Settings, service="app", env_prefix="APP_", env_nested_delimit
     fallback: SecretStr = SecretStr("hush-typed-default")
     admin_password: str = "hush-named-default"
     cache_url: str = "redis://app:hush-url-default@cache/1"
+    accounts: list[Account] = [Account(code="hush-item-default")]
+    sites: dict[str, list[Account]] = {}
+    relays: list[Relay] = []
 
     @field_validator("token", "safe_code")
     @classmethod
@@ -105,6 +121,8 @@ ENVIRONMENT = {
     "APP_API_KEYS": '["hush-list"]',
     "APP_OPENAI__KEY": "hush-nested-variable",
     "APP_SERVICES": '{"openai": {"key": "hush-json-variable"}}',
+    "APP_SITES": '{"home": [{"code": "hush-local-item", "api_key": "hush-named-item", "cdoe": "hush-misspelt"}]}',
+    "APP_RELAYS": '[{"code": "hush-dataclass-item"}]',
 }
 FILES = {
     "kitchen.env": "APP_SAFE_CODE=hush-dotenv",
@@ -139,6 +157,7 @@ PUSHES = [
     "app url=postgresql://shop:hush/address#1@db/shop openai_api_key=hush-named-push",
     """app 'database:={"password": "hush-object"}' 'tokens:={"a": "hush-dict"}'""",
     """app 'variables:={"GIT_TOKEN": "hush-entry"}' variables.DB_PASSWORD=hush-dotted-entry""",
+    """app@berlin 'accounts:=[{"host": "imap", "code": "hush-pushed-item"}]'""",
     "_all token=hush-all-services",
     "app token=hush-service",
     "app@berlin token=hush-past-group",
@@ -157,7 +176,7 @@ NOT_TESTED = {
 SCOPES = ["app", "app@berlin", "app@kitchen", "app@hall", "app@laptop", "_all"]
 TYPED = {
     "SERVICE": SCOPES,
-    "KEY": ["token", "password", "database", "openai_api_key", "door_code", "openai", "licence", "fallback"],
+    "KEY": ["token", "password", "database", "openai_api_key", "door_code", "openai", "licence", "fallback", "sites"],
     "KEY=VALUE": ["label=x"],
     "TERM": ["a"],
     "NAME": ["operator"],
@@ -551,6 +570,18 @@ def test_no_worker_shows_a_secret(
     outputs.type("push app@cron token=hush-expired-push --force")
     with patch.dict(os.environ, workers.environment("cron")):
         assert fetch(AppSettings).token.get_secret_value() == "hush-service"
+
+
+def test_no_problem_shows_a_secret_of_an_item(outputs: Outputs, kitchen: Live[LocalSettings], ann: Person) -> None:
+    local = "hush-local-item hush-named-item hush-misspelt hush-dataclass-item"
+    kitchen.set_problem("accounts", f"no login with hush-pushed-item {local}")
+    wait_for_status(ann, "no login with")
+    outputs.type("status")
+    outputs.type("""push app@berlin 'accounts:=[{"code": "hush-next-item"}]'""")
+    kitchen.set_problem("accounts", "still no login with hush-pushed-item or hush-next-item")
+    wait_for_status(ann, "still no login with")
+    outputs.type_both("get app@kitchen accounts")
+    outputs.look_around()
 
 
 def test_no_prompt_shows_a_secret(outputs: Outputs, ann: Person, kitchen: Live[LocalSettings], tmp_path: Path) -> None:

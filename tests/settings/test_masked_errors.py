@@ -79,7 +79,8 @@ def test_all_values_from_a_secret_source_are_secret_unless_declared_public() -> 
         "SecretsSettingsSource": files,
         "AzureKeyVaultSettingsSource": {"account": "g"},
     }
-    assert list(iter_source_secrets(Vault, LocalValues({}, {}, by_source))) == ["a", "c", "d", "e", "g"]
+    local = LocalValues({}, {}, by_source, secret_sources=frozenset(by_source.keys() - {"EnvSettingsSource"}))
+    assert list(iter_source_secrets(Vault, local)) == ["a", "c", "d", "e", "g"]
 
 
 @pytest.mark.parametrize(
@@ -212,7 +213,7 @@ def test_a_class_that_hides_its_input_still_does() -> None:
 def test_a_local_value_is_secret_by_type_source_name_or_content(
     key: str, source: str, value: str, is_secret: bool
 ) -> None:
-    assert is_secret_input(Vault, key, source, value) is is_secret
+    assert is_secret_input(Vault, LocalValues({}, {}, {}), key, source, value) is is_secret
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,9 @@
 """Texts of a program without secrets."""
 
+from typing import Any
+
 import pytest
-from pydantic import BaseModel, Field, SecretStr
+from pydantic import BaseModel, Field, Secret, SecretStr, create_model
 
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment
@@ -55,3 +57,47 @@ def test_texts_are_secret_by_name_and_by_signature_too() -> None:
 def test_a_setting_that_is_no_secret_can_have_the_same_text_as_one() -> None:
     pushed = [push("stop_token", "END"), push("unknown", "x")]
     assert Redactor(Door, {"code": "END", "stop_token": "END"}, pushed).mask("no END") == "no END"
+
+
+class Account(BaseModel):
+    host: str = "localhost"
+    priority: int = 0
+    code: SecretStr = SecretStr("sesame")
+
+
+ACCOUNT = {"host": "localhost", "priority": 0, "code": "sesame"}
+
+
+def mask_with(annotation: Any, value: Any, text: str, name: str = "accounts") -> str:
+    model = create_model("App", **{name: (annotation, None)})
+    return Redactor(model, {name: value}).mask(text)
+
+
+@pytest.mark.parametrize("item", [Account(), ACCOUNT], ids=["validated", "input"])
+@pytest.mark.parametrize(
+    ("annotation", "wrap"),
+    [
+        (list[Account], lambda item: [item]),
+        (tuple[Account, ...] | None, lambda item: (item,)),
+        (dict[str, Account | None], lambda item: {"home": item}),
+        (dict[str, list[Account | OpenAi]], lambda item: {"home": [item]}),
+    ],
+)
+def test_only_the_secret_fields_of_models_in_a_collection_are_secret(annotation: Any, wrap: Any, item: Any) -> None:
+    assert mask_with(annotation, wrap(item), "sesame at localhost/0") == f"{MASK} at localhost/0"
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "name"),
+    [
+        (list[Account], [{"cdoe": "localhost"}], "accounts"),
+        (list[Account], ["localhost"], "accounts"),
+        (list[Account], [ACCOUNT], "credentials"),
+        (dict[str, Account], {"password": ACCOUNT}, "accounts"),
+        (Secret[list[Account]], [ACCOUNT], "accounts"),
+        (tuple[str, SecretStr], ["localhost", "sesame"], "accounts"),
+    ],
+    ids=["misspelt field", "unparsed item", "secret name", "secret entry", "secret list", "no model"],
+)
+def test_everything_else_in_a_collection_with_secrets_is_secret(annotation: Any, value: Any, name: str) -> None:
+    assert mask_with(annotation, value, "at localhost", name) == f"at {MASK}"

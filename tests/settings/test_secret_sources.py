@@ -1,6 +1,9 @@
-"""A value from a secrets directory is masked whatever its type and name."""
+"""A value from a secrets directory or a secret manager is masked whatever its type and name."""
 
+import sys
 from pathlib import Path
+from typing import Any
+from unittest.mock import MagicMock
 
 import pydantic_settings
 import pytest
@@ -77,6 +80,47 @@ def test_a_nested_secrets_directory_is_secret_too(tars_fleet: InMemoryFleet) -> 
     live = tars_fleet.join(Nested)
     assert live.current.licence == "canary-1"
     assert "canary" not in repr(explain(live.current, "licence"))
+
+
+class DockerSecrets(pydantic_settings.SecretsSettingsSource):
+    pass
+
+
+def parameter_store(settings_cls: type[Settings], monkeypatch: pytest.MonkeyPatch) -> list[Any]:
+    if not hasattr(pydantic_settings, "AWSSystemsManagerSettingsSource"):
+        pytest.skip("needs a newer version of pydantic-settings")
+    boto3 = MagicMock()
+    page = {"Parameters": [{"Name": "/licence", "Value": "canary-1"}]}
+    boto3.client().get_paginator().paginate.return_value = [page]
+    for name in ("boto3", "mypy_boto3_ssm", "mypy_boto3_ssm.client"):
+        monkeypatch.setitem(sys.modules, name, boto3)
+    return [pydantic_settings.AWSSystemsManagerSettingsSource(settings_cls)]
+
+
+def subclass(settings_cls: type[Settings], monkeypatch: pytest.MonkeyPatch) -> list[Any]:
+    return [DockerSecrets(settings_cls)]
+
+
+def two_of_one_class(settings_cls: type[Settings], monkeypatch: pytest.MonkeyPatch) -> list[Any]:
+    return [pydantic_settings.SecretsSettingsSource(settings_cls, directory) for directory in ("secrets", ".")]
+
+
+@pytest.mark.parametrize("make_sources", [parameter_store, subclass, two_of_one_class])
+def test_a_secret_source_is_recognised_by_its_class(
+    tars_fleet: InMemoryFleet, make_sources: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class Custom(App):
+        @classmethod
+        def settings_customise_sources(cls, settings_cls, **_):
+            return *make_sources(settings_cls, monkeypatch), FleetSettingsSource(settings_cls)
+
+    Custom()  # A skip must happen in this thread.
+    live = tars_fleet.join(Custom)
+    assert live.current.licence == "canary-1"
+    live.set_problem("licence", "canary-1 has expired")
+    answers = repr(tars_fleet.ask(tars_fleet.workers("app")))
+    assert "licence" in answers
+    assert "canary" not in f"{explain(live.current, 'licence')!r} {answers} {live.status}"
 
 
 def test_a_startup_error_is_masked(secrets: Path) -> None:

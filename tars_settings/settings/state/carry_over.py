@@ -220,6 +220,8 @@ class _Comparison:
         displaced = self.before.displaced.get(path)
         if displaced is None or type(displaced.value) is not type(new.leaves.get(path)):
             return False
+        if displaced.owners != new.owner_types(path):
+            return False
         if has_input(type(new.owners[()]), self.after, path) or changed.overlaps(*displaced.sources):
             return False
         return path in self.first.leaves and self._is_generated(path)
@@ -362,7 +364,7 @@ def _displaced_after(comparison: _Comparison, outcome: _Outcome) -> dict[Attribu
         value = old.leaves[path]
         may_be_generated = is_immutable(value) and not has_static_default(old.owners.get(path[:-1]), path[-1], value)
         if may_be_generated and comparison.pushed.overlaps(path) and not has_input(model, comparison.before, path):
-            displaced[path] = Displaced(value, frozenset(find_dependencies(old, path).if_pinned))
+            displaced[path] = Displaced(value, frozenset(find_dependencies(old, path).if_pinned), old.owner_types(path))
     valid: dict[AttributePath, Displaced] = {}
     for path, entry in displaced.items():
         is_waiting = has_input(model, comparison.after, path) and not outcome.changed.overlaps(*entry.sources)

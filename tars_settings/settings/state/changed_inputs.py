@@ -9,18 +9,18 @@ from typing import Any
 from pydantic import BaseModel
 
 from tars_settings.protocol.names import join_names, keys_above
-from tars_settings.settings.fields import input_at, path_to
+from tars_settings.settings.fields import fields_of_types, input_at, path_to, types_in
 from tars_settings.settings.provenance import LocalValues, Provenance
 from tars_settings.settings.state.object_tree import MISSING, AttributePath, differences, leaves
 
 
 def changed_inputs(model: type[BaseModel], before: Provenance, after: Provenance) -> set[AttributePath]:
     """Return the paths at which a pushed, assigned or local value differs."""
-    changed = differences(_pushed(before), _pushed(after))
+    changed = differences(_pushed(model, before), _pushed(model, after))
     changed |= differences(_assigned(before), _assigned(after))
     if is_read_again(before.local, after.local):
-        changed |= differences(_values_in(before.local.values), _values_in(after.local.values))
-        changed |= differences(_values_in(before.local.above or {}), _values_in(after.local.above or {}))
+        changed |= differences(_values_in(model, before.local.values), _values_in(model, after.local.values))
+        changed |= differences(_values_in(model, before.local.above or {}), _values_in(model, after.local.above or {}))
     return {_by_field_names(model, path) for path in changed}
 
 
@@ -41,8 +41,8 @@ def is_read_again(before: LocalValues, after: LocalValues) -> bool:
     return before.by_source is not after.by_source
 
 
-def _pushed(provenance: Provenance) -> dict[AttributePath, Any]:
-    values = _values_in(provenance.requested)
+def _pushed(model: type[BaseModel], provenance: Provenance) -> dict[AttributePath, Any]:
+    values = _values_in(model, provenance.requested)
     if not provenance.unused:
         return values
     return {path: value for path, value in values.items() if provenance.unused.isdisjoint(keys_above(join_names(path)))}
@@ -52,9 +52,17 @@ def _assigned(provenance: Provenance) -> dict[AttributePath, Any]:
     return {path: provenance.local.assigned[path].value for path in provenance.pinned}
 
 
-def _values_in(tree: Mapping[str, Any]) -> dict[AttributePath, Any]:
-    """Return the leaves of an input. An empty object sets nothing."""
-    return {path: value for path, value in leaves(dict(tree)).items() if type(value) is not dict or value}
+def _values_in(model: type[BaseModel], tree: Mapping[str, Any]) -> dict[AttributePath, Any]:
+    """Return the leaves of an input that set something."""
+    return {path: value for path, value in leaves(dict(tree)).items() if not _sets_nothing(model, path, value)}
+
+
+def _sets_nothing(model: type[BaseModel], path: AttributePath, value: Any) -> bool:
+    """An empty object leaves a nested model as it is, whereas it empties a dict."""
+    if type(value) is not dict or value:
+        return False
+    fields = path_to(model, join_names(path))
+    return not fields or bool(fields_of_types(types_in(fields[-1].annotation)))
 
 
 def _by_field_names(model: type[BaseModel], path: AttributePath) -> AttributePath:

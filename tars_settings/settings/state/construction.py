@@ -9,6 +9,7 @@ from typing import Any
 
 from tars_settings.settings.fields import fields_of
 from tars_settings.settings.state.bytecode import SelfUsage, Store, read_dict_keys
+from tars_settings.settings.state.known_samples import can_read_bytecode
 from tars_settings.settings.state.methods import (
     EVERYTHING,
     NO_USAGE,
@@ -188,7 +189,7 @@ def _fields_read(owner: type, function: Any, index: int, *, is_info: bool) -> fr
     """Return the fields that a function reads from its argument at *index*, not counting `cls`."""
     if isinstance(function, MethodType):
         function, index = function.__func__, index + 1
-    if type(function) is not FunctionType:
+    if type(function) is not FunctionType or not can_read_bytecode():
         return frozenset({EVERYTHING})
     field_names: dict[str, str] = {}
     for field in fields_of(owner).values():

@@ -10,6 +10,7 @@ from pydantic import BaseModel
 
 from tars_settings.settings.fields import fields_of
 from tars_settings.settings.state.bytecode import SelfUsage, read_self_usage
+from tars_settings.settings.state.known_samples import can_read_bytecode
 from tars_settings.settings.state.object_tree import AttributePath
 
 EVERYTHING = "*"
@@ -68,6 +69,8 @@ def _usages_of_function(owner: type, function: Any, name: str) -> Iterator[SelfU
         return
     if function.__globals__.get("__name__", "").startswith(_LIBRARY_MODULES):
         yield _LIBRARY_USAGE.get(name, _OPAQUE)
+    elif not can_read_bytecode():
+        yield _OPAQUE
     else:
         usage = read_self_usage(function.__code__)
         yield usage

@@ -161,6 +161,10 @@ class Tree:
         """Return the paths of the models and dataclasses that contain a leaf, outermost first."""
         return [path[:depth] for depth in range(len(path)) if path[:depth] in self.owners]
 
+    def owner_types(self, path: AttributePath) -> tuple[type, ...]:
+        """Return the classes of the objects in `owners_above`."""
+        return tuple(type(self.owners[above]) for above in self.owners_above(path))
+
 
 class PathSet:
     """A set of paths that can tell in constant time whether it has one at, above or below another path."""

@@ -8,25 +8,44 @@ another class in the same application that also has a `password` field.
 
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
+from typing import Any
 
 from msgspec.structs import replace
 from pydantic import BaseModel
 
 from tars_settings.protocol.merge import Assignment, order_by_specificity
 from tars_settings.protocol.names import join_names, top_level_field
-from tars_settings.settings.fields import fields_of, path_to, variables
+from tars_settings.settings.fields import ModelField, fields_of, find_field, path_to, types_in, variables
 
 
 def use_field_names(model: type[BaseModel], assignments: Iterable[Assignment]) -> list[Assignment]:
-    """Return the assignments with aliases and environment variable names replaced by field names."""
+    """Return the assignments with aliases and environment variable names replaced by field names, also in values."""
     fields = fields_of(model)  # Checked first: more keys than `field_key` caches would make every lookup miss.
     named = []
     for assignment in assignments:
         key = assignment.key if assignment.key in fields else field_key(model, assignment.key)
-        if key == assignment.key:
+        value = assignment.value
+        if isinstance(value, dict) and (path := path_to(model, key)):
+            value = _with_field_names(path[-1], value)
+        if key == assignment.key and value == assignment.value:
             named.append(assignment)
         else:
-            named.append(replace(assignment, key=key))
+            named.append(replace(assignment, key=key, value=value))
+    return named
+
+
+def _with_field_names(field: ModelField, value: Any) -> Any:
+    """Return a field's value without aliases in it, so that it merges with a push to one of its parts."""
+    if not isinstance(value, dict):
+        return value
+    types = types_in(field.annotation)
+    named = {}
+    for name, inner in value.items():
+        part = find_field(types, name)
+        if part is None:
+            named[name] = inner
+        else:
+            named[part.name] = _with_field_names(part, inner)
     return named
 
 
@@ -36,7 +55,7 @@ class PushedNames:
     def __init__(self, pushed: Iterable[Assignment], named: Iterable[Assignment]) -> None:
         self._names: dict[tuple[str, int, str], str] = {}
         for old, new in zip(pushed, named, strict=True):
-            if old is not new:
+            if old.key != new.key:
                 self._names[new.scope, new.epoch, new.key] = old.key
 
     def key(self, scope: str, epoch: int, key: str) -> str:

@@ -1,6 +1,6 @@
 """One validation attempt with a subset of the fleet's values, and attributing its errors to those values."""
 
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
 from itertools import chain
@@ -20,16 +20,17 @@ from tars_settings.protocol.merge import (
     origins_at,
     whole_keys_of,
 )
-from tars_settings.protocol.names import is_at_or_above, keys_above, names_in, quote_name, top_level_field
+from tars_settings.protocol.names import is_at_or_above, keys_above, quote_name, top_level_field
+from tars_settings.protocol.shadowing import shadowed_values
 from tars_settings.protocol.status import Refusal
 from tars_settings.settings.constructor import Call, run_init
 from tars_settings.settings.fields import fields_of, is_secret, key_at, path_to, variables
 from tars_settings.settings.provenance import LocalValues, Provenance
 from tars_settings.settings.redact import ErrorId, Redactor, error_id
 from tars_settings.settings.state.assigned import active, overridden_leaves
-from tars_settings.settings.state.object_tree import AttributePath, children, detached, value_at
+from tars_settings.settings.state.object_tree import AttributePath, children, detached
 from tars_settings.settings.validation.inputs import ValidationInput, build_input
-from tars_settings.settings.validation.partial_update import partial_validator
+from tars_settings.settings.validation.partial_update import partial_validator, with_pushed_names
 
 S = TypeVar("S", bound=BaseSettings)
 AssignmentId = tuple[str, PushId]
@@ -193,20 +194,15 @@ class Attempt(Generic[S]):
         return {assignment_id(assignment): _to_refusal(assignment, "", self._problems[0]) for assignment in assignments}
 
     def dropped_keys(self) -> list[str]:
-        """Return the pushed keys that valid settings lack, such as a field of another member of a union."""
-        dropped = []
-        contents: dict[AttributePath, Mapping[str, Any]] = {}
-        for assignment in self.assignments:
-            if "." not in assignment.key or assignment.is_unset:
-                continue
-            *parents, name = names_in(assignment.key)
-            path = tuple(parents)
-            if path not in contents:
-                parent = value_at(self.settings, path)
-                contents[path] = children(parent) if isinstance(parent, BaseModel) else {}
-            if contents[path] and name not in contents[path]:
-                dropped.append(assignment.key)
-        return dropped
+        """Return the pushed keys that valid settings lack, such as a field of another member of a union.
+
+        A part of an object that another scope overrides is left out, because the override is reported.
+        """
+        missing = list(_missing_fields(self.settings, self.input.requested, prefix=""))
+        if not missing:
+            return []
+        shadowed = {assignment_id(assignment) for assignment, _ in shadowed_values(self.assignments)}
+        return [key for key in missing if not shadowed.issuperset(map(assignment_id, self._assignments_at(key)))]
 
     def in_use(self) -> set[AssignmentId]:
         """Return the assignments in effect: those that no higher-precedence scope or local value overrides."""
@@ -262,6 +258,16 @@ class Attempt(Generic[S]):
         unused = {*self.input.hidden, *self.input.unknown}
         leaves = origins_at(self._origins, key) if key else {}
         return [assignment for leaf, assignment in leaves.items() if unused.isdisjoint(keys_above(leaf))]
+
+
+def _missing_fields(value: Any, pushed: Mapping[str, Any], prefix: str) -> Iterator[str]:
+    """Yield the keys at which a model in a value has no field for what was *pushed* to it."""
+    contents = with_pushed_names(value) if isinstance(value, Mapping) else children(value)
+    for name, part in pushed.items():
+        if contents and isinstance(value, BaseModel) and name not in contents:
+            yield prefix + quote_name(name)
+        elif isinstance(part, dict):
+            yield from _missing_fields(contents.get(name), part, prefix=f"{prefix}{quote_name(name)}.")
 
 
 def assignment_id(assignment: Assignment) -> AssignmentId:

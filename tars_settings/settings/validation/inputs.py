@@ -15,7 +15,8 @@ from tars_settings.settings.fields import ModelField, fields_of, find_field, has
 from tars_settings.settings.provenance import LocalValues
 from tars_settings.settings.state.object_tree import MISSING, AttributePath, value_at
 from tars_settings.settings.testing_state import overrides
-from tars_settings.settings.validation.partial_update import update_object
+from tars_settings.settings.validation.partial_update import update_object, with_pushed_names
+from tars_settings.settings.validation.union_members import narrow_members, selects_other_member
 from tars_settings.settings.validation.value_parsing import to_field_input
 
 
@@ -159,21 +160,22 @@ def _is_deep_merged(level: _Level, field_: ModelField, value: Any) -> bool:
 def _place_object(outer: _Level, field_: ModelField, key: str, value: dict[str, Any], result: ValidationInput) -> Any:
     """Return the input for a nested object, or PydanticUndefined if only parts were pushed and all are omitted."""
     members = types_in(field_.annotation)
-    # Narrow a union to the members that define all of the pushed names.
-    matching = []
-    for member in members:
-        if all(find_field([member], name) for name in value):
-            matching.append(member)
-    types = matching or members
-
+    types = narrow_members(members, value)
     is_whole = key in result.whole_keys
     is_replaced = is_whole and not any(map(fields_of, types))
     base = None if is_replaced else _base_value(outer, field_, result.model)
+    if selects_other_member(base, members, value, is_whole=is_whole):
+        base = None
+    # If members share a name, the first one decides its alias. That must be the member that is extended.
+    types.sort(key=lambda member: member not in type(base).__mro__)
+
     above = outer.above.get(field_.input_in(outer.above), {})
-    changes = _place(_Level(types=types, fleet=value, base=base, above=above, prefix=f"{key}."), result)
+    changes = _place(
+        _Level(types=types, fleet=value, base=with_pushed_names(base), above=above, prefix=f"{key}."), result
+    )
     if value and not changes and not is_whole:
         return PydanticUndefined
-    return update_object(base, changes)
+    return update_object(base, changes, members)
 
 
 def _base_value(level: _Level, field_: ModelField, model: type[BaseSettings]) -> Any:

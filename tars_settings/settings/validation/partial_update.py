@@ -4,13 +4,14 @@ import dataclasses
 from collections.abc import Iterable, Mapping, Sequence, Set
 from contextlib import suppress
 from functools import lru_cache
-from typing import Any, Literal, get_origin
+from typing import Any
 
-from pydantic import BaseModel
+from pydantic import BaseModel, TypeAdapter
 from pydantic_core import SchemaValidator, core_schema
 from pydantic_settings import BaseSettings
 
 from tars_settings.settings.fields import ModelField, fields_of
+from tars_settings.settings.redact import to_json_data
 from tars_settings.settings.state.construction import is_stored
 from tars_settings.settings.state.dependencies import find_dependencies, has_static_default
 from tars_settings.settings.state.object_tree import (
@@ -24,21 +25,21 @@ from tars_settings.settings.state.object_tree import (
 )
 
 
-def update_object(base: Any, changes: dict[str, Any]) -> Any:
+def update_object(base: Any, changes: dict[str, Any], declared: Sequence[Any]) -> Any:
     """Return the input for a field after applying *changes*, keyed by input name, to its *base* value.
 
     If *base* is a model, the result is an instance of its class. Only the changes are validated, because validators
-    might convert the other values a second time. The result is a dict for any other *base*, and if the changes are
-    invalid or belong to another member of a union, so that the main validation reports the error with its location.
+    might convert the other values a second time. The result is a dict if the changes are invalid, so that the main
+    validation reports the error with its location. It is also a dict for any other *base*, unless pydantic would make
+    one of the *declared* types from it in place of their subclass.
     """
     if isinstance(base, Mapping):
-        return {**base, **changes}
+        keys = _entry_keys(base)
+        return {**base, **{keys.get(name, name): value for name, value in changes.items()}}
     fields = _init_fields(base)
     if not fields:
         return changes
     values = {field.inputs[0]: getattr(base, field.name) for field in fields}
-    if _is_for_another_member(base, fields, values, changes):
-        return changes
 
     changed = {field.name for field in fields if field.inputs[0] in changes}
     made = set()
@@ -49,14 +50,28 @@ def update_object(base: Any, changes: dict[str, Any]) -> Any:
         else:
             passed_in[field.inputs[0]] = values[field.inputs[0]]
 
-    if not isinstance(base, BaseModel):
-        return passed_in | changes
     try:
-        return _replace(base, values, changes, made)
+        if isinstance(base, BaseModel):
+            return _replace(base, values, changes, made)
+        if type(base) not in declared:
+            return TypeAdapter(type(base)).validate_python(passed_in | changes)
     except KeyboardInterrupt:
         raise
     except BaseException:  # Validators can raise anything.
-        return passed_in | changes
+        pass
+    return passed_in | changes
+
+
+def with_pushed_names(base: Any) -> Any:
+    """Return a dict in which every entry can be looked up by the name in a push. Any other *base* stays as it is."""
+    if not isinstance(base, Mapping):
+        return base
+    return {**base, **{name: base[key] for name, key in _entry_keys(base).items()}}
+
+
+def _entry_keys(entries: Mapping[Any, Any]) -> dict[str, Any]:
+    """Return the keys of a dict that are not strings, such as numbers or enums, by their names in a push."""
+    return {str(to_json_data(key)): key for key in entries if not isinstance(key, str)}
 
 
 def _init_fields(base: Any) -> list[ModelField]:
@@ -69,19 +84,6 @@ def _init_fields(base: Any) -> list[ModelField]:
         if field.inputs and hasattr(base, field.name) and field.name not in derived:
             fields.append(field)
     return fields
-
-
-def _is_for_another_member(
-    base: Any, fields: Sequence[ModelField], values: Mapping[str, Any], changes: Mapping[str, Any]
-) -> bool:
-    """Return whether the changes describe another member of a union than *base*, whose *fields* have these *values*."""
-    tags = [field.inputs[0] for field in fields if get_origin(field.annotation) is Literal]
-    if tags:
-        return any(changes.get(tag, values[tag]) != values[tag] for tag in tags)
-    accepts_extras = getattr(base, "model_extra", None) is not None
-    if accepts_extras:
-        return False
-    return any(name not in values for name in changes)
 
 
 def _replace(default: BaseModel, values: dict[str, Any], changes: Mapping[str, Any], made: Set[str]) -> BaseModel:

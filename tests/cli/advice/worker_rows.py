@@ -262,7 +262,7 @@ def constructor_with_arguments(scene: Scene) -> Steps:
     scene.restart(live, settings)
 
 
-@row("reported", "pushes do not run Base.__init__", "before Settings among the base classes")
+@row("reported", "pushes do not run Base.__init__", "before tars_settings.Settings among the base classes")
 def constructor_of_a_later_base(scene: Scene) -> Steps:
     class Base(BaseSettings):
         def __init__(self, **values: Any) -> None:

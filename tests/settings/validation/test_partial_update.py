@@ -1,9 +1,11 @@
 """After a push of one part of an object, everything else in it is as before."""
 
+from dataclasses import dataclass, field
+from enum import Enum
 from typing import Annotated, Any, Literal
 
 import pytest
-from pydantic import AfterValidator, AliasPath, BaseModel, Field, RootModel, model_validator
+from pydantic import AfterValidator, AliasPath, BaseModel, BeforeValidator, Field, RootModel, model_validator
 
 from tars_settings import Settings
 from tests.support.stored_fleets import StoredFleet
@@ -84,6 +86,50 @@ class Dog(BaseModel):
     name: str = "Rex"
 
 
+class Database(BaseModel):
+    host: str = "localhost"
+    ssl_mode: Literal["prefer", "require"] = "prefer"
+    level: Annotated[Literal["INFO", "DEBUG"], BeforeValidator(str.upper)] = "INFO"
+
+
+class Console(BaseModel):
+    colour: Literal["auto", "never"] = "auto"
+    width: int = 80
+
+
+class File(BaseModel):
+    path: str
+
+
+class Kind(Enum):
+    LOCAL = "local"
+    CLOUD = "cloud"
+
+
+class Local(BaseModel):
+    kind: Literal["local"] = "local"
+    mode: Literal["fast", "exact"] = "fast"
+    audio: Audio = Audio(gain=2)
+    size: int = Field(default=1, alias="localSize")
+
+
+class Cloud(BaseModel):
+    kind: Literal["cloud"] = "cloud"
+    audio: Audio = Audio(gain=3)
+    size: int = Field(default=1, alias="cloudSize")
+
+
+@dataclass
+class Backend:
+    retries: int = 1
+    limits: Limits = field(default_factory=lambda: Limits(low=3))
+
+
+@dataclass
+class GpuBackend(Backend):
+    device: int = 0
+
+
 def push(fleet: StoredFleet, type_: Any, default: Any, *pushes: dict[str, Any]) -> Any:
     """Return the value that a worker uses after some pushes."""
 
@@ -120,7 +166,58 @@ HOUSE = House(volumes={"hall": 1})
         (Cat | Dog, Cat(name="Tom"), {"value.lives": 8}, "Cat(kind='cat', lives=8, name='Tom')"),
         (Cat | Dog, Cat(name="Tom"), {"value.kind": "dog", "value.tricks": 3}, "Dog(kind='dog', tricks=3, name='Rex')"),
         (Audio | Limits, AUDIO, {"value.high": 8}, "Limits(low=1, high=8)"),
+        (Cat | Dog, Cat(name="Tom"), {"value.tricks": 3}, "Cat(kind='cat', lives=9, name='Tom')"),
+        (Cat | Dog, Cat(name="Tom"), {"value": {"tricks": 3}}, "Dog(kind='dog', tricks=3, name='Rex')"),
+        (Console | File, Console(), {"value": {"path": "a"}}, "File(path='a')"),
+        (Console | File, Console(), {"value.path": "a"}, "File(path='a')"),
+        (
+            Local | Cloud,
+            Local(),
+            {"value.kind": "cloud", "value.audio.pause": 1},
+            "Cloud(kind='cloud', audio=Audio(gain=3, pause=1000), size=1)",
+        ),
+        (
+            Local | Cloud,
+            Cloud(audio=AUDIO),
+            {"value.size": 5},
+            "Cloud(kind='cloud', audio=Audio(gain=1, pause=2000), size=5)",
+        ),
+        # A `Literal` that is not a tag
+        (
+            Database,
+            Database(host="db"),
+            {"value.ssl_mode": "require"},
+            "Database(host='db', ssl_mode='require', level='INFO')",
+        ),
+        (
+            Database | File,
+            Database(host="db"),
+            {"value.level": "debug"},
+            "Database(host='db', ssl_mode='prefer', level='DEBUG')",
+        ),
+        (Console | File, Console(width=9), {"value.colour": "never"}, "Console(colour='never', width=9)"),
+        (
+            Annotated[Local | Cloud, Field(discriminator="kind")],
+            Local(localSize=4),
+            {"value.mode": "exact"},
+            "Local(kind='local', mode='exact', audio=Audio(gain=2, pause=0), size=4)",
+        ),
+        # Dataclasses
+        (Backend | None, None, {"value.limits.high": 5}, "Backend(retries=1, limits=Limits(low=3, high=5))"),
+        (
+            Backend,
+            GpuBackend(device=2),
+            {"value.retries": 5},
+            "GpuBackend(retries=5, limits=Limits(low=3, high=9), device=2)",
+        ),
         # Entries of a dict
+        (dict[int, Audio], {80: AUDIO}, {"value.80.gain": 5}, "{80: Audio(gain=5, pause=2000)}"),
+        (
+            dict[Kind, dict[str, int]],
+            {Kind.LOCAL: {"a": 1}},
+            {"value.local.b": 5},
+            "{<Kind.LOCAL: 'local'>: {'a': 1, 'b': 5}}",
+        ),
         (dict[str, int], {"hall": 1}, {"value.attic": 5}, "{'hall': 1, 'attic': 5}"),
         (dict[str, int], {"hall": 1}, {"value": {"attic": 5}}, "{'attic': 5}"),
         (RootVolumes, {"hall": 1}, {"value.attic": 5}, "RootVolumes(root={'hall': 1, 'attic': 5})"),
