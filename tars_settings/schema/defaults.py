@@ -14,7 +14,7 @@ from typing import Any, Literal, NamedTuple
 from msgspec import UNSET
 
 from tars_settings.limits import MAX_OPTIONS
-from tars_settings.protocol.names import join_names, names_in, quote_name
+from tars_settings.protocol.names import join_names, keys_above, names_in, quote_name
 from tars_settings.schema.model import Schema
 
 
@@ -55,17 +55,35 @@ def find_default(schemas: Iterable[Schema], key: str, pushed: Mapping[str, Any])
     return defaults[0]
 
 
+def is_required(schema: Schema, key: str) -> bool:
+    """Return whether one class requires a field and every model around it."""
+    return all(_is_required_by_parent(schema, upper) for upper in keys_above(key))
+
+
+def _is_required_by_parent(schema: Schema, key: str) -> bool:
+    """Return whether the model that contains a field requires it, under its own name or a shared one."""
+    parent_key, _, name = key.rpartition(".")
+    names = {name, *(part.common for part in schema.find(key))}
+    parents = schema.find(parent_key) if parent_key else [schema]
+    for parent in parents:
+        for option in parent.options:
+            if not names.isdisjoint(option.required):
+                return True
+    return False
+
+
 def merge_with_default(schemas: Sequence[Schema], key: str, *, default: Any, pushed: Any, whole_keys: Set[str]) -> Any:
     """Return the value that a worker makes of a default and of the *pushed* value, which is UNSET if there is none.
 
-    At every depth, pushed entries extend the default, and a dict in *whole_keys* replaces it. A model always keeps the
-    other fields of its default.
+    At every depth, pushed entries extend the default, and a dict in *whole_keys* replaces it. A model keeps the other
+    fields of its default, unless the push selects another member of a union.
     """
     if pushed is UNSET:
         return default
     if not (isinstance(pushed, dict) and isinstance(default, dict)):
         return pushed
-    if key in whole_keys and not _is_same_model(schemas, key, default, pushed):
+    may_replace = key in whole_keys or _is_union_of_models(schemas, key)
+    if may_replace and not _is_same_model(schemas, key, default, pushed):
         return pushed
     merged = dict(default)
     for name, entry in pushed.items():
@@ -76,11 +94,19 @@ def merge_with_default(schemas: Sequence[Schema], key: str, *, default: Any, pus
     return merged
 
 
+def _is_union_of_models(schemas: Sequence[Schema], key: str) -> bool:
+    return any(len(_models_in(part)) > 1 for schema in schemas for part in schema.find(key))
+
+
+def _models_in(schema: Schema) -> list[Schema]:
+    return [option for option in schema.options if option.properties]
+
+
 def _is_same_model(schemas: Sequence[Schema], key: str, default: Mapping[str, Any], pushed: Mapping[str, Any]) -> bool:
     """Return whether the default and the pushed value at a key are fields of the same model."""
     for schema in schemas:
         for part in schema.find(key):
-            if any(member.properties and _fits(member, default) and _fits(member, pushed) for member in part.options):
+            if any(_fits(member, default) and _fits(member, pushed) for member in _models_in(part)):
                 return True
     return False
 
@@ -125,10 +151,15 @@ def _list_possible_members(place: _Place) -> list[Schema]:
     """Return the models that a field may hold. Empty if the schema does not have the defaults of that model."""
     if _may_be_withheld_none(place):
         return []
-    members = [option for option in place.schema.options if option.properties]
+    members = _models_in(place.schema)
     if len(members) < 2:
         return members
-    return [member for member in members if _may_hold_member(place, member)]
+    pushed = place.pushed if isinstance(place.pushed, dict) else {}
+    if not _has_default_object(place):
+        return [member for member in members if _fits(member, pushed)]
+    # The schema has the values of the default, which are wrong for a member that a push selects instead.
+    candidates = _find_members_of_default(place, members)
+    return candidates if all(_fits(member, pushed) for member in candidates) else []
 
 
 def _may_be_withheld_none(place: _Place) -> bool:
@@ -139,18 +170,21 @@ def _may_be_withheld_none(place: _Place) -> bool:
     return any(option.type == "null" for option in schema.options)
 
 
-def _may_hold_member(place: _Place, member: Schema) -> bool:
-    """Return whether a field may hold this member of its union, with the defaults that the schema gives the member."""
-    if isinstance(place.pushed, dict) and not _fits(member, place.pushed):
-        return False
+def _has_default_object(place: _Place) -> bool:
     default = place.schema.default
-    if isinstance(default, dict):
-        # All members carry the values of this default, which are wrong for a member that a push selects instead.
-        return _fits(member, default)
-    if default is UNSET and not place.is_required:
-        # Under a `default_factory`, only the member that the factory creates has defaults.
-        return _has_defaults(member)
-    return True
+    return isinstance(default, dict) or (default is UNSET and not place.is_required)
+
+
+def _find_members_of_default(place: _Place, members: Sequence[Schema]) -> list[Schema]:
+    """Return the members of a union that its default may be."""
+    if isinstance(place.schema.default, dict):
+        return [member for member in members if _fits(member, place.schema.default)]
+    # Under a `default_factory`, only the member that the factory creates has defaults.
+    with_defaults = [member for member in members if _published_defaults(member)]
+    if len(with_defaults) < 2:
+        return with_defaults
+    # The default is withheld as secret, and every member has the values for the names that it shares with it.
+    return [member for member in with_defaults if _is_complete(member) and _fits(member, _published_defaults(member))]
 
 
 def _fits(member: Schema, values: Mapping[str, Any]) -> bool:
@@ -162,5 +196,10 @@ def _fits(member: Schema, values: Mapping[str, Any]) -> bool:
     return True
 
 
-def _has_defaults(member: Schema) -> bool:
-    return any(field.default is not UNSET for field in member.properties.values())
+def _published_defaults(member: Schema) -> dict[str, Any]:
+    return {name: field.default for name, field in member.properties.items() if field.default is not UNSET}
+
+
+def _is_complete(member: Schema) -> bool:
+    """Return whether each field of a model has a published default, or is secret."""
+    return all(field.secret or field.default is not UNSET for field in member.properties.values())

@@ -81,6 +81,8 @@ class SettingAnswer(Struct, frozen=True):
     """The number of online workers that do not report their local settings, such as those before version 0.5.0."""
     outliers: tuple[Outliers, ...] = ()
     """The workers that do not hold the fleet's value, or may not. Each is counted for one reason."""
+    is_partial: bool = False
+    """Whether `value` has only the pushed entries of a dict. Workers add them to a default that is not known here."""
 
 
 class SettingsAnswer(Struct, frozen=True):

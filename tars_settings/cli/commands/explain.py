@@ -22,6 +22,7 @@ from tars_settings.cli.views.settings import (
     class_warnings,
     disconnected_warnings,
     format_setting,
+    partial_warnings,
     rejection_warnings,
     style_setting,
     unreported_warnings,
@@ -121,7 +122,7 @@ def _list_warnings(
     snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting], notes: Sequence[Note]
 ) -> list[str]:
     """Return the reasons why workers may not hold the values of the journals."""
-    warnings = list(class_warnings(settings))
+    warnings = [*partial_warnings(settings), *class_warnings(settings)]
     is_rejection_in_view = is_terminal() and not is_json() and any(note.kind == "refused" for note in notes)
     if not is_rejection_in_view:
         warnings += rejection_warnings(scope, settings)

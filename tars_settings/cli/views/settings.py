@@ -76,6 +76,8 @@ def format_set_by(
         return Line(Span(format_source(setting.source), "warning"))
 
     spans = [Span(_format_fleet_origin(snapshot, scope, setting, is_compact=is_compact), "dim"), *overrides]
+    if setting.is_partial:
+        spans.append(Span("plus any default entries", "dim"))
     spans.append(Span(_format_local_origin(setting), "warning"))
     for outliers in setting.outliers:
         if outliers.reason in _SUMMARIES:
@@ -355,12 +357,22 @@ def value_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setti
             yield _describe_local(snapshot, scope, setting)
         elif not setting.assignment and setting.required:
             yield f"{key} is required, and no value is pushed to {scope}."
-        elif not setting.assignment and _is_default_unknown(snapshot, scope, setting):
+        uses_default = not (setting.assignment or setting.required or _is_local_everywhere(setting))
+        if uses_default and _is_default_unknown(snapshot, scope, setting):
             reason = "it is secret" if setting.info.secret else "each worker computes it"
             yield f"The default of {key} is not published, because {reason}."
+    yield from partial_warnings(settings)
     yield from _missing_model_warnings(snapshot, scope, settings)
     yield from class_warnings(settings)
     yield from rejection_warnings(scope, settings)
+
+
+def partial_warnings(settings: Sequence[Setting]) -> Iterator[str]:
+    """Yield a warning for each dict of which only the pushed entries are known."""
+    for setting in settings:
+        if setting.is_partial:
+            key = setting.info.key
+            yield f"The default of {key} is not published, so workers may hold more entries than were pushed."
 
 
 def _missing_model_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 import msgspec
 from msgspec import UNSET
+from msgspec.structs import replace
 
 from tars_settings.errors import PushError
 from tars_settings.fleet.changes import Changes
@@ -18,6 +19,8 @@ from tars_settings.protocol.legacy.markers import restore_marker, undo_marker
 from tars_settings.protocol.merge import Assignment, effective, look_up, merge, split_assignments
 from tars_settings.protocol.names import KeySet, keys_above
 from tars_settings.protocol.temporary import CANCEL_TTL_S, ends_at
+from tars_settings.schema.aliases import rename_fields
+from tars_settings.schema.model import Schema
 from tars_settings.schema.shared_names import SharedNames, list_permanent_values
 
 
@@ -35,7 +38,7 @@ class RollbackPlanner:
     is_complete_at: Callable[[int], bool]
     """Returns whether `assignments` contains every value that was in effect at a revision."""
     now_unix_s: float
-    shared_names: SharedNames
+    schemas: Sequence[Schema]
 
     def plan(self, epoch: int | None = None, to: int | None = None) -> Changes:
         """Return the changes that undo one push, by default the latest, or that restore the state after push *to*.
@@ -114,8 +117,8 @@ class RollbackPlanner:
 
         A restored value becomes the latest push, and would win over values that were pushed after the original.
         """
-        changes = changes_to_restore(target, keys, reason)
-        names = self.shared_names
+        changes = changes_to_restore(self._with_field_names(target, keys), keys, reason)
+        names = SharedNames(self.schemas)
         values = dict(changes.values)
         unset = list(changes.unset)
         restored = KeySet(changes.values)
@@ -136,6 +139,17 @@ class RollbackPlanner:
             elif not KeySet(changes.keys).overlaps(own.key) or restored.has_below(own.key):
                 values.setdefault(own.key, own.value)
         return Changes(values, tuple(unset), reason)
+
+    def _with_field_names(self, assignments: Iterable[Assignment], keys: set[str]) -> Iterator[Assignment]:
+        """Yield the assignments. An object of which only parts are restored gets the names that *keys* use."""
+        schemas = [schema for schema in self.schemas if any(map(schema.find, keys))]
+        parts = KeySet(keys)
+        for assignment in assignments:
+            if parts.has_below(assignment.key) and keys.isdisjoint(keys_above(assignment.key)):
+                described = [part for schema in schemas for part in schema.find(assignment.key)]
+                yield replace(assignment, value=rename_fields(described, assignment.value))
+            else:
+                yield assignment
 
     def _as_pushed(self, changes: Changes, since: int) -> Changes:
         """Rename the keys to those that the undone pushes used, so that the rollback reaches the same workers."""

@@ -47,7 +47,8 @@ def masked_settings(
             has_masked_default = _is_masked_by_worker(setting.info.default) and _is_masked_by_worker(shown.value)
             is_masked = shown.value != setting.value or has_masked_default
         info = replace(setting.info, default=defaults[key], secret=key in secret or is_masked)
-        result.append(replace(shown, info=info))
+        is_confirmed = used is not None and used.value == shown.value
+        result.append(replace(shown, info=info, is_partial=setting.is_partial and not is_confirmed))
     return result
 
 

@@ -15,7 +15,7 @@ from tars_settings.mask import MASK, has_secret_name, mask_value
 from tars_settings.protocol.names import ALL, KeySet, keys_above, service_of
 from tars_settings.protocol.status import hash_schema
 from tars_settings.schema.aliases import find_names, find_own_name
-from tars_settings.schema.defaults import Default, find_default
+from tars_settings.schema.defaults import Default, find_default, is_required
 from tars_settings.schema.model import Schema, SettingInfo, mask_defaults, parse_schema, parse_setting_infos
 from tars_settings.schema.validation import validation_error
 from tars_settings.text import plural
@@ -251,7 +251,7 @@ class ScopeSchema:
     def is_required(self, key: str) -> bool:
         """Return whether a setting has no default in any class that defines it."""
         schemas = [schema for schema in self.schemas if schema.find(key)]
-        return bool(schemas) and all(_is_required(schema, key) for schema in schemas)
+        return bool(schemas) and all(is_required(schema, key) for schema in schemas)
 
     def omits_default(self, key: str, pushed: Mapping[str, Any] = {}) -> bool:
         """Return whether a setting has a default that the schemas omit: a secret, or the result of a factory.
@@ -315,23 +315,6 @@ class ScopeSchema:
         if len(distinct) > MAX_ERRORS:
             shown.append(f"and {plural(len(distinct) - MAX_ERRORS, 'more error')}")
         return "; ".join(shown)
-
-
-def _is_required(schema: Schema, key: str) -> bool:
-    """Return whether one class requires a field and every model around it."""
-    return all(_is_required_by_parent(schema, upper) for upper in keys_above(key))
-
-
-def _is_required_by_parent(schema: Schema, key: str) -> bool:
-    """Return whether the model that contains a field requires it, under its own name or a shared one."""
-    parent_key, _, name = key.rpartition(".")
-    names = {name, *(part.common for part in schema.find(key))}
-    parents = schema.find(parent_key) if parent_key else [schema]
-    for parent in parents:
-        for option in parent.options:
-            if not names.isdisjoint(option.required):
-                return True
-    return False
 
 
 def merge_infos(infos: Sequence[SettingInfo]) -> SettingInfo:

@@ -20,10 +20,19 @@ from tars_settings.protocol.merge import (
     without_hidden,
 )
 from tars_settings.protocol.names import KeySet, overlap, service_of, top_level_field
-from tars_settings.schema.defaults import find_default, merge_with_default
+from tars_settings.schema.defaults import find_default, is_required, merge_with_default
 from tars_settings.schema.model import Schema, SettingInfo
 
-USAGE_FIELDS = ("required", "workers", "set_locally", "local_sources", "refused", "unreported", "outliers")
+USAGE_FIELDS = (
+    "required",
+    "workers",
+    "set_locally",
+    "local_sources",
+    "refused",
+    "unreported",
+    "outliers",
+    "is_partial",
+)
 """The fields of `Setting` that tell whether workers hold its value. `--json` and the HTTP API copy them."""
 MAX_OUTLIER_NAMES = 10
 
@@ -90,6 +99,8 @@ class Setting(Struct, frozen=True):
     """The number of online workers that do not report their local settings, such as those before version 0.5.0."""
     outliers: tuple[Outliers, ...] = ()
     """The workers that do not hold the fleet's value, or may not. Each is counted for one reason."""
+    is_partial: bool = False
+    """Whether `value` has only the pushed entries of a dict. Workers add them to a default that is not known here."""
 
 
 def build_settings(
@@ -119,8 +130,19 @@ def build_settings(
         pushed = look_up(values, key)
         value = merge_with_default(all_schemas, key, default=info.default, pushed=pushed, whole_keys=whole_keys)
         latest = max(origins_at(origins, key).values(), key=attrgetter("push"), default=None)
-        settings.append(Setting(info, value, assignment=latest, services=_find_services(key, schemas)))
+        extends_default = isinstance(pushed, dict) and key not in whole_keys
+        is_partial = extends_default and _is_default_omitted(info, all_schemas, values)
+        services = _find_services(key, schemas)
+        settings.append(Setting(info, value, assignment=latest, services=services, is_partial=is_partial))
     return settings
+
+
+def _is_default_omitted(info: SettingInfo, schemas: Sequence[Schema], pushed: Mapping[str, Any]) -> bool:
+    """Return whether a setting has a default that *info* lacks, because it is secret, computed or one of several."""
+    schema = next((schema for schema in schemas if schema.find(info.key)), None)
+    if schema is None or is_required(schema, info.key):
+        return False
+    return info.differs or find_default([schema], info.key, pushed).kind == "unknown"
 
 
 def _find_shared_names(schemas: Iterable[Schema]) -> dict[str, str]:

@@ -36,7 +36,6 @@ from tars_settings.schema.encoding import encode_value
 from tars_settings.schema.lookup import find_keys
 from tars_settings.schema.model import Schema, parse_schema, parse_setting_infos
 from tars_settings.schema.parsing import parse_texts
-from tars_settings.schema.shared_names import SharedNames
 
 MAX_REFUSALS = 10_000
 
@@ -256,7 +255,7 @@ class FleetSnapshot:
             aliases=aliases,
             is_complete_at=is_complete,
             now_unix_s=self.pushes.now(),
-            shared_names=SharedNames(self.report(service_of(scope)).schemas),
+            schemas=self.report(service_of(scope)).schemas,
         )
         return planner.plan(epoch, to)
 

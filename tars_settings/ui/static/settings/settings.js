@@ -189,6 +189,7 @@ function details(setting, row, scope) {
     info.restart && "Takes effect after a restart",
     info.local && "Can be set only in the worker's environment",
     !source && (assignment ? describePush(assignment, row, scope) : required && "Required: has no default"),
+    setting.is_partial && "The default is not published, so workers may hold more entries",
     !source && local > 0 && `Set locally on ${local.toLocaleString("en")} of ${count(workers, "worker")}`,
     h("a", { href: `#${scope}/${info.key}`, "aria-label": `Link to this setting, ${info.key}` }, "Link to this setting"),
   ]);
