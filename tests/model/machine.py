@@ -20,7 +20,19 @@ from tars_settings.fleet.display.differences import key_of_part
 from tars_settings.fleet.preview.preview import preview_push
 from tars_settings.testing import InMemoryFleet
 from tests.model.hosts import Host, holds, to_key
-from tests.model.reference import UNSET, Entry, Scope, flatten, is_under, look_up, overlaps, overlay
+from tests.model.reference import (
+    UNSET,
+    Entry,
+    Items,
+    Scope,
+    flatten,
+    has_all_names,
+    is_under,
+    look_up,
+    overlaps,
+    overlay,
+    rename,
+)
 from tests.model.shapes import NUMBER, TEXT
 
 SCOPES = ("app", "app@east", "app@one", "_all", "app@west")
@@ -33,7 +45,8 @@ scopes = st.sampled_from(SCOPES)
 pairs = st.sampled_from([("app", "app@east"), ("_all", "app"), ("app@east", "app@one")])
 """A scope, and a stronger one."""
 ttls = st.sampled_from([0, 0, 0, TTL_S])
-choices = st.integers(0, 11)
+CHOICES = 12
+choices = st.integers(0, CHOICES - 1)
 changes = st.lists(st.tuples(choices, st.sampled_from([*THOUSANDS, None, None]), choices), min_size=1, max_size=2)
 """Each change is the number of a key, the thousands of the new value (None unsets), and the number of a pattern."""
 
@@ -44,6 +57,9 @@ def pick(options, number):
 
 class FleetMachine(RuleBasedStateMachine):
     """Three workers. `one` stops and restarts, and `witness`, which has the same scopes, runs throughout."""
+
+    note = staticmethod(note)
+    """Adds a line to the report of a failure."""
 
     def __init__(self, shape):
         super().__init__()
@@ -208,7 +224,8 @@ class FleetMachine(RuleBasedStateMachine):
             if not overlaps(to_key(text), *entries):
                 entries[to_key(text)] = Entry(to_key(text), value, expires)
                 is_renamed = variant % 3 and all(host.is_renamed for host in self.hosts)
-                spelled[self.shape.renames.get(text, text) if is_renamed else text] = value
+                as_typed = rename(value, self.shape.aliases) if force and variant % 2 else value
+                spelled[self.shape.renames.get(text, text) if is_renamed else text] = as_typed
         own = self.scopes[scope]
         if own.pushes and [entry[:2] for entry in entries.values()] == [entry[:2] for entry in own.pushes[-1].entries]:
             return False  # The operator would take it for the same command again.
@@ -226,15 +243,19 @@ class FleetMachine(RuleBasedStateMachine):
             return False
         if result.is_unchanged:
             return False
+        was_predictable = self._is_predictable(scope)
         own.push(result.epoch, list(entries.values()))
         before, was_valid = dict(self.states), dict(self.was_valid)
         self._check_push(scope, result)
-        self._check_preview(preview, result, before, was_valid, has_unset=len(values) < len(spelled))
+        if was_predictable and self._is_predictable(scope):
+            self._check_preview(preview, result, before, was_valid, has_unset=len(values) < len(spelled))
         return True
 
     def _fill(self, pattern, thousands):
         if isinstance(pattern, dict):
             return {name: self._fill(inner, thousands) for name, inner in pattern.items()}
+        if isinstance(pattern, list):
+            return Items(self._fill(item, thousands) for item in pattern)
         if pattern not in (NUMBER, TEXT):
             return pattern
         number = 1000 * thousands + next(self.serial)
@@ -243,10 +264,13 @@ class FleetMachine(RuleBasedStateMachine):
 
     def _assignable(self):
         """Return the top-level numbers that only the fleet sets, if the class has another key to push."""
+        if self.shape.is_frozen:
+            return []
         if vars(self.other.settings).keys() - type(self.other.settings).model_fields.keys():
             return []  # As in plain Python, an assignment leaves cached properties stale.
         taken = {*self.shape.environment, *self.shape.renames, *self.shape.derived, *(self.shape.copy or ())}
         names = [text for text, patterns in self.shape.keys.items() if patterns[0] == NUMBER and "." not in text]
+        names = [name for name in names if self.states["other"].types.get((name,)) in ("int", "NoneType")]
         return [name for name in names if name not in taken and len(self.shape.keys) > 1]
 
     def _undoable(self):
@@ -289,12 +313,19 @@ class FleetMachine(RuleBasedStateMachine):
     def _twin(self, host, scopes=None):
         return host.twin(self._tree(host, scopes))
 
+    def ignores_a_field(self, host, state):
+        """Return whether a pushed field belongs to another member of a union. Reads and previews do not know that."""
+        return self.shape.has_union and not has_all_names(state.tree, self._tree(host))
+
+    def _is_predictable(self, scope):
+        return not any(self.ignores_a_field(host, self.states[host.name]) for host in self._online(scope))
+
     def _check_push(self, scope, result):
         push = self.scopes[scope].pushes[-1]
         before = dict(self.states)
         changes = {".".join(entry.key): "unset" if entry.value is UNSET else entry.value for entry in push.entries}
         kind = "rollback" if push.is_rollback else "push"
-        note(f"  {kind} {result.epoch} to {scope}: {changes}, expires {push.entries[0].expires}: {result.summary}")
+        self.note(f"  {kind} {result.epoch} to {scope}: {changes}, expires {push.entries[0].expires}: {result.summary}")
         self._check([entry.key for entry in push.entries], is_undo=push.is_rollback)
         assert not result.waiting
         assert result.online == {f"app@{host.name}" for host in self._online(scope)}
@@ -341,6 +372,8 @@ class FleetMachine(RuleBasedStateMachine):
                 own = map(to_key, (*self.shape.arguments, *(self.shape.copy or ())))
                 assert overlaps(key, *flatten(host.environment), *own), f"{host.name} contradicts {caveat}"
         for difference in preview.differences:
+            if any(isinstance(part, int) for part in difference.path):
+                continue  # It is about an item of a list.
             key = key_of_part(difference)
             excepted = [to_key(old_names.get(it.key, it.key)) for it in caveats if it.kind != "restart"]
             if not overlaps(to_key(old_names.get(key, key)), *excepted):
@@ -368,6 +401,8 @@ class FleetMachine(RuleBasedStateMachine):
             value = look_up(own.tree(self.now), key)
             if remark.kind == "refused":
                 assert self._twin(host) is None, "a valid push was reported as rejected"
+            elif remark.kind == "unknown":
+                assert look_up(state.tree, key) is UNSET, f"{host.name} has the setting {remark.key}"
             elif remark.kind == "hidden":
                 is_assigned = look_up(state.tree, key) in self.assigned
                 assert is_assigned or look_up(host.environment, key) is not UNSET, "no local source sets it"
@@ -376,7 +411,7 @@ class FleetMachine(RuleBasedStateMachine):
                 held = look_up(state.tree, key)
                 assert value is UNSET or not holds(state, key, value) or overlaps(key, *flatten(host.environment))
                 if isinstance(held, int) and held in self.pushed:
-                    assert remark.message.startswith(f"{held},"), f"the worker holds {held}, not {remark.message}"
+                    assert remark.message.startswith((f"{held},", "*")), f"the worker holds {held}: {remark.message}"
 
     def _live_values(self):
         return {value for scope in self.scopes.values() for value in scope.live_values(self.now)}
@@ -394,9 +429,10 @@ class FleetMachine(RuleBasedStateMachine):
         for host in self._online():
             before, state, twin = self.states[host.name], host.state(), self._twin(host)
             if state.tree != before.tree:
-                note(f"    {host.name} holds {state.tree}")
+                self.note(f"    {host.name} holds {state.tree}")
             if twin:
-                assert state.comparable == twin.comparable, f"{host.name} differs from plain pydantic-settings"
+                differences = state.differences(twin)
+                assert not differences, f"{host.name} differs from plain pydantic-settings: {differences}"
             # A removal that was rejected until another push made it valid is rejected again if that push is undone.
             returned = (state.values - before.values) & gone - (self.kept if is_undo else set())
             assert not returned, f"a removed value has returned on {host.name}"
@@ -430,13 +466,16 @@ class FleetMachine(RuleBasedStateMachine):
             if overlaps(key, *flatten(host.environment)):
                 assert (setting.set_locally, setting.local_sources) == (1, ("environment",)), f"{key} is local"
             elif setting.set_locally:
-                assert overlaps(key, *own) or held in self.assigned, f"{key} is not local on {host.name}"
+                has_lost_default = key[0] in host.environment  # A variable replaces the default of the whole field.
+                is_local = has_lost_default or overlaps(key, *own) or held in self.assigned
+                assert is_local, f"{key} is not local on {host.name}"
             elif setting.refused:
                 assert self._twin(host) is None, f"{key} is listed as rejected"
             elif setting.workers and held is not UNSET and not overlaps(key, *computed):
                 is_published = setting.assignment or setting.value is not None
-                is_listed = holds(state, key, setting.value)
-                assert is_listed or not is_published, f"{key} is listed as {setting.value}, not {held}"
+                is_listed = holds(state, key, self.shape.without_aliases(setting.value))
+                is_excused = not is_published or self.ignores_a_field(host, state)
+                assert is_listed or is_excused, f"{key} is listed as {setting.value}, not {held}"
 
     def _check_unnamed(self, host, before, state, named, is_undo):
         """A push changes nothing that it does not name, except that it can make a rejected value valid.
@@ -450,10 +489,13 @@ class FleetMachine(RuleBasedStateMachine):
                 self.first_generated[host.name][key] = value
             else:
                 assert value == first, f"{key} was generated again on {host.name}"
-        if is_undo and named:
+        if (is_undo and named) or (self._twin(host) is None and self.ignores_a_field(host, state)):
             return
         old, new, tree = flatten(before.tree), flatten(state.tree), self._tree(host)
         ignored = [*named, *map(to_key, (*self.shape.derived, *self.shape.generated, *host.assigned))]
+        for key, type_name in state.types.items():
+            if before.types.get(key, type_name) != type_name and overlaps(key, *named):
+                ignored.append(key)  # The push has selected another member of a union.
         for key in (key for key in old.keys() & new.keys() if old[key] != new[key] and not overlaps(key, *ignored)):
             assert not self.was_valid[host.name], f"{key} has changed on {host.name}"
             is_later = new[key] in self.pushed and self._is_preferred(host, new[key], old[key])

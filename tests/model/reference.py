@@ -13,6 +13,20 @@ UNSET = object()
 class Whole(dict):
     """An object that was pushed as a whole. It replaces the default of a dict."""
 
+    def __repr__(self):
+        return f"Whole({super().__repr__()})"
+
+
+class Items(list):
+    """A list. It is one value, which can be in a set like any other leaf."""
+
+    def __hash__(self):
+        return len(self)
+
+
+class AmbiguousError(Exception):
+    """Fields of several members of a union were pushed without a tag. The manual does not say which one results."""
+
 
 class Entry(NamedTuple):
     key: tuple[str, ...]
@@ -50,11 +64,27 @@ def look_up(tree, key):
     return tree
 
 
+def has_all_names(tree, other):
+    """Return whether a tree has every name of another one, wherever both have a dict."""
+    if not (isinstance(tree, dict) and isinstance(other, dict)):
+        return True
+    return all(name in tree and has_all_names(tree[name], inner) for name, inner in other.items())
+
+
 def overlay(lower, upper):
     if not (isinstance(lower, dict) and isinstance(upper, dict)):
         return upper
     kind = Whole if Whole in (type(lower), type(upper)) else dict
     return kind(lower | {name: overlay(lower.get(name), value) for name, value in upper.items()})
+
+
+def rename(value, names):
+    """Return a value in which the keys of dicts are replaced by their entries in *names*, at any depth."""
+    if isinstance(value, list):
+        return type(value)(rename(item, names) for item in value)
+    if isinstance(value, dict):
+        return type(value)({names.get(name, name): rename(inner, names) for name, inner in value.items()})
+    return value
 
 
 def _whole(value):
@@ -117,7 +147,8 @@ class Scope:
         permanent = effective([entry for entry in log if entry.expires == math.inf], 0)
         inside = [entry for entry in permanent if is_under(entry.key, *roots) and entry.key not in roots]
         outside = to_tree(entry for entry in permanent if entry not in inside)
-        entries = [*(Entry(root, look_up(outside, root), is_restored=True) for root in roots), *inside]
+        entries = [*(Entry(root, look_up(outside, root), is_restored=True) for root in roots)]
+        entries += [entry._replace() for entry in inside]  # Copies, because entries are told apart by identity.
         self.pushes.append(Push(revision, entries, self.log, is_rollback=True))
         # The earlier entries keep their order, which decides what an unset among them has removed.
         earlier = [entry for entry in log if is_under(entry.key, *roots) or any(entry is it for it in self.log)]

@@ -24,15 +24,20 @@ from pydantic import (
     field_validator,
     model_validator,
 )
+from pydantic.alias_generators import to_camel
+
+from tests.model.reference import rename
 
 # ruff: noqa: N803 - `Number` is a type.
 
 NUMBER = "number"
 TEXT = "text"
 """In the pattern of a value, these stand for a new number, and for one as a string."""
+VERSION_SUFFIX = "/v1"
+"""What a converting validator appends to a string."""
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class Shape:
     name: str
     define: Callable
@@ -51,7 +56,7 @@ class Shape:
     environment: dict = field(default_factory=dict)
     """What the environment of one host sets."""
     aliases: dict = field(default_factory=dict)
-    """The names under which the plain class takes top-level fields."""
+    """The names under which the plain class takes its fields."""
     compacts: bool = False
     """Whether histories can be long enough for a journal to be compacted. They take several times as long."""
     copy: dict | None = None
@@ -62,6 +67,21 @@ class Shape:
     """The new names of fields in the next release, which `define` returns for `renamed=True`."""
     restart_only: tuple = ()
     """The keys that the application reads only at startup."""
+    is_frozen: bool = False
+    """Whether the class is frozen, so that no instance of it can be joined."""
+    has_union: bool = False
+    """Whether a pushed field can belong to another member of a union than the one in use."""
+    source: str = ""
+    """The code of a generated class."""
+    to_arguments: Callable | None = None
+    """Replaces `defaults`. It gets the plain class, the pushed values and the environment."""
+
+    def without_aliases(self, value):
+        """Return a value from an answer with field names. A list is shown as pushed, and a response has aliases."""
+        names = {}
+        for name, alias in self.aliases.items():
+            names |= {alias: name, to_camel(name): name}
+        return rename(value, names)
 
 
 SHAPES: list[Shape] = []

@@ -1,19 +1,32 @@
 """Rollouts in the model: whatever their end, workers hold what the pushes in the history imply."""
 
 import math
+from dataclasses import replace
+from itertools import count
 
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from tests.model.generated.generator import generate_shape
 from tests.model.hosts import to_key
 from tests.model.machine import THOUSANDS, FleetMachine, pick
 from tests.model.reference import Entry
-from tests.model.shapes import SHAPES
+from tests.model.shapes import NUMBER, SHAPES
+
+
+def with_nested_number(seed):
+    """Return the shape of a generated class, whose only key is a number inside a model or dict."""
+    attempts = count()
+    while True:
+        shape = generate_shape(f"rollout {seed} {next(attempts)}")
+        for key, patterns in shape.keys.items():
+            if "." in key and patterns == [NUMBER] and not shape.has_union:
+                return replace(shape, keys={key: patterns}, environment={})
 
 
 def roll_out(machine, thousands):
-    """Roll out a value to `west`, then `east`, and check all workers after each stage. Return the final state."""
+    """Roll out a value to `west`, then `east`, and check all workers after each stage."""
     text = pick(machine.shape.keys, 0)
     key, value = to_key(text), machine._fill(machine.shape.keys[text][0], thousands)
     canaries = {}
@@ -35,10 +48,9 @@ def roll_out(machine, thousands):
     machine._check([key], is_undo=True)
     is_everywhere = all(value in state.values for state in machine.states.values())
     assert (rollout.state == "completed") == is_everywhere
-    return rollout.state
 
 
-@pytest.mark.parametrize("shape", SHAPES[:2], ids=lambda shape: shape.name)
+@pytest.mark.parametrize("shape", [*SHAPES[:2], *map(with_nested_number, range(2))], ids=lambda shape: shape.name)
 @settings(max_examples=3, deadline=None, derandomize=True)
 @given(history=st.lists(st.sampled_from(THOUSANDS), min_size=1, max_size=3))
 @example(history=[6, 2, 5, 3])  # 6,000 is invalid in the first stage, and 5,000 in the second.
@@ -46,6 +58,7 @@ def test_workers_hold_a_value_only_after_a_completed_rollout(shape, history):
     machine = FleetMachine(shape)
     try:
         for thousands in history:
-            assert roll_out(machine, thousands) == "aborted" or thousands < 5
+            roll_out(machine, thousands)
+            assert all(map(machine._twin, machine.hosts)), "an invalid value has stayed"
     finally:
         machine.teardown()

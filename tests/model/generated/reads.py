@@ -1,0 +1,65 @@
+"""Checks that `get` and `list` agree with each other, and with what the applications hold."""
+
+import json
+
+from tests.model.hosts import holds, includes, normalise, to_key
+from tests.model.reference import UNSET, look_up
+
+MASK = "**********"
+
+
+def check_reads(machine, operator, scope, field):
+    """Check the answers about the settings in a top-level field, or about all settings if *field* is None."""
+    table = operator.run("list", scope, "--all", "--reveal").stdout
+    lines = {line.split()[0]: line for line in table.splitlines()}
+    for row in operator.read("list", scope, "--all", "--reveal"):
+        if field in (None, to_key(row["key"])[0]):
+            _check_setting(machine, operator, scope, row, lines[row["key"]])
+
+
+def _check_setting(machine, operator, scope, row, line):
+    key = to_key(row["key"])
+    command = f"get {scope} {row['key']}"
+    output = operator.run(*command.split(), "--reveal", "--json")
+    assert output.exit_code == 0, f"{command} has failed: {output.stderr}"
+    stated = json.loads(output.stdout)
+    assert stated == row["value"], f"{command} prints {stated}, and list has {row['value']}"
+
+    stated = machine.shape.without_aliases(stated)
+    outliers = {name for group in row["outliers"] for name in group["workers"]}
+    for host in machine.hosts:
+        if not host.live or scope not in host.scopes or f"app@{host.name}" in outliers:
+            continue
+        state = machine.states[host.name]
+        held = look_up(state.tree, key)
+        if machine.ignores_a_field(host, state):
+            continue
+        problem = f"{command} prints {stated}, but {host.name} holds {held}"
+        if row["is_partial"]:
+            assert holds(state, key, stated) or held is UNSET, problem
+            assert "is not published" in output.stderr, f"{problem}, and get has no warning"
+            assert "default entries" in line, f"{problem}, and list has no mark: {line}"
+        elif not (_is_true(stated, held, key, state.types) or _is_default_of_optional_secret(row)):
+            assert stated is None, problem
+            assert "is not published" in output.stderr, f"{problem}, and get has no warning"
+            assert "computed" in line or MASK in line, f"{problem}, and list has no mark: {line}"
+
+
+def _is_default_of_optional_secret(row):
+    """It is shown as null, whatever it is."""
+    return row["secret"] and row["nullable"] and not row["set_by"]
+
+
+def _is_true(stated, held, key, types):
+    """Return whether an answer states a value. A model inside a dict or list is shown without its defaults."""
+    if held is UNSET:
+        return stated is None  # The model that has this field does not exist.
+    if isinstance(stated, list) and isinstance(held, list):
+        stated, held = dict(enumerate(stated)), dict(enumerate(held))
+    if not (isinstance(stated, dict) and isinstance(held, dict)):
+        return normalise(stated) == normalise(held)
+    if types[key] not in ("dict", "list", "tuple"):
+        return includes(held, stated)
+    if stated.keys() != held.keys():
+        return False
+    return all(_is_true(inner, held[name], (*key, name), types) for name, inner in stated.items())

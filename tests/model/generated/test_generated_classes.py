@@ -1,0 +1,88 @@
+"""The model test with generated classes. `MODEL_CLASSES` sets their number, and `MODEL_SEED` chooses other ones."""
+
+import os
+import random
+from contextlib import contextmanager
+from dataclasses import replace
+from itertools import islice
+
+import pytest
+from hypothesis import HealthCheck, Phase, seed, settings
+from hypothesis.stateful import run_state_machine_as_test
+
+from tests.model.generated.generator import generate_shape
+from tests.model.generated.reads import check_reads
+from tests.model.hosts import Host, to_key
+from tests.model.machine import CHOICES, SMALL_HOST, FleetMachine
+from tests.support.command_line import Person
+
+CLASSES = int(os.environ.get("MODEL_CLASSES", "0")) or 36
+SEEDS = [f"{os.environ.get('MODEL_SEED', '')}-{number}" for number in range(CLASSES)]
+EPISODES = 3
+
+
+@contextmanager
+def generated(class_seed):
+    """Yield the shape of a generated class, and add its source to the report of a failure."""
+    shape = generate_shape(class_seed)
+    try:
+        yield shape
+    except Exception as error:
+        error.add_note(f"\n{shape.source}\n\nThe environment of `other`: {shape.environment}")
+        raise
+
+
+class Episodes(FleetMachine):
+    """Valid pushes to the parts of one field, which are then unset. Each push gets all checks of the machine."""
+
+    note = staticmethod(print)
+
+    def run(self, random, operator):
+        before = {name: state.comparable for name, state in self.states.items()}
+        keys = list(self.shape.keys)
+        field = to_key(random.choice(keys))[0]
+        numbers = [number for number, text in enumerate(keys) if to_key(text)[0] == field]
+        scopes = set()
+        for _ in range(random.randint(1, 3)):
+            scope = random.choice(["app", "app", "app@east"])
+            scopes.add(scope)
+            self._push(scope, [(random.choice(numbers), 1, random.randrange(CHOICES))], 0, force=random.random() < 0.3)
+        check_reads(self, operator, "app@east", field)  # For a group, they rely on the schema.
+        self._check_new_worker()
+        for scope in sorted(scopes):
+            self._push(scope, [(keys.index(field), None, 0)], 0, force=True)
+        assert {name: state.comparable for name, state in self.states.items()} == before, "an unset did not restore"
+
+    def _check_new_worker(self):
+        new = Host(self.shape, "new", ("east",), SMALL_HOST, joins_instance=False)
+        new.start(self.fleet)
+        assert new.state().comparable == self.states["witness"].comparable, "a new worker differs"
+        new.stop(self.fleet)
+
+
+@pytest.mark.parametrize("class_seed", SEEDS)
+def test_a_push_changes_what_it_names_and_nothing_else(class_seed, tmp_path):
+    with generated(class_seed) as shape:
+        machine = Episodes(shape)
+        operator = Person("ann", tmp_path)
+        try:
+            check_reads(machine, operator, "app@witness", None)  # The commands query this worker.
+            choose = random.Random(class_seed)
+            for _ in range(EPISODES):
+                machine.run(choose, operator)
+        finally:
+            machine.teardown()
+
+
+@pytest.mark.parametrize("class_seed", SEEDS)
+def test_workers_hold_what_the_manual_guarantees(class_seed):
+    options = settings(
+        max_examples=2,
+        stateful_step_count=10,
+        phases=[Phase.generate],
+        suppress_health_check=list(HealthCheck),
+        report_multiple_bugs=False,
+    )
+    with generated(class_seed) as shape:
+        shape = replace(shape, keys=dict(islice(shape.keys.items(), CHOICES)))
+        run_state_machine_as_test(seed(class_seed)(lambda: FleetMachine(shape)), settings=options)
