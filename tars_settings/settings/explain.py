@@ -21,6 +21,7 @@ from tars_settings.settings.model import FleetSettingsSource, Settings
 from tars_settings.settings.provenance import ASSIGNMENT, DOTENV, ENVIRONMENT, SECRETS_DIR, SOURCE_NAMES, Provenance
 from tars_settings.settings.redact import Redactor, has_nested_secret, is_from_secret_source, mask_setting, to_json_data
 from tars_settings.settings.state.assigned import find_own_values
+from tars_settings.settings.validation.local_keys import nested_source
 from tars_settings.text import author
 
 # The values of `Origin.source` that code tests for. They are public, so they cannot be reworded.
@@ -151,14 +152,23 @@ def _iter_origins(settings: Settings, key: str, path: list[ModelField]) -> Itera
     provenance: Provenance | None = getattr(settings, "__provenance__", None)
     if provenance is None:
         return
-    for class_name, values in provenance.local.by_source.items():
+    model, local = type(settings), provenance.local
+    names = [field.inputs for field in path]
+    has_local_origin = False
+    for class_name, values in local.by_source.items():
         if class_name == FleetSettingsSource.__name__:
+            # A nested settings class reads its own variables, which override the fleet.
+            value = input_at(local.above, names)
+            if value is not PydanticUndefined and not has_local_origin:
+                source = nested_source(model, key)
+                yield Origin(source, value, _find_place(model, local.files, key, source))
             yield from _iter_fleet_origins(provenance.assignments, key)
         elif class_name != "DefaultSettingsSource":
-            value = input_at(values, [field.inputs for field in path])
+            value = input_at(values, names)
             if value is not PydanticUndefined:
+                has_local_origin = True
                 source = SOURCE_NAMES.get(class_name, class_name)
-                yield Origin(source, value, _find_place(type(settings), provenance.local.files, key, source))
+                yield Origin(source, value, _find_place(model, local.files, key, source))
     default: Any = PydanticUndefined
     for field in path:
         default = getattr(default, field.name, field.default)

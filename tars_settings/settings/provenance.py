@@ -88,6 +88,8 @@ class Provenance:
     """The values set by the fleet and by test overrides, as nested dicts by field name."""
     unused: frozenset[str] = frozenset()
     """The keys in `requested` that a local value overrides, or that the class does not define."""
+    whole_keys: frozenset[str] = frozenset()
+    """The keys in `requested`, except the unused ones, that a push has set to a whole object."""
     displaced: Mapping[tuple[str, ...], Displaced] = field(default_factory=dict, repr=False)
     recomputed: Set[tuple[str, ...]] = frozenset()
     """The paths at which the object differs from the previous one, although no setting accounts for it."""

@@ -203,8 +203,9 @@ def iter_secrets(annotation: Any, value: Any, key: str = "") -> Iterator[str]:
 
     If a list or dict mixes secrets with other values, all count as secrets, except the other fields of its models.
     """
-    values = _attributes(value)
     fields = fields_of_types(types_in(annotation))
+    # An undeclared dataclass is an object of the application, which can refer back to itself.
+    values = _attributes(value) if fields or isinstance(value, BaseModel) else value
     if fields and isinstance(values, Mapping):
         for field in fields:
             for name in {field.name, *field.inputs} & values.keys():

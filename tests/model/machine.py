@@ -111,7 +111,9 @@ class FleetMachine(RuleBasedStateMachine):
                 # A rollback pushes the earlier value again. A worker that had rejected it may now accept a part.
                 is_retried = not was_valid[host.name] and (new.values - old.values) & self.pushed & self._live_values()
                 is_part = any(overlaps(entry.key, *keys) and entry.key not in keys for entry in earlier)
-                is_retried = is_retried or (not was_valid[host.name] and is_part)
+                is_retried = is_retried or (
+                    not was_valid[host.name] and (is_part or self._has_accepted(host, old, new))
+                )
                 assert is_retried or new.comparable == old.comparable, f"{host.name} was not restored"
 
     @rule(pair=pairs, key=choices, variant=choices, thousands=st.tuples(*2 * [st.sampled_from([1, 2, 3])]))
@@ -317,6 +319,11 @@ class FleetMachine(RuleBasedStateMachine):
         """Return whether a pushed field belongs to another member of a union. Reads and previews do not know that."""
         return self.shape.has_union and not has_all_names(state.tree, self._tree(host))
 
+    def _has_accepted(self, host, old, new):
+        """Return whether a worker has taken a pushed value between two states, even one that is not unique."""
+        pushed = flatten(self._tree(host))
+        return any(holds(new, key, value) and not holds(old, key, value) for key, value in pushed.items())
+
     def _is_predictable(self, scope):
         return not any(self.ignores_a_field(host, self.states[host.name]) for host in self._online(scope))
 
@@ -503,7 +510,8 @@ class FleetMachine(RuleBasedStateMachine):
             trees = (self.scopes[name].tree(self.now) for name in host.scopes if name in self.scopes)
             is_replaced = old[key] in self.pushed and all(look_up(it, key) != old[key] for it in trees)
             is_replaced = is_replaced and new[key] not in self.pushed
-            assert is_later or is_replaced or look_up(tree, key) in (UNSET, new[key]), f"{key} was reset on {host.name}"
+            is_as_pushed = look_up(tree, key) is UNSET or holds(state, key, look_up(tree, key))
+            assert is_later or is_replaced or is_as_pushed, f"{key} was reset on {host.name}"
 
     def _is_preferred(self, host, value, other):
         """Return whether a value comes after another one in the order of the host's scopes and their pushes."""

@@ -1,5 +1,6 @@
 """Texts of a program without secrets."""
 
+from dataclasses import dataclass
 from typing import Any
 
 import pytest
@@ -101,3 +102,13 @@ def test_only_the_secret_fields_of_models_in_a_collection_are_secret(annotation:
 )
 def test_everything_else_in_a_collection_with_secrets_is_secret(annotation: Any, value: Any, name: str) -> None:
     assert mask_with(annotation, value, "at localhost", name) == f"at {MASK}"
+
+
+def test_an_object_of_the_application_is_not_searched() -> None:
+    @dataclass
+    class Session:
+        owner: Any = None
+
+    session = Session()
+    session.owner = session
+    assert mask_with(Any, session, "at localhost") == "at localhost"

@@ -3,7 +3,7 @@
 The objects themselves may not show it: a validator can replace a password with its hash, or erase it.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from pydantic import BaseModel
@@ -16,11 +16,12 @@ from tars_settings.settings.state.object_tree import MISSING, AttributePath, dif
 
 def changed_inputs(model: type[BaseModel], before: Provenance, after: Provenance) -> set[AttributePath]:
     """Return the paths at which a pushed, assigned or local value differs."""
-    changed = differences(_pushed(model, before), _pushed(model, after))
+    changed = differences(_pushed(before), _pushed(after))
+    changed |= _replaced_dicts(model, before.whole_keys ^ after.whole_keys)
     changed |= differences(_assigned(before), _assigned(after))
     if is_read_again(before.local, after.local):
-        changed |= differences(_values_in(model, before.local.values), _values_in(model, after.local.values))
-        changed |= differences(_values_in(model, before.local.above or {}), _values_in(model, after.local.above or {}))
+        changed |= differences(_values_in(before.local.values), _values_in(after.local.values))
+        changed |= differences(_values_in(before.local.above or {}), _values_in(after.local.above or {}))
     return {_by_field_names(model, path) for path in changed}
 
 
@@ -41,28 +42,30 @@ def is_read_again(before: LocalValues, after: LocalValues) -> bool:
     return before.by_source is not after.by_source
 
 
-def _pushed(model: type[BaseModel], provenance: Provenance) -> dict[AttributePath, Any]:
-    values = _values_in(model, provenance.requested)
+def _pushed(provenance: Provenance) -> dict[AttributePath, Any]:
+    values = _values_in(provenance.requested)
     if not provenance.unused:
         return values
     return {path: value for path, value in values.items() if provenance.unused.isdisjoint(keys_above(join_names(path)))}
+
+
+def _replaced_dicts(model: type[BaseModel], whole_keys: Iterable[str]) -> set[AttributePath]:
+    """Return the dicts among some objects. A whole dict replaces its default, even if it is empty. A model does not."""
+    paths = set()
+    for key in whole_keys:
+        fields = path_to(model, key)
+        if fields and not fields_of_types(types_in(fields[-1].annotation)):
+            paths.add(tuple(field.name for field in fields))
+    return paths
 
 
 def _assigned(provenance: Provenance) -> dict[AttributePath, Any]:
     return {path: provenance.local.assigned[path].value for path in provenance.pinned}
 
 
-def _values_in(model: type[BaseModel], tree: Mapping[str, Any]) -> dict[AttributePath, Any]:
-    """Return the leaves of an input that set something."""
-    return {path: value for path, value in leaves(dict(tree)).items() if not _sets_nothing(model, path, value)}
-
-
-def _sets_nothing(model: type[BaseModel], path: AttributePath, value: Any) -> bool:
-    """An empty object leaves a nested model as it is, whereas it empties a dict."""
-    if type(value) is not dict or value:
-        return False
-    fields = path_to(model, join_names(path))
-    return not fields or bool(fields_of_types(types_in(fields[-1].annotation)))
+def _values_in(tree: Mapping[str, Any]) -> dict[AttributePath, Any]:
+    """Return the leaves of an input. An empty object sets nothing."""
+    return {path: value for path, value in leaves(dict(tree)).items() if type(value) is not dict or value}
 
 
 def _by_field_names(model: type[BaseModel], path: AttributePath) -> AttributePath:

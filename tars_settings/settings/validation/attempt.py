@@ -92,12 +92,14 @@ def run_attempt(
             # A constructor may have extended an assigned list again.
             if (name,) in assigned and vars(settings).get(name) is value:
                 vars(settings)[name] = detached(local.assigned[name,].value)
+        unused = frozenset((*input_.hidden, *input_.unknown))
         provenance = Provenance(
             local,
             in_effect,
             is_live=is_live,
             requested=input_.requested,
-            unused=frozenset((*input_.hidden, *input_.unknown)),
+            unused=unused,
+            whole_keys=frozenset(input_.whole_keys - unused),
             pinned=frozenset(assigned),
         )
         object.__setattr__(settings, "__provenance__", provenance)

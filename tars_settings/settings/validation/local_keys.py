@@ -40,7 +40,7 @@ def local_keys(model: type[BaseModel], local: LocalValues) -> list[LocalKey]:
             _add(found, model, LocalKey(key, SOURCE_NAMES.get(source, source), overridable=False))
     for key in _keys_in([model], local.above or {}):  # Nested `BaseSettings` classes read their own sources.
         if key not in found:  # This saves the search of the environment.
-            _add(found, model, LocalKey(key, _nested_source(model, key), overridable=False))
+            _add(found, model, LocalKey(key, nested_source(model, key), overridable=False))
     for source in sources[fleet_position:]:
         for key in _keys_from(model, local, source):
             _add(found, model, LocalKey(key, SOURCE_NAMES.get(source, source), overridable=True))
@@ -175,7 +175,7 @@ def _lost_defaults(
         yield from _lost_defaults(inner, value, (*path, name))
 
 
-def _nested_source(model: type[BaseModel], key: str) -> str:
+def nested_source(model: type[BaseModel], key: str) -> str:
     """Return where a nested settings class has read a key: the environment if it has a variable for it."""
     names: set[str] = set()
     for upper_key in keys_above(key):

@@ -152,7 +152,7 @@ class Model:
 
 @dataclass
 class OptionalModel:
-    model: Model
+    model: "Model | Union"
 
     @property
     def annotation(self):

@@ -166,7 +166,7 @@ class _Generator:
             case "model":
                 return self._model(depth)
             case "optional":
-                return OptionalModel(self._model(depth))
+                return OptionalModel(self._union(depth, is_tagged=True) if self._chance(0.3) else self._model(depth))
             case "tagged":
                 return self._union(depth, is_tagged=True)
             case "plain":

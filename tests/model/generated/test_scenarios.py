@@ -1,12 +1,13 @@
 """Faults that generated classes have revealed, reduced to explicit scenarios."""
 
-from typing import Literal
+from typing import Annotated, Literal
 
 import pytest
 from pydantic import AliasChoices, BaseModel, Field, SecretStr, create_model
 from pydantic.dataclasses import dataclass
+from pydantic_settings import BaseSettings
 
-from tars_settings import Settings
+from tars_settings import Settings, explain
 from tests.support.command_line import Person
 
 
@@ -21,6 +22,9 @@ class Cloud(BaseModel):
     model: str = "large"
     threads: int = Field(default_factory=lambda: 1)
     api_key: SecretStr = SecretStr("")
+
+
+Engine = Annotated[Local | Cloud, Field(discriminator="kind")]
 
 
 class Console(BaseModel):
@@ -90,6 +94,12 @@ def test_an_unset_restores_a_dict_that_was_pushed_empty(tars_fleet, joins_instan
     assert live.current.value == {429: 5}
 
 
+def test_a_whole_dict_keeps_no_argument_of_a_default_entry(tars_fleet):
+    live = tars_fleet.join(application(dict[str, Local], {"main": Local(threads=8)}))
+    tars_fleet.push("app", {"value": {"main": {"model": "base"}}})
+    assert live.current.value == {"main": Local(model="base")}
+
+
 def test_an_unset_does_not_restore_the_default_of_another_member(tars_fleet):
     live = tars_fleet.join(application(Local | Cloud, Local()))
     tars_fleet.push("app", {"value.threads": 9})
@@ -114,8 +124,15 @@ def test_a_group_that_selects_another_member_is_an_ordinary_override(tars_fleet)
     assert ([note.kind for note in result.notes], live.status.unknown) == (["stronger"], ())
 
 
+def test_an_optional_union_is_read_and_checked_by_field(tars_fleet, ann):
+    tars_fleet.join(application(Engine | None, Local()))
+    ann.type("push", "app", "value.kind=cloud")
+    assert ann.read("get", "app", "value.kind") == "cloud"
+    assert "Did you mean value.model?" in ann.type("push", "app", "value.mdoel=base", exit_code=1)
+
+
 def test_reads_do_not_show_the_default_of_the_previous_member(tars_fleet, ann):
-    live = tars_fleet.join(application(Local | Cloud, Field(Local(), discriminator="kind")))
+    live = tars_fleet.join(application(Engine, Local()))
     assert ann.read("get", "app", "value.model") == "tiny"
     ann.type("push", "app", "value.kind=cloud")
     result = ann.run("get", "app", "value.model")
@@ -164,3 +181,16 @@ def test_get_warns_of_a_computed_default_even_if_one_worker_has_a_local_value(ta
     monkeypatch.setenv("VALUE", "7")
     tars_fleet.join(model, instance="two")
     assert "is not published" in ann.run("get", "app", "value").stderr
+
+
+def test_explain_names_the_variable_of_a_nested_settings_class(tars_fleet, monkeypatch):
+    class Redis(BaseSettings, env_prefix="REDIS_"):
+        host: str = "localhost"
+
+    monkeypatch.setenv("REDIS_HOST", "local")
+    live = tars_fleet.join(application(Redis, Field(default_factory=Redis)))
+    tars_fleet.push("app", {"value.host": "pushed"}, force=True)
+    explanation = explain(live.current, "value.host")
+    assert explanation.value == live.current.value.host == "local"
+    assert (explanation.winner.source, explanation.winner.place) == ("environment", "REDIS_HOST")
+    assert explanation.hidden[0].value == "pushed"
