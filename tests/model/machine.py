@@ -333,7 +333,10 @@ class FleetMachine(RuleBasedStateMachine):
         changes = {".".join(entry.key): "unset" if entry.value is UNSET else entry.value for entry in push.entries}
         kind = "rollback" if push.is_rollback else "push"
         self.note(f"  {kind} {result.epoch} to {scope}: {changes}, expires {push.entries[0].expires}: {result.summary}")
-        self._check([entry.key for entry in push.entries], is_undo=push.is_rollback)
+        named = [entry.key for entry in push.entries]
+        # A push to a part replaces a null around it, which uncovers the values of lower scopes.
+        nulls = [key for key, value in flatten(Scope(push.before).tree(self.now)).items() if value is None]
+        self._check([*named, *(key for key in nulls if overlaps(key, *named))], is_undo=push.is_rollback)
         assert not result.waiting
         assert result.online == {f"app@{host.name}" for host in self._online(scope)}
         for host in self._online(scope):
@@ -416,7 +419,8 @@ class FleetMachine(RuleBasedStateMachine):
             else:
                 assert remark.kind == "stronger"
                 held = look_up(state.tree, key)
-                assert value is UNSET or not holds(state, key, value) or overlaps(key, *flatten(host.environment))
+                is_unique = not self.pushed.isdisjoint(flatten(value).values())  # Others can equal the default.
+                assert not (is_unique and holds(state, key, value)) or overlaps(key, *flatten(host.environment))
                 if isinstance(held, int) and held in self.pushed:
                     assert remark.message.startswith((f"{held},", "*")), f"the worker holds {held}: {remark.message}"
 
