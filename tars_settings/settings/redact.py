@@ -20,7 +20,6 @@ from tars_settings.settings.fields import (
     fields_of_types,
     input_at,
     is_secret,
-    is_secret_type,
     path_to,
     types_in,
 )
@@ -231,7 +230,7 @@ def _iter_mixed_secrets(types: Sequence[Any], value: Any, key: str) -> Iterator[
         for argument in get_args(type_):
             item_types += types_in(argument)
 
-    if any(map(is_secret_type, types)) or has_secret_name(key) or not isinstance(values, Mapping | list | tuple):
+    if has_secret_name(key) or not isinstance(values, Mapping | list | tuple):
         yield from _strings(value)
     elif not isinstance(values, Mapping):
         for item in values:

@@ -66,7 +66,9 @@ def test_a_base_class_does_not_add_the_fleet_a_second_time(tars_fleet):
         rate: int = 1
 
     tars_fleet.push("app", {"rate": 2}, force=True)
-    assert fetch(Own, arguments={"rate": 3}).rate == 3
+    settings = fetch(Own, arguments={"rate": 3})
+    assert settings.rate == 3
+    assert sum(name.startswith("FleetSettingsSource") for name in settings.__provenance__.local.by_source) == 1
 
 
 def test_the_advice_for_a_skipped_init_keeps_the_options_of_the_framework(tars_fleet, monkeypatch):

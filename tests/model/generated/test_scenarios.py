@@ -175,6 +175,13 @@ def test_reads_of_a_complete_dict_have_no_warning(tars_fleet, ann, default, push
     assert (row["value"], row["is_partial"]) == (live.current.value, False)
 
 
+def test_a_required_dict_has_only_its_pushed_entries(tars_fleet, ann):
+    tars_fleet.push("app", {"value.trial": 1}, force=True)
+    live = tars_fleet.join(application(dict[str, int], ...))
+    (row,) = ann.read("list", "app")
+    assert (row["value"], row["is_partial"]) == (live.current.value, False)
+
+
 def test_get_warns_of_a_computed_default_even_if_one_worker_has_a_local_value(tars_fleet, ann, monkeypatch):
     model = application(int, Field(default_factory=lambda: 4))
     tars_fleet.join(model, instance="one")
