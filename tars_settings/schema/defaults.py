@@ -15,7 +15,7 @@ from msgspec import UNSET
 
 from tars_settings.limits import MAX_OPTIONS
 from tars_settings.protocol.names import join_names, keys_above, names_in, quote_name
-from tars_settings.schema.model import Schema
+from tars_settings.schema.model import Schema, options_of
 
 
 class Default(NamedTuple):
@@ -99,7 +99,8 @@ def _is_union_of_models(schemas: Sequence[Schema], key: str) -> bool:
 
 
 def _models_in(schema: Schema) -> list[Schema]:
-    return [option for option in schema.options if option.properties]
+    # An optional union with a discriminator is a union inside a union.
+    return [option for option in options_of(schema.options) if option.properties]
 
 
 def _is_same_model(schemas: Sequence[Schema], key: str, default: Mapping[str, Any], pushed: Mapping[str, Any]) -> bool:

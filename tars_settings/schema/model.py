@@ -98,10 +98,7 @@ class Schema(Struct, frozen=True, rename="camel", omit_defaults=True):
     @property
     def options(self) -> "tuple[Schema, ...]":
         """The members of a union, or else the schema itself. The string form of a `Decimal` is omitted."""
-        members: list[Schema] = []
-        for member in self.any_of or self.one_of:
-            # An optional union with a discriminator is a union inside a union.
-            members += member.one_of if member.one_of and not member.parser else (member,)
+        members = self.any_of or self.one_of
         return tuple(member for member in members if member != DECIMAL_TEXT) or (self,)
 
     @property

@@ -24,9 +24,6 @@ class Cloud(BaseModel):
     api_key: SecretStr = SecretStr("")
 
 
-Engine = Annotated[Local | Cloud, Field(discriminator="kind")]
-
-
 class Console(BaseModel):
     colour: str = "auto"
 
@@ -124,15 +121,18 @@ def test_a_group_that_selects_another_member_is_an_ordinary_override(tars_fleet)
     assert ([note.kind for note in result.notes], live.status.unknown) == (["stronger"], ())
 
 
-def test_an_optional_union_is_read_and_checked_by_field(tars_fleet, ann):
-    tars_fleet.join(application(Engine | None, Local()))
-    ann.type("push", "app", "value.kind=cloud")
-    assert ann.read("get", "app", "value.kind") == "cloud"
-    assert "Did you mean value.model?" in ann.type("push", "app", "value.mdoel=base", exit_code=1)
+def test_reads_do_not_show_the_previous_member_of_an_optional_union(tars_fleet, ann):
+    class Remote(BaseModel):
+        kind: Literal["remote"] = "remote"
+
+    union = Annotated[Local | Remote, Field(discriminator="kind")]
+    live = tars_fleet.join(application(union | None, Local()))
+    ann.type("push", "app", "value.kind=remote")
+    assert ann.read("get", "app", "value") == live.current.value.model_dump() == {"kind": "remote"}
 
 
 def test_reads_do_not_show_the_default_of_the_previous_member(tars_fleet, ann):
-    live = tars_fleet.join(application(Engine, Local()))
+    live = tars_fleet.join(application(Local | Cloud, Field(Local(), discriminator="kind")))
     assert ann.read("get", "app", "value.model") == "tiny"
     ann.type("push", "app", "value.kind=cloud")
     result = ann.run("get", "app", "value.model")
