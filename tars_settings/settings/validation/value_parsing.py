@@ -10,6 +10,7 @@ from pydantic import SecretStr
 from pydantic_settings import BaseSettings, EnvSettingsSource
 
 from tars_settings.settings.fields import ModelField, find_field, types_in
+from tars_settings.settings.validation.union_members import narrow_members
 
 _STRING_TYPES = (str, SecretStr)
 _COLLECTIONS = (tuple, set, frozenset)
@@ -63,9 +64,10 @@ def to_input(annotations: Iterable[Any], value: Any) -> Any:
         types += types_in(annotation)
     if isinstance(value, list):
         return _to_collection(types, value)
+    members = narrow_members(types, value)  # They can have different aliases for one name.
     result = {}
     for name, inner in value.items():
-        field = find_field(types, name)
+        field = find_field(members, name)
         if field is None:
             result[name] = to_input([], inner)
         else:

@@ -182,6 +182,12 @@ HOUSE = House(volumes={"hall": 1})
             {"value.size": 5},
             "Cloud(kind='cloud', audio=Audio(gain=1, pause=2000), size=5)",
         ),
+        (
+            list[Local | Cloud],
+            [],
+            {"value": [{"kind": "cloud", "size": 5}]},
+            "[Cloud(kind='cloud', audio=Audio(gain=3, pause=0), size=5)]",
+        ),
         # A `Literal` that is not a tag
         (
             Database,
