@@ -224,7 +224,9 @@ def iter_secrets(annotation: Any, value: Any, key: str = "") -> Iterator[str]:
 def _iter_mixed_secrets(types: Sequence[Any], value: Any, key: str) -> Iterator[str]:
     """Yield all strings in a value of one of these types, except those that a model declares as ordinary fields."""
     values = _attributes(value)
-    models = [type_ for type_ in (*types, type(value)) if fields_of(type_)]
+    models = [type_ for type_ in types if fields_of(type_)]
+    if any(model in type(value).__mro__ for model in models):
+        models = [type(value)]  # A subclass can have further fields.
     item_types = []
     for type_ in types:
         for argument in get_args(type_):
