@@ -15,7 +15,7 @@ from msgspec import UNSET
 
 from tars_settings.limits import MAX_OPTIONS
 from tars_settings.protocol.names import join_names, keys_above, names_in, quote_name
-from tars_settings.schema.model import Schema, options_of
+from tars_settings.schema.model import Schema, options_of, schemas_below
 
 
 class Default(NamedTuple):
@@ -95,21 +95,27 @@ def merge_with_default(schemas: Sequence[Schema], key: str, *, default: Any, pus
 
 
 def _is_union_of_models(schemas: Sequence[Schema], key: str) -> bool:
-    return any(len(_models_in(part)) > 1 for schema in schemas for part in schema.find(key))
-
-
-def _models_in(schema: Schema) -> list[Schema]:
-    # An optional union with a discriminator is a union inside a union.
-    return [option for option in options_of(schema.options) if option.properties]
+    return any(len(_models_in(part)) > 1 for part in _parts_at(schemas, key))
 
 
 def _is_same_model(schemas: Sequence[Schema], key: str, default: Mapping[str, Any], pushed: Mapping[str, Any]) -> bool:
     """Return whether the default and the pushed value at a key are fields of the same model."""
-    for schema in schemas:
-        for part in schema.find(key):
-            if any(_fits(member, default) and _fits(member, pushed) for member in _models_in(part)):
-                return True
+    for part in _parts_at(schemas, key):
+        if any(_fits(member, default) and _fits(member, pushed) for member in _models_in(part)):
+            return True
     return False
+
+
+def _parts_at(schemas: Sequence[Schema], key: str) -> list[Schema]:
+    """Like `Schema.find`, but also look inside an optional union with a discriminator, which is a union in a union."""
+    parts = list(schemas)
+    for name in names_in(key):
+        parts = schemas_below(options_of(options_of(parts)), name)[:MAX_OPTIONS]
+    return parts
+
+
+def _models_in(schema: Schema) -> list[Schema]:
+    return [option for option in options_of(schema.options) if option.properties]
 
 
 def _list_possible_defaults(root: Schema, names: Sequence[str], pushed: Mapping[str, Any]) -> list[Default]:

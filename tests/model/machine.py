@@ -500,7 +500,7 @@ class FleetMachine(RuleBasedStateMachine):
                 self.first_generated[host.name][key] = value
             else:
                 assert value == first, f"{key} was generated again on {host.name}"
-        if (is_undo and named) or (self._twin(host) is None and self.ignores_a_field(host, state)):
+        if (is_undo and named) or self.ignores_a_field(host, state):
             return
         old, new, tree = flatten(before.tree), flatten(state.tree), self._tree(host)
         ignored = [*named, *map(to_key, (*self.shape.derived, *self.shape.generated, *host.assigned))]

@@ -18,6 +18,7 @@ from tars_settings.protocol.merge import (
     merge,
     merge_effective,
     origins_at,
+    sets_value_at,
     whole_keys_of,
 )
 from tars_settings.protocol.names import is_at_or_above, keys_above, quote_name, top_level_field
@@ -198,13 +199,14 @@ class Attempt(Generic[S]):
     def dropped_keys(self) -> list[str]:
         """Return the pushed keys that valid settings lack, such as a field of another member of a union.
 
-        A part of an object that another scope overrides is left out, because the override is reported.
+        A key is left out if another scope overrides each push that sets it, because those overrides are reported.
         """
-        missing = list(_missing_fields(self.settings, self.input.requested, prefix=""))
+        missing = set(_missing_fields(self.settings, self.input.requested, prefix="")).difference(self.input.unknown)
         if not missing:
             return []
         shadowed = {assignment_id(assignment) for assignment, _ in shadowed_values(self.assignments)}
-        return [key for key in missing if not shadowed.issuperset(map(assignment_id, self._assignments_at(key)))]
+        others = [assignment for assignment in self.assignments if assignment_id(assignment) not in shadowed]
+        return [key for key in sorted(missing) if any(sets_value_at(other, key) for other in others)]
 
     def in_use(self) -> set[AssignmentId]:
         """Return the assignments in effect: those that no higher-precedence scope or local value overrides."""

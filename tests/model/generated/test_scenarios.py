@@ -121,6 +121,24 @@ def test_a_group_that_selects_another_member_is_an_ordinary_override(tars_fleet)
     assert ([note.kind for note in result.notes], live.status.unknown) == (["stronger"], ())
 
 
+def test_a_field_of_another_member_is_not_applied_even_if_an_overridden_object_has_its_value(tars_fleet):
+    tars_fleet.join(application(Local | Cloud, Local()), groups=["east"])
+    tars_fleet.push("app@east", {"value": {"kind": "local"}})
+    tars_fleet.push("app", {"value": {"kind": "cloud", "api_key": "hush"}})
+    assert not tars_fleet.push("_all", {"value.api_key": "hush"}).applied
+
+
+def test_reads_do_not_show_the_previous_member_inside_an_optional_union(tars_fleet, ann):
+    class Logging(BaseModel):
+        kind: Literal["logging"] = "logging"
+        log: Console | File = Console()
+
+    union = Annotated[Local | Logging, Field(discriminator="kind")]
+    live = tars_fleet.join(application(union | None, Logging()))
+    ann.type("push", "app", "value.log.path=app.log")
+    assert ann.read("get", "app", "value") == live.current.value.model_dump()
+
+
 def test_reads_do_not_show_the_previous_member_of_an_optional_union(tars_fleet, ann):
     class Remote(BaseModel):
         kind: Literal["remote"] = "remote"
