@@ -110,7 +110,8 @@ def report_push(fleet: Fleet, plan: PlannedPush, result: PushResult) -> Iterator
             else f"The previous values return in {time}. To remove them permanently, omit --for."
         )
     yield report(result, *notes, snapshot=fleet.snapshot(scope), keys=changes.keys)
-    if (result.refused or result.left) and not result.is_final and confirm(f"Roll back revision {result.epoch}?"):
+    has_done_harm = result.refused or result.failed or result.left
+    if has_done_harm and not result.is_final and confirm(f"Roll back revision {result.epoch}?"):
         yield report(fleet.roll_back(scope, result.epoch), snapshot=fleet.snapshot(scope))
 
 

@@ -1,7 +1,8 @@
 """The clocks, timings, transport and durability that a worker or an operator runs with.
 
 TTLs, revisions, timestamps, protocol timers and the report and save delays use the runtime's clock. Timeouts of
-blocking calls and the reconnect backoff use real time, so they elapse even if a test has stopped that clock.
+blocking calls, the wait for callbacks and the reconnect backoff use real time, so they elapse even if a test has
+stopped that clock.
 """
 
 import time
@@ -40,12 +41,14 @@ class Runtime:
     """The mean delay before a worker reports new settings, so that the others on its host apply them first."""
     first_report_delay_s: float = 0.0
     """Replaces `report_delay_s` for the first process of a service on a host, which is usually the only one."""
+    callback_wait_s: float = 1.0
+    """How long an acknowledgement waits for the callbacks that its push has triggered. With 0, none fails a push."""
     save_delay_s: float = 0.1
     """The mean delay before new messages are written to disk."""
     read_back_delay_s: float = 2.0
     """How long after a change a worker checks that the broker has retained its status."""
     reconnect_wait_s: float = 3.0
-    """How long a push waits for a worker that lost its connection before acknowledging."""
+    """How long a push waits for a worker that has lost its connection to return."""
     query_timeout_s: float = 1.0
     """How long an operator waits for workers to respond to a query."""
     preflight_timeout_s: float = 5.0

@@ -23,7 +23,7 @@ from tars_settings.protocol.crypto import ReplyKey
 from tars_settings.protocol.events import CatchUpRequested, Connected, Event, Publish, Received, ScopesAdded, Written
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.query import Answer, open_answer
-from tars_settings.protocol.status import Status, hash_schema, parse_status
+from tars_settings.protocol.status import Status, hash_schema, is_frozen, parse_status
 from tars_settings.protocol.store import JournalStore
 from tars_settings.text import plural
 
@@ -45,6 +45,10 @@ class Departure(Struct, frozen=True):
     """The worker with its last status before it left."""
     is_clean: bool
     """Whether the worker announced a clean exit. If so, its status covers every push that it received (H6)."""
+    is_lost: bool = False
+    """Whether the broker published its last will: it was killed, or its host or network failed."""
+    crash: str = ""
+    """What the worker reported if an exception ended it, such as `exited with ValueError`."""
 
 
 class Focus(Struct, frozen=True):
@@ -349,7 +353,10 @@ def _find_departure(previous: Worker | None, status: Status | None) -> Departure
     if status and status.final and status.final.run == run:
         exited = Worker(previous.service, previous.process, status.final)
         return Departure(at_s=time.monotonic(), worker=exited, is_clean=True)
-    return Departure(at_s=time.monotonic(), worker=previous, is_clean=False)
+    departure = Departure(at_s=time.monotonic(), worker=previous, is_clean=False)
+    if status is None or status.state != "offline" or not status.problems or is_frozen(status):
+        return departure
+    return replace(departure, crash=status.problems[0]) if status.at else replace(departure, is_lost=True)
 
 
 def _as_silent(worker: Worker) -> Worker:

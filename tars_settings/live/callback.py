@@ -12,11 +12,11 @@ import threading
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager, suppress
 from enum import Enum
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from tars_settings.connection.notifier import Notifier
 from tars_settings.live.binding import SEE_LOG, Binding, log_error
-from tars_settings.live.watch import Change, Watch, find_running_loop
+from tars_settings.live.watch import Change, Watch, find_running_loop, values_differ
 from tars_settings.settings.model import Settings
 
 S = TypeVar("S", bound=Settings)
@@ -40,48 +40,75 @@ class _Obstacle(Enum):
     CANCELLED = "its task was cancelled. Restart the worker"
 
 
+class Call(NamedTuple):
+    """A call of a callback that has ended."""
+
+    settings: Settings
+    """The new settings that it was given."""
+    error_type: str
+    """The name of the exception that it raised, or an empty string."""
+
+
 class Callback(Generic[S]):
-    """A function that is called after each change. Create it in the thread that calls `on_change`."""
+    """A function that is called after each change. Create it in the thread that calls `on_change`.
+
+    *wake* is called when a problem changes and when a call ends, so that the worker reports it at once. Batching would
+    hide a recovery that the next push's failure follows closely.
+    """
 
     def __init__(
         self,
         function: Callable[[Change[S]], object],
+        keys: tuple[str, ...],
         watch: Watch[S],
         binding: Binding[S],
         notifier: Notifier,
-        set_problem: Callable[[str, str | None], None],
+        wake: Callable[[], None],
     ) -> None:
         self._function = function
+        self._keys = keys
         self._watch = watch
-        self._binding = binding
+        self.binding = binding
         self._notifier = notifier
-        self._set_problem = set_problem
-        self._subject = f"callback {getattr(function, '__qualname__', type(function).__name__)}"
+        self._wake = wake
+        self.subject = f"callback {getattr(function, '__qualname__', type(function).__name__)}"
         self._loop = find_running_loop()
         self._process_id = os.getpid()
         self._problem: str | None = None
+        self.last_call: Call | None = None
 
     def start(self) -> None:
         """Start the thread, which ends when the settings are closed. A forked child must call this again."""
-        self._problem = None  # A child does not inherit its parent's problems.
+        self._problem, self.last_call = None, None  # A child does not inherit its parent's problems.
         threading.Thread(target=self._run, name="tars-settings-callback", daemon=True).start()
+
+    def is_triggered_by(self, old: Settings, new: Settings) -> bool:
+        """Return whether two settings objects differ in what the callback watches."""
+        return old is not new and values_differ(old, new, self._keys)
 
     def _run(self) -> None:
         if self._loop is None and inspect.iscoroutinefunction(self._function):
             # The first change replaces this text, so a canary rollout still sees a new problem.
             self._warn(f"cannot run: {_Obstacle.NO_LOOP.value}")
         for change in self._watch:
-            try:
-                with self._report_if_overdue():
-                    obstacle = self._call(change)
-            except BaseException as error:  # One failed call must not prevent later ones, even if it calls `sys.exit`.
-                log_error("a callback for changed settings failed", [self._binding])
-                self._report(f"failed with {type(error).__name__}, so new settings may have no effect: {SEE_LOG}")
-                continue
-            if obstacle is None:
-                self._report(None)
-            elif not self._is_shutdown(obstacle):
-                self._report_obstacle(obstacle)
+            error_type = self._call_and_report(change)
+            self.last_call = Call(change.new, error_type)
+            self._wake()
+
+    def _call_and_report(self, change: Change[S]) -> str:
+        """Make one call, and set or clear the problem. Return the name of the exception that it raised, if any."""
+        try:
+            with self._report_if_overdue():
+                obstacle = self._call(change)
+        except BaseException as error:  # One failed call must not prevent later ones, even if it calls `sys.exit`.
+            log_error("a callback for changed settings failed", [self.binding])
+            self._report(f"failed with {type(error).__name__}, so new settings may have no effect: {SEE_LOG}")
+            return type(error).__name__
+        if obstacle is None:
+            self._report(None)
+        elif not self._is_shutdown(obstacle):
+            self._report_obstacle(obstacle)
+        return ""
 
     @contextmanager
     def _report_if_overdue(self) -> Iterator[None]:
@@ -128,7 +155,7 @@ class Callback(Generic[S]):
             if self._loop.is_running():
                 stopped_s = 0.0
                 continue
-            if self._loop.is_closed() or self._binding.is_closed:
+            if self._loop.is_closed() or self.binding.is_closed:
                 break
             stopped_s += POLL_S
             if stopped_s >= SHUTDOWN_GRACE_S:
@@ -139,20 +166,21 @@ class Callback(Generic[S]):
         """Return whether an obstacle is part of a shutdown. Blocks briefly to see whether the settings are closed."""
         if obstacle in (_Obstacle.NO_LOOP, _Obstacle.FORKED):
             return False
-        return self._notifier.wait(lambda: self._binding.is_closed, SHUTDOWN_GRACE_S)
+        return self._notifier.wait(lambda: self.binding.is_closed, SHUTDOWN_GRACE_S)
 
     def _report_obstacle(self, obstacle: _Obstacle) -> None:
         self._warn(f"did not complete, so new settings may have no effect: {obstacle.value}")
 
     def _warn(self, problem: str) -> None:
         if problem != self._problem:
-            _log.warning("%s %s", self._subject, problem)
+            _log.warning("%s %s", self.subject, problem)
         self._report(problem)
 
     def _report(self, problem: str | None) -> None:
         if problem != self._problem:
-            self._set_problem(self._subject, problem)
+            self.binding.set_problem(self.subject, problem)
             self._problem = problem
+            self._wake()
 
 
 class _AsyncCall:

@@ -174,8 +174,7 @@ class Live(Generic[S]):
     def _reload(self) -> None:
         if self._binding:
             _reload_binding(self._binding, self._client)
-        if self._worker:
-            self._worker.client.wake()  # The reload may have set or cleared a problem.
+        self._wake()  # The reload may have set or cleared a problem.
 
     def _update(self) -> None:
         """Rebuild the settings in this thread. `testing.override` calls this when its overrides change."""
@@ -200,6 +199,9 @@ class Live(Generic[S]):
         The callback is called in a dedicated thread. If it returns a coroutine, as an `async def` function does, the
         coroutine runs on the event loop that was running when you called `on_change`.
 
+        The worker acknowledges a push when the calls that it has triggered have ended, or after one second. If one of
+        them has raised by then, the push fails. The values stay in effect.
+
         The worker reports a problem if a call raises, or if its coroutine cannot finish: there was no event loop, the
         loop has stopped, the task was cancelled, or the process has forked. The next successful call clears it.
         A call that runs for more than 60 seconds is also a problem, until it returns. A canary rollout notices that
@@ -208,12 +210,13 @@ class Live(Generic[S]):
         Raises KeyError if the class has no such setting, and RuntimeError before `start`.
         """
         binding = self._require_binding()
-        runner = Callback(callback, self.watch(*keys), binding, self._notifier, self._set_callback_problem)
+        runner = Callback(callback, keys, self.watch(*keys), binding, self._notifier, self._wake)
+        if self._worker:
+            self._worker.triggered_calls.add(runner)
         binding.start_thread(runner.start)
 
-    def _set_callback_problem(self, subject: str, text: str | None) -> None:
-        """Report without batching, which would hide a recovery that the next push's failure follows closely."""
-        self._require_binding().set_problem(subject, text)
+    def _wake(self) -> None:
+        """Make the worker publish its status if that has changed."""
         if self._worker:
             self._worker.client.wake()
 
@@ -253,8 +256,7 @@ class Live(Generic[S]):
         if not self._has_waited:  # Also after a timeout: the application may go on with the values that it has.
             self._has_waited = True
             binding.mark_in_use()
-            if self._worker:
-                self._worker.client.wake()
+            self._wake()
         return is_ready
 
     def _require_binding(self) -> Binding[S]:

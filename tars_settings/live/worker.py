@@ -24,6 +24,7 @@ from tars_settings.live.crash_detection import find_crash_type, find_uncaught_ex
 from tars_settings.live.fetch_handover import unsaved_messages
 from tars_settings.live.query_responder import Responder
 from tars_settings.live.status_readback import Found, ReadBack
+from tars_settings.live.triggered_calls import TriggeredCalls
 from tars_settings.protocol.events import Connected, Disconnected, Event, Now, Publish, Received
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import (
@@ -84,6 +85,9 @@ class LocalWorker(ClientHandler):
         """The bindings at the last update. Their rejections count even if they have left since."""
         self._outdated: set[Binding[Any]] = set()
         """Bindings that were closed before the last update reached them."""
+        self._updated_store = self.client.peer.store
+        """The journals at the last update."""
+        self.triggered_calls = TriggeredCalls(runtime.callback_wait_s)
         self._is_exit_clean = True
         """Whether every class that has left did so in a clean shutdown."""
         self._crash_type = ""
@@ -143,6 +147,7 @@ class LocalWorker(ClientHandler):
             run=self._run_id,
             entries=True,
             local=group_by_source(local),
+            failed=self.triggered_calls.failed,
             forged=_round_down_to_power_of_two(self.client.peer.forged_messages),
         )
 
@@ -188,8 +193,11 @@ class LocalWorker(ClientHandler):
 
     @property
     def next_timer_s(self) -> float:
-        """When the status must be read back or refreshed."""
-        return min(self._read_back.next_s, self._next_refresh_s) if self._may_publish else math.inf
+        """When the status must be read back or refreshed, or must stop waiting for callbacks."""
+        if not self._may_publish:
+            return math.inf
+        wait_end_s = self.client.runtime.clock.monotonic() + self.triggered_calls.left_s
+        return min(self._read_back.next_s, self._next_refresh_s, wait_end_s)
 
     @property
     def _may_publish(self) -> bool:
@@ -240,11 +248,12 @@ class LocalWorker(ClientHandler):
         # An application that never calls `close` gets here from the library's `atexit` handler.
         crash_type = find_crash_type(find_uncaught_exception()) or self._crash_type
         if crash_type:
-            return [self._offline_message(at=now, problems=truncate_strings([f"exited with {crash_type}"]))]
+            return self._crash_messages(now, truncate_strings([f"exited with {crash_type}"]))
         offline = self._offline_message(at=now)
         has_applied_all = self._catch_ups > 0 and not self._outdated and not self._update_problem
         if not (self._is_exit_clean and has_applied_all):
             return [offline]
+        self.triggered_calls.poll()
         bindings = _unique([*self._updated, *self.bindings])
         final_status = replace(self._status_of(bindings), at=now, local=None)
         content = encode_status(self._offline_status(at=now, final=final_status))
@@ -253,16 +262,30 @@ class LocalWorker(ClientHandler):
             return [offline]
         return [acknowledgement, offline]
 
+    def _crash_messages(self, now: int, problems: tuple[str, ...]) -> list[Publish]:
+        """Return the report of a crash. That of an additional process reaches only the operators who are connected."""
+        offline = self._offline_message(at=now, problems=problems)
+        if self.process.number == 1:
+            return [offline]
+        report = self._encrypt(self._status_topic, encode_status(self._offline_status(at=now, problems=problems)))
+        return [replace(report, retain=False), offline]
+
     def update_settings(self) -> None:
         """Rebuild the settings of all bindings."""
         self._update_problem = ""
         self._updated, self._outdated = self.bindings, set()
+        old_store, self._updated_store = self._updated_store, self.client.peer.store
         for binding in self._updated:
             try:
                 before = binding.snapshot
                 update_binding(binding, self.client)
                 if binding.is_closed and binding.snapshot is before:
                     self._outdated.add(binding)
+                elif before and binding.snapshot:
+                    old, new = before.settings, binding.snapshot.settings
+                    self.triggered_calls.record_update(
+                        binding, old, new, old_store=old_store, new_store=self._updated_store
+                    )
             except Exception as error:  # The other bindings must still be updated.
                 log_error(f"a class of {self.service} keeps its old settings: please report this error", [binding])
                 self._update_problem = f"keeps old settings after an unexpected {type(error).__name__}: {SEE_LOG}"
@@ -285,6 +308,8 @@ class LocalWorker(ClientHandler):
         self._responder.answer(self.client, self._process_name, self.bindings, self.config)
         now = self.client.runtime.now()
         self._expire_status(now)
+        if self.triggered_calls.poll():
+            return  # A callback may still fail the push.
         if self._published and self.client.has_new_settings:
             return  # Let the other workers on this host apply the new values first.
         if any(binding.snapshot is None or binding in self._outdated for binding in self.bindings):
@@ -350,6 +375,7 @@ class LocalWorker(ClientHandler):
         self.process.release()
         self._claim_process_name()
         self._published = None
+        self.triggered_calls.reset()
         for binding in self.bindings:
             binding.restart_after_fork()
 
@@ -508,6 +534,7 @@ def leave_worker(worker: LocalWorker, binding: Binding[Any], *, error: BaseExcep
             worker.record_leave(error, is_last=not others)
         if others:
             worker.bindings = others
+            worker.triggered_calls.remove(binding)
             worker.client.wake()  # The status may have been held back for this class.
             return
         key = worker.config, worker.service

@@ -24,7 +24,7 @@ FROZEN_MESSAGE = "keeps its stored values and follows no pushes, because of TARS
 
 
 class Refusal(Struct, frozen=True, omit_defaults=True):
-    """A pushed value that a worker's settings class rejects."""
+    """A pushed value that a worker's settings class rejects, or a push for which a callback has raised."""
 
     scope: Text
     epoch: Count
@@ -106,6 +106,8 @@ class Status(Struct, frozen=True, omit_defaults=True):
     """The keys in `hidden` that the application has overwritten by an assignment. A new push replaces such a value."""
     local: Annotated[tuple[LocalKeys, ...], Meta(max_length=MAX_STATUS_ITEMS)] | None = None
     """The settings that the worker sets itself, by source. None if there are too many, and before version 0.5.0."""
+    failed: Annotated[tuple[Refusal, ...], Meta(max_length=MAX_STATUS_ITEMS)] = ()
+    """Pushes for which an `on_change` callback has raised, with `scope`, `epoch` and `message`. They stay in effect."""
 
     def uses(self, journal_ids: Collection[str]) -> bool:
         """Return whether the worker uses one of these journals."""

@@ -69,6 +69,7 @@ class InMemoryFleet(Fleet):
             # A revision grows by the seconds since the last push, but at least by 1.
             revision_clock=None if manual_clock else FakeClock(stopped_at=0),
             report_delay_s=0.0,
+            callback_wait_s=0.0,
             save_delay_s=0.0,
             query_timeout_s=TIMEOUT_S,  # A busy machine must not change the outcome of pre-flight validation.
             cached_connect_wait_s=TIMEOUT_S,
@@ -139,7 +140,8 @@ class InMemoryFleet(Fleet):
         """Change settings as `Fleet.push` does. When this returns, `live.current` holds the new values.
 
         The service need not have workers yet. Workers that join later receive the values. A stuck worker raises no
-        error, but is listed in the result's `waiting`.
+        error, but is listed in the result's `waiting`. Unlike a real fleet, this neither waits for `on_change`
+        callbacks nor fails for one that raises.
         """
         self._wait_for_workers()
         return super().push(scope, values, **{"force": not self.workers(scope), **options})

@@ -36,7 +36,8 @@ class Verb(NamedTuple):
 
 VERBS = {
     "refused": Verb("rejects {names}", "reject {names}"),
-    "left": Verb("went offline before acknowledging the push", "went offline before acknowledging the push"),
+    "failed": Verb("failed during the push", "failed during the push"),
+    "left": Verb("went offline during the push", "went offline during the push"),
     "waiting": Verb("has not acknowledged yet", "have not acknowledged yet"),
     "stronger": Verb("keeps {values}", "keep {values}"),
     "other_new": Verb("gets {values} from {source}", "get {values} from {source}"),
@@ -93,7 +94,7 @@ class WorkerEffect(NamedTuple):
     value: str = ""
     """Their masked value as text. Empty if it is unknown or differs between the workers."""
     message: str = ""
-    """Their reason for a rejection."""
+    """Their reason for a rejection or a failure."""
     unconfirmed: int = 0
     """How many of them are not known to hold `value`, for example because they are offline."""
 
@@ -112,7 +113,7 @@ class ImpactLine(NamedTuple):
     detail: str
     """What belongs in parentheses, such as `23 workers` or `pi-3, pi-4`. May be empty."""
     message: str
-    """The reason for a rejection, which follows a colon. May be empty."""
+    """The reason for a rejection or a failure, which follows a colon. May be empty."""
 
     @property
     def is_problem(self) -> bool:
@@ -300,7 +301,7 @@ def _to_effect(snapshot: FleetSnapshot, scope: str, note: Note, worker: Worker |
     """Return a note with the source that the worker's view gives. A note has its source only as text."""
     effect = WorkerEffect(note.kind, (note.worker,), format_key(snapshot, scope, note.key))
     view = worker_views(snapshot).of(worker) if worker else None
-    if note.kind == "refused":
+    if note.kind in ("refused", "failed"):
         return effect._replace(message=note.message)
     if note.kind == "hidden":
         source = view.overriding_source(view.own_name(note.key)) if view else ""

@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import Enum, auto
+from operator import attrgetter
 from typing import NamedTuple
 
 from msgspec import UNSET
@@ -29,7 +30,7 @@ class Delivery(Enum):
     ACKNOWLEDGED = auto()
     WAITING = auto()
     LEFT = auto()
-    """The worker was online, and disconnected without acknowledging."""
+    """The worker was online, and has since crashed, lost its connection, or exited without acknowledging."""
     OFFLINE = auto()
 
 
@@ -50,14 +51,17 @@ class SentPush(NamedTuple):
 
 def add_acknowledgements(result: PushResult, snapshot: FleetSnapshot, push: SentPush) -> PushResult:
     """Return *result* with the workers of the scope listed by outcome. None has applied a push that was replaced."""
-    workers = _group_by_delivery(snapshot, push)
+    departures = _departures_by_name(push)
+    workers = _group_by_delivery(snapshot, push, departures)
+    failed = [*_find_failed_callbacks(push, workers[Delivery.ACKNOWLEDGED]), *_find_crashes(departures)]
+    failed_names = {failure.worker for failure in failed}
     obstacles = _find_obstacles(snapshot, push, workers[Delivery.ACKNOWLEDGED])
     applied = []
     local_sources = []
     found = defaultdict[str, list[WorkerKey]](list)
     for name, worker_obstacles in obstacles.items():
         # A pending restart does not count against a push: the worker has stored the value.
-        if all(obstacle.kind == "restart" for obstacle in worker_obstacles):
+        if name not in failed_names and all(obstacle.kind == "restart" for obstacle in worker_obstacles):
             applied.append(name)
         for obstacle in worker_obstacles:
             kind = "rejected" if obstacle.kind == "old version" else obstacle.kind
@@ -71,6 +75,7 @@ def add_acknowledgements(result: PushResult, snapshot: FleetSnapshot, push: Sent
         applied=tuple(applied) if is_in_effect else (),
         stronger=tuple(found["override"]) if is_in_effect else (),
         refused=tuple(found["rejected"]),
+        failed=tuple(failed),
         hidden=tuple(found["local"]),
         local_sources=tuple(local_sources),
         unknown=tuple(found["undefined"]),
@@ -86,31 +91,72 @@ def _sorted_names(workers: Iterable[Worker]) -> tuple[str, ...]:
     return tuple(sorted(worker.name for worker in workers))
 
 
-def _group_by_delivery(snapshot: FleetSnapshot, push: SentPush) -> Mapping[Delivery, list[Worker]]:
-    """Return each worker once. That includes a process which has exited since, and has deleted its status."""
+def _departures_by_name(push: SentPush) -> Mapping[str, list[Departure]]:
     departures = defaultdict[str, list[Departure]](list)
     for departure in push.departures:
         if departure.worker.belongs_to(push.scope):
             departures[departure.worker.name].append(departure)
+    return departures
+
+
+def _group_by_delivery(
+    snapshot: FleetSnapshot, push: SentPush, departures: Mapping[str, list[Departure]]
+) -> Mapping[Delivery, list[Worker]]:
+    """Return each worker once. That includes a process which has exited since, and has deleted its status."""
     receipts = _Receipts(snapshot, push.journals)
     listed = {worker.name: worker for worker in snapshot.workers(push.scope)}
 
     groups = defaultdict[Delivery, list[Worker]](list)
     for name in {**listed, **departures}:
-        worker = listed.get(name)
-        if worker and (worker.is_online or (worker.is_silent and push.awaits_silent)):
+        worker, gone = listed.get(name), departures.get(name, [])
+        if gone and _has_failed(worker, gone):
+            groups[Delivery.LEFT].append(gone[-1].worker)
+        elif worker and (worker.is_online or (worker.is_silent and push.awaits_silent)):
             delivery = Delivery.ACKNOWLEDGED if receipts.has_acknowledged(worker) else Delivery.WAITING
             groups[delivery].append(worker)
-            continue
-
-        gone = departures.get(name, [])
-        if any(not has_received(departure.worker, push.journals) for departure in gone):
+        elif any(not has_received(departure.worker, push.journals) for departure in gone):
             groups[Delivery.LEFT].append(gone[-1].worker)
         elif gone and gone[-1].is_clean and receipts.has_acknowledged(gone[-1].worker):
             groups[Delivery.ACKNOWLEDGED].append(gone[-1].worker)
-        elif worker:  # It was offline all along, or its process may have crashed because of the push.
+        elif worker:  # It was offline all along, or has stopped without a final status.
             groups[Delivery.OFFLINE].append(worker)
     return groups
+
+
+def _has_failed(worker: Worker | None, departures: Iterable[Departure]) -> bool:
+    """Return whether a process has crashed, or has lost its connection and not returned.
+
+    A restart does not make up for it, because the new values may crash the next process too.
+    """
+    lost_runs = set()
+    for departure in departures:
+        if departure.crash:
+            return True
+        lost_runs.discard(departure.worker.status.run)  # It had returned.
+        if departure.is_lost:
+            lost_runs.add(departure.worker.status.run)
+    if worker and worker.is_online:
+        lost_runs.discard(worker.status.run)
+    return bool(lost_runs)
+
+
+def _find_crashes(departures: Mapping[str, list[Departure]]) -> list[WorkerKey]:
+    """Return the first crash of each worker."""
+    crashes = []
+    for name in sorted(departures):
+        reports = [departure.crash for departure in departures[name] if departure.crash]
+        if reports:
+            crashes.append(WorkerKey(name, "", reports[0]))
+    return crashes
+
+
+def _find_failed_callbacks(push: SentPush, workers: Iterable[Worker]) -> list[WorkerKey]:
+    failures = []
+    for worker in workers:
+        for callback in worker.status.failed:
+            if (callback.scope, callback.epoch) == (push.scope, push.delta.epoch):
+                failures.append(WorkerKey(worker.name, "", callback.message))
+    return sorted(failures, key=attrgetter("worker"))
 
 
 class _Receipts:

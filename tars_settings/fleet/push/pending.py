@@ -211,7 +211,7 @@ class PendingPush:
         ]
         runs = {}  # The process that lost its connection, by the worker's name.
         for departure in lost:
-            if departure.worker.status.run and not departure.is_clean:
+            if departure.worker.status.run and not (departure.is_clean or departure.crash):
                 runs[departure.worker.name] = departure.worker.status.run
         if not runs:
             return result

@@ -12,7 +12,7 @@ from tars_settings.protocol.merge import Assignment
 from tars_settings.text import author, list_names, plural
 
 MAX_NAMES = 3
-NOTE_KINDS = ("refused", "hidden", "unknown", "stronger", "restart")
+NOTE_KINDS = ("refused", "failed", "hidden", "unknown", "stronger", "restart")
 """The reasons why a worker does not use a value yet. Each is a `Note.kind` and a field of `PushResult`."""
 
 
@@ -63,7 +63,7 @@ class PushResult(Struct, frozen=True):
     stronger: tuple[WorkerKey, ...] = ()
     """Workers on which a scope with higher precedence, such as their group, overrides a value."""
     left: tuple[str, ...] = ()
-    """Workers that were online and disconnected without acknowledging. The new values may have crashed them."""
+    """Workers that were online, and then crashed, lost their connection, or exited without acknowledging."""
     ended: tuple[Assignment, ...] = ()
     """Temporary values that this push cancelled early. They do not come back when this push expires."""
     undeclared: tuple[str, ...] = ()
@@ -89,6 +89,11 @@ class PushResult(Struct, frozen=True):
     """
     local_sources: tuple[WorkerKey, ...] = ()
     """For the items of `hidden`, the kind of source that the worker reports, such as `environment`, as `message`."""
+    failed: tuple[WorkerKey, ...] = ()
+    """Workers that reported an exception: a callback that the push triggered has raised, or the process has crashed.
+
+    A worker that has crashed is also in `left`.
+    """
 
     @property
     def is_complete(self) -> bool:
@@ -97,8 +102,8 @@ class PushResult(Struct, frozen=True):
 
     @property
     def is_ok(self) -> bool:
-        """Whether the push is complete, and `refused`, `replaced`, `overwritten` and `left` are all empty."""
-        return self.is_complete and not (self.refused or self.replaced or self.overwritten or self.left)
+        """Whether the push is complete, and `refused`, `failed`, `replaced`, `overwritten` and `left` are empty."""
+        return self.is_complete and not (self.refused or self.failed or self.replaced or self.overwritten or self.left)
 
     @property
     def notes(self) -> list[Note]:
@@ -109,7 +114,8 @@ class PushResult(Struct, frozen=True):
             for it in getattr(self, kind):
                 source = sources.get((it.worker, it.key), "") if kind == "hidden" else ""
                 notes.append(Note(it.worker, kind, it.key, it.message, variable=describe_source(source)))
-        notes += [Note(name, "left") for name in self.left]
+        failed = {it.worker for it in self.failed}
+        notes += [Note(name, "left") for name in self.left if name not in failed]
         notes += [Note(name, "waiting") for name in self.waiting]
         frozen = set(self.frozen)
         notes += [Note(name, "frozen" if name in frozen else "offline") for name in self.offline]

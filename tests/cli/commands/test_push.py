@@ -14,6 +14,7 @@ from tars_settings.protocol.status import Status
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import OldSttSettings, Person, SttSettings, invent_worker
 from tests.support.interleaving import once_the_push_is_stored
+from tests.support.runtimes import SetRuntime
 from tests.support.waiting import wait_until
 
 Join = Callable[..., Any]
@@ -77,6 +78,21 @@ def test_on_a_terminal_a_refused_push_can_be_taken_back_at_once(ann: Person, joi
     assert kitchen.current.vad_threshold == 0.5
 
 
+@pytest.mark.parametrize("command", ["push", "apply"])
+def test_a_callback_that_raises_is_named(
+    ann: Person, join: Join, broker: Mosquitto, set_runtime: SetRuntime, tmp_path: Path, command: str
+) -> None:
+    set_runtime(broker.url, callback_wait_s=60)
+    join("hall")
+    join("kitchen").on_change(int)
+    (tmp_path / "fleet.yaml").write_text("stt-worker: {vad_threshold: 0.6}")
+    arguments = ("stt-worker", "vad_threshold=0.6") if command == "push" else (tmp_path / "fleet.yaml",)
+    output = ann.type(command, *arguments, exit_code=1)
+    assert "1 of 2 workers applied it" in output
+    assert "stt-worker@kitchen failed during the push: callback int raised TypeError" in output
+    assert "tars-settings rollback stt-worker 1" in output
+
+
 def test_a_worker_that_goes_offline_before_its_answer_is_named(ann: Person, join: Join, broker: Mosquitto) -> None:
     kitchen = join("kitchen")
     invent_worker(ann.fleet, broker, "hall", Status("ready"))
@@ -89,10 +105,10 @@ def test_a_worker_that_goes_offline_before_its_answer_is_named(ann: Person, join
     output, _ = process.communicate(timeout=60)
     assert process.returncode == 1
     assert "1 of 2 workers applied it" in output
-    assert "stt-worker@hall went offline before acknowledging the push" in output
+    assert "stt-worker@hall went offline during the push" in output
     assert "stt-worker@attic is offline, and gets it on reconnecting" in output
     assert "tars-settings rollback stt-worker 1" in output
-    assert "went offline before" not in ann.type("push", "stt-worker", "vad_threshold=0.7")
+    assert "went offline" not in ann.type("push", "stt-worker", "vad_threshold=0.7")
 
 
 @pytest.mark.parametrize(("scope", "last_state"), [("stt-worker", "ready"), ("stt-worker@attic", "offline")])
@@ -110,7 +126,7 @@ def test_a_worker_that_returns_or_does_not_get_the_push_is_not_named(
     with once_the_push_is_stored(disconnect_hall):
         output = ann.run("push", scope, "vad_threshold=0.6", "--timeout", "0.5s").output  # The attic does not answer.
     assert any("attic" in line and "not acknowledged yet" in line for line in output.splitlines())
-    assert "went offline before" not in output
+    assert "went offline" not in output
 
 
 def test_on_a_terminal_a_push_that_ends_a_worker_can_be_taken_back(ann: Person, join: Join, broker: Mosquitto) -> None:

@@ -12,6 +12,7 @@ def check_result(world, edit, result):
     running = {application.name for application in world.running(edit.scope)}
     assert result["is_stored"], "the push is not stored"
     assert not result["waiting"] + result["left"], "a healthy worker has not acknowledged"
+    assert not result["failed"], "a healthy worker has failed"
     assert result["is_ok"] == (not result["refused"]), "is_ok contradicts the result"
     assert set(result["applied"]) <= running, "a worker that is not running has applied the push"
     offline = {application.name for application in world.members(edit.scope)} - running
