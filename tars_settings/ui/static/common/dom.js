@@ -81,11 +81,23 @@ function update(node, child) {
     // A bar without the attribute is indeterminate, although its `value` property is 0.
     const isProperty = name === "value" ? child.tag !== "progress" : ["checked", "selected"].includes(name) || name.startsWith("on");
     if (isProperty) {
-      if (node[name] !== value) node[name] = value ?? null;
+      if (node[name] !== value) setProperty(node, name, value ?? null);
     } else if (value !== old[name] && name !== "key") {
       if (value == null || value === false) node.removeAttribute(name);
       else node.setAttribute(name, value === true ? "" : value);
     }
   }
   node.props = child.props;
+}
+
+/** Set a property. A new value would move the caret to the end of a text field, just as the user is about to type. */
+function setProperty(node, name, value) {
+  if (name !== "value" || node !== document.activeElement || node.selectionStart == null) {
+    node[name] = value;
+    return;
+  }
+  const { selectionStart: start, selectionEnd: end, selectionDirection: direction } = node;
+  const isAllSelected = end - start === node.value.length;
+  node.value = value;
+  node.setSelectionRange(start, isAllSelected ? node.value.length : end, direction);
 }

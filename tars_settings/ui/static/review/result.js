@@ -2,7 +2,7 @@
 
 import { diff } from "../common/diff.js";
 import { button, focusAfter, h, paragraphs, quietButton } from "../common/dom.js";
-import { here, model, planUndo, rolloutOf, undo } from "../state/model.js";
+import { dismissPush, here, model, planUndo, rolloutOf, undo } from "../state/model.js";
 import { impactItem, previewDiff, previewImpact } from "./preview.js";
 
 const UNANSWERED = "The server may not have received this change. If it does not appear in the history shortly, try again.";
@@ -10,9 +10,8 @@ const FOUND = "The server's response was lost, but the history shows that the ch
 
 /** Close the result of the last push and the rollback confirmation. */
 export function closePanels() {
-  const own = here();
-  own.plan = null;
-  if (!own.push?.isRunning) own.push = null;
+  here().plan = null;
+  dismissPush();
   model.update();
 }
 

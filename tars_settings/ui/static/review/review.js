@@ -4,7 +4,7 @@ import { button, focusAfter, h, paragraphs, quietButton, quote } from "../common
 import { linkTo } from "../common/links.js";
 import { count, overlap, shortName } from "../common/text.js";
 import { describeTarget } from "../settings/scope.js";
-import { discard, here, isConflict, isPushed, isPushStored, model, pushEdits, startRollout } from "../state/model.js";
+import { discard, here, isConflict, isPushAwaited, isPushed, model, pushEdits, startRollout } from "../state/model.js";
 import { editedPlaces } from "../state/places.js";
 import { getPreview, previewDiff, previewImpact } from "./preview.js";
 import { strategyFields, strategyOf } from "./strategy.js";
@@ -16,7 +16,8 @@ import { strategyFields, strategyOf } from "./strategy.js";
 export function pushForm(state) {
   const { edits, intent, push: last } = here();
   const edited = state.settings.filter(({ info }) => edits[info.key] && !isPushed(info.key));
-  if (!edited.length || (last?.isRunning && !isPushStored(last))) return null;
+  // The state that reflects the last push resets the reason and the TTL, and has the revision that this push builds on.
+  if (!edited.length || isPushAwaited(last)) return null;
   const body = toBody(state, edited);
   const preview = state.can_write ? getPreview(body) : null;
   const problems = edited.filter((setting) => isConflict(setting) || edits[setting.info.key].error);

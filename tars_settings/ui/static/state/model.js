@@ -177,12 +177,16 @@ export function isPushed(key) {
   return Boolean(edits[key]) && push?.edits[key] === edits[key];
 }
 
-/** Clear the side panel of what earlier edits have left there. A running push stays in view. */
+/** Hide the result of the last push, unless it is running. Its edits may still await the state that reflects them. */
+export function dismissPush() {
+  const { push } = here();
+  if (push && !push.isRunning) Object.assign(push, { isDismissed: true, can_force: false });
+}
+
+/** Clear the side panel of what earlier edits have left there. */
 function beginEdit() {
-  const own = here();
-  own.discarded = null;
-  // The push is only hidden, because its edits may still await the state that reflects them.
-  if (own.push && !own.push.isRunning) Object.assign(own.push, { isDismissed: true, can_force: false });
+  here().discarded = null;
+  dismissPush();
 }
 
 /**
@@ -190,13 +194,15 @@ function beginEdit() {
  * @param {SettingAnswer} setting
  */
 export function edit(setting, text) {
-  const { edits } = here();
+  const { edits, push } = here();
   const { key } = setting.info;
   const { error, version = versionOf(setting), base = dictText(setting) } = edits[key] ?? {};
   const revealedBase = edits[key]?.revealedBase ?? model.secrets[version];
   const isSecret = setting.info.secret || revealedBase !== undefined;
+  // Until the state reflects a push, it has the former value. A masked secret has the same text before and after.
+  const isOutdated = Boolean(push?.edits[key]) && !setting.info.secret;
   beginEdit();
-  if (text === currentText(setting)) delete edits[key];
+  if (text === currentText(setting) && !isOutdated) delete edits[key];
   else check(key, (edits[key] = { text, meaning: text, error, version, base, revealedBase, isSecret }));
   model.update();
 }
@@ -362,10 +368,14 @@ async function send(path, body, edits, confirmedRollback) {
 }
 
 /** Return whether the broker has stored a push and the state reflects it. */
-export function isPushStored(push) {
+function isPushStored(push) {
   const { state } = model;
   return Boolean(push?.is_stored) && (state.scope !== push.scope || state.epoch >= push.epoch);
 }
+
+/** Return whether a push has been sent and has not failed, but the state does not reflect it yet. */
+export const isPushAwaited = (push) =>
+  Boolean(push) && !isPushStored(push) && (push.isRunning || Object.keys(push.edits).length > 0);
 
 /** Drop pushed edits once the state reflects them. */
 function forgetPushedEdits({ push, edits, intent }) {
