@@ -13,6 +13,8 @@ from tars_settings.protocol.store import JournalStore
 
 CANCEL_TTL_S = 1
 """The TTL of a push whose only purpose is to cancel older temporary values of its keys (V2)."""
+_ROUNDING_S = 1
+"""The precision of a saved arrival time."""
 
 
 def ends_at(value: Period | Assignment) -> int:
@@ -21,18 +23,25 @@ def ends_at(value: Period | Assignment) -> int:
 
 
 class _Deadlines(NamedTuple):
-    """The times between which no value expires, and none counts as having expired early."""
+    """The times between which no value expires, and `ended_early` does not change."""
 
     next_s: float
     """When the next TTL elapses, on the monotonic clock."""
     next_unix_s: float
-    """The earliest end of a value that is in effect."""
+    """The earliest end of a value that is in effect, or the next bound of an `_EarlySpan`."""
     last_unix_s: float
-    """The latest end of a value that has expired only by the wall clock."""
+    """The latest end of an `_EarlySpan` that is over."""
 
     def surround(self, now: Now) -> bool:
         """Return whether both clocks are between these times."""
         return now.s < self.next_s and self.last_unix_s <= now.unix_s < self.next_unix_s
+
+
+class _EarlySpan(NamedTuple):
+    """The readings of the wall clock which show that an expired value should still be in effect."""
+
+    start_unix_s: float = -math.inf
+    end_unix_s: float = -math.inf
 
 
 class TemporaryValues:
@@ -50,13 +59,16 @@ class TemporaryValues:
         """
         self._known: dict[str, dict[Period, Now]] = {}
         """When this host received each value, by scope."""
+        self._loaded_s = -math.inf
+        """When `load` was called, on the monotonic clock. Earlier arrival times are estimates from the wall clock."""
         self._deadlines: _Deadlines | None = None
         """None if the values have changed since the last call of `end`."""
         self.next_expiry_s = math.inf
-        """When the next value expires, on the monotonic clock."""
+        """When the next value expires or `ended_early` changes, on the monotonic clock."""
 
     def load(self, content: bytes, now: Now) -> None:
         """Restore arrival times from `encode`. A clock change since then can only make a value expire early."""
+        self._loaded_s = now.s
         for period, unix_s in parse_json(content, list[tuple[Period, int]]) or ():
             self._known.setdefault(period.scope, {})[period] = Now(now.s - abs(now.unix_s - unix_s), unix_s)
             self._deadlines = None
@@ -99,14 +111,30 @@ class TemporaryValues:
                 end_s, end_unix_s = arrival.s + period.for_s, ends_at(period)
                 if end_s <= now.s or end_unix_s <= now.unix_s:
                     self.ended.add(period)
-                elif period in self.ended:
-                    ended_early.add(period)
                 if period not in self.ended:
                     next_s, next_unix_s = min(next_s, end_s), min(next_unix_s, end_unix_s)
-                elif now.s < end_s:  # Otherwise its TTL has elapsed, whatever the wall clock says later.
-                    last_unix_s = max(last_unix_s, end_unix_s)
+                    continue
+                span = self._find_early_span(period, arrival, now)
+                if now.unix_s >= span.end_unix_s:
+                    last_unix_s = max(last_unix_s, span.end_unix_s)
+                elif now.unix_s >= span.start_unix_s:
+                    ended_early.add(period)
+                    next_unix_s = min(next_unix_s, span.end_unix_s)
+                else:
+                    next_unix_s = min(next_unix_s, span.start_unix_s)
         self.ended_early = ended_early
         return _Deadlines(next_s, next_unix_s, last_unix_s)
+
+    def _find_early_span(self, period: Period, arrival: Now, now: Now) -> _EarlySpan:
+        """Return when an expired value counts as having expired early. The span is empty once its TTL has elapsed."""
+        if now.s < arrival.s + period.for_s:  # Only the wall clock has ended it.
+            return _EarlySpan(end_unix_s=ends_at(period))
+        if now.s >= self._loaded_s + period.for_s:
+            return _EarlySpan()
+        # `load` has counted any error of the wall clock as elapsed time. A clock that reads a time before the push is
+        # still wrong, and one that is always behind shows the end of the TTL only in relation to the arrival.
+        end_unix_s = min(ends_at(period), arrival.unix_s + period.for_s)
+        return _EarlySpan(period.at, end_unix_s - _ROUNDING_S)
 
 
 def _find_periods(store: JournalStore, scope: str) -> set[Period]:

@@ -1,6 +1,8 @@
 from pathlib import Path
 from random import Random
 
+import pytest
+
 from tars_settings.fleet.history.past_pushes import group_pushes, list_assignments
 from tars_settings.protocol.events import Connected, Now, SettingsChanged, TimerElapsed
 from tars_settings.protocol.gossip.peer import Peer
@@ -65,3 +67,55 @@ def test_two_pushes_of_one_second_with_one_key_stay_two_pushes() -> None:
     store = new_store(message(topic, [sign_deltas(OPS, push) for push in pushes]))
     pushes = group_pushes(list_assignments(store, SERVICE, ()), {})
     assert sorted((push.for_s, push.values) for push in pushes) == [(8, {"a": 1}), (600, {"b": 2})]
+
+
+YEAR_S = 365 * 86400
+
+
+def restart(*, arrival_unix_s: int, boot_unix_s: int) -> TemporaryValues:
+    """Return the values of a process that starts at 0 on the monotonic clock. An earlier one has received the push."""
+    before, values = TemporaryValues(), TemporaryValues()
+    has_ended(before, Now(0, arrival_unix_s))
+    values.load(before.encode(SERVICE), Now(0, boot_unix_s))
+    has_ended(values, Now(0, boot_unix_s))
+    return values
+
+
+@pytest.mark.parametrize(("arrival_skew_s", "boot_skew_s"), [(0, -YEAR_S), (0, YEAR_S), (YEAR_S, 0)])
+def test_a_value_that_a_wrong_clock_drops_at_a_restart_has_ended_early(arrival_skew_s: int, boot_skew_s: int) -> None:
+    values = restart(arrival_unix_s=START_UNIX_S + arrival_skew_s, boot_unix_s=START_UNIX_S + 10 + boot_skew_s)
+    values.end(Now(5, START_UNIX_S + 15))
+    assert values.ended_early == values.ended != set()
+
+
+def test_a_timer_ends_the_report_of_an_early_expiry_with_the_ttl() -> None:
+    values = restart(arrival_unix_s=START_UNIX_S, boot_unix_s=START_UNIX_S - YEAR_S)
+    values.end(Now(5, START_UNIX_S + 15))
+    assert values.next_expiry_s <= 50
+    values.end(Now(values.next_expiry_s, START_UNIX_S + 10 + values.next_expiry_s))
+    assert values.ended_early == set()
+
+
+@pytest.mark.parametrize("skew_s", [-YEAR_S, -90, -30, -1, 0, 30])
+@pytest.mark.parametrize("down_s", [0, 10, 59, 70, 3600])
+def test_a_value_does_not_end_early_after_a_restart_with_a_steady_clock(skew_s: int, down_s: int) -> None:
+    boot_unix_s = START_UNIX_S + skew_s + down_s
+    values = restart(arrival_unix_s=START_UNIX_S + skew_s, boot_unix_s=boot_unix_s)
+    for now_s in range(200):
+        values.end(Now(now_s, boot_unix_s + now_s - 0.001))  # The two clocks are not read at the same instant.
+        assert values.ended_early == set()
+    assert values.ended
+
+
+def test_a_value_that_expired_before_a_start_with_a_wrong_clock_has_not_ended_early() -> None:
+    values = restart(arrival_unix_s=START_UNIX_S, boot_unix_s=START_UNIX_S - YEAR_S)
+    assert values.ended_early == set()
+    values.end(Now(5, START_UNIX_S + 100))
+    assert values.ended_early == set()
+
+
+def test_a_value_whose_ttl_has_elapsed_since_the_restart_has_not_ended_early_if_the_clock_is_set_back() -> None:
+    values = restart(arrival_unix_s=START_UNIX_S, boot_unix_s=START_UNIX_S + 10)
+    values.end(Now(60, START_UNIX_S + 70))
+    values.end(Now(61, START_UNIX_S + 20))
+    assert values.ended_early == set()
