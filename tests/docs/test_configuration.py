@@ -168,7 +168,7 @@ def test_ci_can_apply_the_files_of_its_page_with_the_access_rules_of_the_broker(
             ci = Person("ci", tmp_path, key | {"TARS_SETTINGS_BROKER": broker.url.replace("worker", "ci")})
             ann.type("keys", "add", "ci", ci.read("keys", "new")["public_key"], "stt-worker")
             (tmp_path / "fleet.yaml").write_text(read_file("change/gitops.rst", "fleet.yaml"))
-            assert "The fleet matches" in ci.type("apply", tmp_path / "fleet.yaml")
+            assert "The permanent pushed values match" in ci.type("apply", tmp_path / "fleet.yaml")
             assert ci.read("push", "stt-worker@berlin", "silence_s=3")["applied"] == ["stt-worker@kitchen"]
         with closing(Connection(BrokerAddress.parse(ci.fleet["TARS_SETTINGS_BROKER"]), "stranger")) as connection:
             connection.open(10)

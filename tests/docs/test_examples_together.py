@@ -32,7 +32,7 @@ def test_access_rules_groups_ci_and_a_stolen_key(tmp_path: Path) -> None:
         with Workers(ann.fleet | broker_of("worker") | {"TARS_SETTINGS_GROUPS": "berlin"}, broker, tmp_path) as workers:
             kitchen = workers.join("kitchen")
             (tmp_path / "fleet.yaml").write_text(read_example("change/gitops.rst", "# fleet.yaml"))
-            assert "The fleet matches" in ci.type("apply", tmp_path / "fleet.yaml")
+            assert "The permanent pushed values match" in ci.type("apply", tmp_path / "fleet.yaml")
             ci.type("push", "stt-worker", "silence_s=4", "--first", "berlin", "--after", "1s")
             ben.type("push", "stt-worker@berlin", "vad_threshold=0.7")
             ann.type("push", "stt-worker", "silence_s=5")

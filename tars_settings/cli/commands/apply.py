@@ -30,6 +30,7 @@ from tars_settings.fleet.fleet import Fleet, require_signable
 from tars_settings.fleet.push import Changes, PlannedPush, Renames
 from tars_settings.fleet.snapshot import FleetSnapshot, Note, keys_to_prune, masked_keys
 from tars_settings.protocol.names import KeySet, is_scope, service_of
+from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.text import plural
 
 Files = Mapping[str, Mapping[str, Sequence[str]]]
@@ -68,11 +69,13 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, forc
 
         plans = _plan_scopes(fleet, files, differences, force=force, ask=not dry_run)
         if dry_run and plans:
-            yield _preview_plans(fleet, plans, notes)
+            yield _preview_plans(fleet, plans, [*notes, *_describe_temporary(snapshot, desired)])
             return
         for plan in plans:
             yield from _publish(fleet, plan, seen_epoch=snapshot.last_epoch(plan.scope), timeout_s=timeout_s)
-        rejections = _find_rejections(fleet.snapshot(), desired)
+        after = fleet.snapshot()  # A push ends the temporary overrides of its keys.
+        rejections = _find_rejections(after, desired)
+        notes += _describe_temporary(after, desired)
     yield _report_match(compared, rejections, notes, dry_run=dry_run, has_pushed=bool(plans))
 
 
@@ -81,11 +84,11 @@ def _report_match(
 ) -> Result:
     """Return the last result, once the pushed values match the files. It fails if workers reject any of them."""
     if rejections:
-        summary = f"The pushed values match {compared}, but workers reject some of them."
+        summary = f"The permanent pushed values match {compared}, but workers reject some of them."
     elif has_pushed or dry_run:
-        summary = f"The fleet matches {compared}."
+        summary = f"The permanent pushed values match {compared}."
     else:
-        summary = f"Nothing to do: the fleet matches {compared}."
+        summary = f"Nothing to do: the permanent pushed values match {compared}."
     text = (summary, notes_table("PROBLEM", rejections))
     exit_code = 1 if rejections else 0
 
@@ -156,6 +159,19 @@ def _find_rejections(snapshot: FleetSnapshot, scopes: Collection[str]) -> list[N
         if worker.status.refused:
             rejections += [note for note in snapshot.notes(worker) if note.kind == "refused" and note.scope in scopes]
     return rejections
+
+
+def _describe_temporary(snapshot: FleetSnapshot, listed: Collection[str]) -> list[str]:
+    """Return a note for each scope that gives temporary overrides to the workers of the *listed* scopes."""
+    related = set[str]()
+    for scope in listed:
+        related.update(snapshot.scopes(scope))
+    notes = []
+    for scope in snapshot.sort_scopes(related):
+        keys = {assignment.key for assignment in snapshot.assignments(scope) if assignment.for_s > CANCEL_TTL_S}
+        if keys:
+            notes.append(f"Not compared: {scope} has a temporary override of {', '.join(sorted(keys))}.")
+    return notes
 
 
 def _find_unlisted_scopes(snapshot: FleetSnapshot, listed: Collection[str]) -> list[str]:

@@ -116,3 +116,35 @@ def test_an_error_names_its_file(ann: Person, join: Join, tmp_path: Path, line: 
     (folder / "a.yaml").write_text("stt-worker:\n  silence_s: 2\n")
     (folder / "b.yaml").write_text(f"stt-worker:\n  {line}\n")
     assert f"under stt-worker in {folder / 'b.yaml'}." in ann.type("apply", folder, exit_code=1)
+
+
+@pytest.mark.in_memory
+@pytest.mark.parametrize("scope", ["stt-worker", "stt-worker@kitchen"])
+@pytest.mark.parametrize("options", [(), ("--dry-run",), ("--json",), ("--dry-run", "--json")], ids=" ".join)
+def test_a_temporary_override_is_named_and_is_not_drift(
+    ann: Person, join: Join, file: Path, scope: str, options: tuple[str, ...]
+) -> None:
+    kitchen = join("kitchen", TARS_SETTINGS_GROUPS="berlin")
+    ann.type("apply", file)
+    ann.type("push", scope, "silence_s=9", "--for", "1h")
+    result = ann.run("apply", file, "--prune", *options)
+    assert kitchen.current.silence_s == 9
+    assert (result.exit_code, result.stderr) == (0, f"Not compared: {scope} has a temporary override of silence_s.\n")
+
+
+@pytest.mark.in_memory
+def test_a_temporary_override_is_named_until_apply_ends_it(ann: Person, join: Join, file: Path) -> None:
+    kitchen = join("kitchen", TARS_SETTINGS_GROUPS="berlin")
+    ann.type("push", "stt-worker", "silence_s=9", "--for", "1h")
+    assert "has a temporary override of silence_s" in ann.type("apply", file, "--dry-run", exit_code=4)
+    assert "Not compared" not in ann.type("apply", file)
+    assert kitchen.current.silence_s == 2
+
+
+@pytest.mark.in_memory
+def test_a_cancelled_override_is_not_named(ann: Person, join: Join, file: Path) -> None:
+    join("kitchen", TARS_SETTINGS_GROUPS="berlin")
+    ann.type("apply", file)
+    epoch = ann.read("push", "stt-worker", "log_level=DEBUG", "--for", "1h")["epoch"]
+    ann.type("rollback", "stt-worker", epoch, "--yes")
+    assert ann.run("apply", file).stderr == ""
