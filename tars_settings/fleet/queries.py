@@ -18,7 +18,7 @@ from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.mask import MASK
 from tars_settings.progress import blocking_step
 from tars_settings.protocol.crypto import Signer
-from tars_settings.protocol.query import Answer, Query, sign_query
+from tars_settings.protocol.query import Answer, InUse, Query, sign_query
 from tars_settings.text import list_names
 
 MAX_ASKED = 8
@@ -28,6 +28,15 @@ CHECK_TIMEOUT_S = 10.0
 PING_ATTEMPTS = 2
 PING_KEY = "_ping"
 """No setting can have this name, so the response is empty, and none of the application's code runs."""
+
+
+class WorkerResponse(NamedTuple):
+    """The outcome of a query to one worker."""
+
+    in_use: dict[str, InUse]
+    """The worker's effective values by key, with secrets masked. Empty if it was not queried or did not respond."""
+    is_missing: bool
+    """Whether the worker was queried, and did not respond."""
 
 
 class Source(Enum):
@@ -83,6 +92,11 @@ def ask(
     return {worker.name: mask_answer(answer, snapshot.report(worker.service)) for worker, answer in answers.items()}
 
 
+def accepts_queries(worker: Worker) -> bool:
+    """Return whether a worker is online and has reported that it responds to queries."""
+    return worker.is_online and worker.status.answers
+
+
 def can_receive_responses(observer: Observer) -> bool:
     """Return whether the broker lets this operator subscribe to the responses, as far as is known."""
     return all(map(observer.client.may_read, observer.optional_topics()))
@@ -92,7 +106,7 @@ def select_workers(observer: Observer, workers: Iterable[Worker], id_prefix: str
     """Return the first workers that accept queries, and do not owe a response to a query with this ID prefix."""
     with observer.client.signal.lock:
         unresponsive = {worker for id_, worker in observer.unresponsive.items() if id_.startswith(id_prefix)}
-    can_answer = (w for w in workers if w.is_online and w.status.answers and w not in unresponsive)
+    can_answer = (w for w in workers if accepts_queries(w) and w not in unresponsive)
     return list(islice(can_answer, MAX_ASKED + 1))  # One more shows that the sample is not everyone.
 
 

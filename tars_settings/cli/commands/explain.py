@@ -24,11 +24,13 @@ from tars_settings.cli.views.settings import (
     format_setting,
     partial_warnings,
     rejection_warnings,
+    response_warnings,
     style_setting,
+    unknown_value_error,
     unreported_warnings,
 )
 from tars_settings.fleet.display import WorkerNames, format_key, format_reason, format_user
-from tars_settings.fleet.fleet import ask_worker, focused, require_snapshot
+from tars_settings.fleet.fleet import focused, query_worker, require_snapshot
 from tars_settings.fleet.queries import format_source, parse_overridden
 from tars_settings.fleet.snapshot import (
     FleetSnapshot,
@@ -59,12 +61,15 @@ def explain(service: str, key: str, reveal: bool) -> Result:
     with focused(tars_settings.Fleet(), service) as fleet:
         keys = list(fleet.find_keys(service, [key] if key else []).values())
         snapshot = require_snapshot(fleet, service, *keys)
-        in_use = ask_worker(fleet, service, keys)
+        response = query_worker(fleet, service, keys)
+        in_use = response.in_use
         if not key and not in_use:
             if not fleet.config.writer_key:
                 raise UsageError("missing KEY: querying a worker requires a writer key")
             raise UsageError(f"missing KEY: {service} is not an online worker that responds to queries")
     settings = masked_settings(snapshot, service, *keys, in_use=in_use, reveal=reveal)
+    if not (settings or in_use):
+        raise unknown_value_error(service, keys[0])
     if key and reveal:  # A worker never reveals its secrets.
         in_use = {}
     if key:
@@ -77,12 +82,13 @@ def explain(service: str, key: str, reveal: bool) -> Result:
     data = _describe_provenance(settings, in_use.values(), pushes, notes)
     if not in_use:
         text = _format_journals(snapshot, service, settings, pushes, notes)
-        return Result(data, text, _list_warnings(snapshot, service, settings, notes))
+        warnings = [*response_warnings(service, response), *_list_warnings(snapshot, service, settings, notes)]
+        return Result(data, text, warnings)
     # The table has the worker's own values, so only what it cannot show needs a note.
     remarks = [note for note in notes if note.kind not in ("hidden", "local")]
-    response = _describe_in_use(snapshot, service, in_use.values(), is_whole=not key)
+    table = _describe_in_use(snapshot, service, in_use.values(), is_whole=not key)
     warnings = list(disconnected_warnings(snapshot, service, settings))
-    return Result(data, [*response, notes_table("NOTE", remarks)], warnings)
+    return Result(data, [*table, notes_table("NOTE", remarks)], warnings)
 
 
 def _describe_provenance(

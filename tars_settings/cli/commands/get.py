@@ -22,11 +22,13 @@ from tars_settings.cli.views.settings import (
     format_setting,
     override_warnings,
     rejection_warnings,
+    response_warnings,
     restart_warnings,
+    unknown_value_error,
     value_warnings,
 )
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.fleet import ask_worker, focused, require_snapshot
+from tars_settings.fleet.fleet import focused, query_worker, require_snapshot
 from tars_settings.fleet.snapshot import (
     FleetSnapshot,
     Setting,
@@ -50,18 +52,21 @@ def get(service: str, key: str, reveal: bool) -> Result:
         (key,) = fleet.find_keys(service, [key]).values()
         snapshot = require_snapshot(fleet, service, key)
         keys = [other for other in classes_of(snapshot, service).settings if overlap(other, key)]
-        in_use = ask_worker(fleet, service, keys or [key])
-        settings = masked_settings(snapshot, service, key, in_use=in_use, reveal=reveal)
+        response = query_worker(fleet, service, keys or [key])
+        settings = masked_settings(snapshot, service, key, in_use=response.in_use, reveal=reveal)
+    if not settings:
+        raise unknown_value_error(service, key)
 
     # A worker's response settles what it holds, except for a secret, which it never reveals.
     confirmed, unconfirmed = [], []
     for setting in settings:
-        response = in_use.get(setting.info.key)
-        if response is not None and response.value == setting.value:
+        used = response.in_use.get(setting.info.key)
+        if used is not None and used.value == setting.value:
             confirmed.append(setting)
         else:
             unconfirmed.append(setting)
     notes = [
+        *response_warnings(service, response),
         *value_warnings(snapshot, service, unconfirmed),
         *override_warnings(snapshot, service, unconfirmed),
         *default_warnings(unconfirmed),

@@ -32,11 +32,12 @@ from tars_settings.cli.views.settings import (
     format_set_by,
     rejection_hints,
     rejection_warnings,
+    response_warnings,
     style_setting,
     unreported_warnings,
 )
 from tars_settings.fleet.display import format_key
-from tars_settings.fleet.fleet import ask_worker, focused, require_snapshot
+from tars_settings.fleet.fleet import focused, query_worker, require_snapshot
 from tars_settings.fleet.snapshot import (
     USAGE_FIELDS,
     FleetSnapshot,
@@ -73,7 +74,8 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
             return _save(snapshot, service, terms, save, reveal=reveal)
         if not service:
             return _list_services(snapshot)
-        settings = masked_settings(snapshot, service, in_use=ask_worker(fleet, service), reveal=reveal)
+        response = query_worker(fleet, service)
+        settings = masked_settings(snapshot, service, in_use=response.in_use, reveal=reveal)
 
     matches = _search(settings, terms)
     if terms and not matches:
@@ -82,10 +84,11 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
         shown = matches
     else:
         shown = [setting for setting in matches if setting.assignment or not setting.info.advanced]
+    notes = _list_notes(snapshot, service, shown, hidden_count=len(matches) - len(shown), reveal=reveal)
     return Result(
         data=[_describe_setting(setting) for setting in shown],
         text=[_settings_table(snapshot, service, shown, reveal=reveal, is_search=bool(terms))],
-        notes=_list_notes(snapshot, service, shown, hidden_count=len(matches) - len(shown), reveal=reveal),
+        notes=[*response_warnings(service, response), *notes],
     )
 
 

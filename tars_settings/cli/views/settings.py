@@ -4,11 +4,14 @@ import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
+from msgspec.structs import replace
+
 from tars_settings.cli.terminal.style import Line, Span, Style
 from tars_settings.cli.views.common import format_cell, format_origin, name_workers
 from tars_settings.durations import format_duration
+from tars_settings.errors import ObjectionError
 from tars_settings.fleet.display import WorkerNames, describe_local_count, format_user
-from tars_settings.fleet.queries import format_source
+from tars_settings.fleet.queries import WorkerResponse, format_source
 from tars_settings.fleet.snapshot import (
     FleetSnapshot,
     OutlierReason,
@@ -301,6 +304,20 @@ def unreported_warnings(settings: Sequence[Setting]) -> Iterator[str]:
         yield f"Local or rejected values are unknown for {workers} (an older version, or too many to report)."
 
 
+def response_warnings(scope: str, response: WorkerResponse) -> Iterator[str]:
+    """Yield a warning if a queried worker has not confirmed the printed values."""
+    if response.is_missing:
+        yield f"{scope} did not respond, and may hold other values."
+
+
+def unknown_value_error(scope: str, key: str) -> ObjectionError:
+    """Return the error for a key that only an offline worker's class or a past push has."""
+    return ObjectionError(
+        f"the value of {key} in {scope} is unknown, because no online worker defines that setting. "
+        f"For the pushed values, run: tars-settings list {scope}"
+    )
+
+
 def disconnected_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:
     """Yield warnings that name the workers whose status confirms none of the printed values."""
     yield from _unconfirmed_warnings(snapshot, scope)
@@ -399,8 +416,18 @@ def _describe_local(snapshot: FleetSnapshot, scope: str, setting: Setting) -> st
     text += f", and the fleet has {shown}."
     local = _find_outliers(setting, "local")
     if local and not _is_worker(snapshot, scope):
-        text += f" For their values, query {_list_workers(local)}."
+        text += f" {_advise_query(snapshot, scope, local)}"
     return text
+
+
+def _advise_query(snapshot: FleetSnapshot, scope: str, local: Outliers) -> str:
+    """Name the workers to query for their local values. The name of an additional process is not a scope."""
+    additional = {worker.name for worker in snapshot.workers(scope) if worker.process != worker.instance}
+    names = tuple(name for name in local.workers if name not in additional)
+    if not names:
+        return f"Additional processes cannot be queried: {_list_workers(local)}."
+    count = local.count - (len(local.workers) - len(names))
+    return f"For their values, query {_list_workers(replace(local, workers=names, count=count))}."
 
 
 def class_warnings(settings: Sequence[Setting]) -> Iterator[str]:

@@ -354,3 +354,45 @@ def test_a_temporary_unset_that_has_ended_does_not_hide_the_overriding_value(sta
     tars_fleet.roll_back("api@berlin", tars_fleet.push("api@berlin", {"audio": {"gain": 6}}, for_s=600).epoch)
     (override,) = tars_fleet.push("api", {"audio.gain": 7}).stronger
     assert override.message == f"{worker.current.audio.gain}, the value of api@berlin"
+
+
+READS = [("get", "rate"), ("list",), ("explain", "rate"), ("get", "rate", "--json"), ("list", "--json")]
+
+
+@pytest.mark.parametrize("read", READS, ids=" ".join)
+def test_a_read_warns_if_the_worker_does_not_respond(ann, start, tars_fleet, set_runtime, read) -> None:
+    start(Old, "a")
+    report(tars_fleet, "silent", tars_fleet.workers()[0].status)
+    set_runtime(tars_fleet.config.broker, query_timeout_s=0.0)
+    result = ann.run(read[0], "api@silent", *read[1:])
+    assert (result.exit_code, result.stderr) == (0, "api@silent did not respond, and may hold other values.\n")
+
+
+@pytest.mark.parametrize("read", READS, ids=" ".join)
+def test_a_read_does_not_warn_of_a_worker_that_responds_or_is_not_queried(ann, start, tars_fleet, read) -> None:
+    start(Old, "a")
+    report(tars_fleet, "private", tars_fleet.workers()[0].status, answers=False)
+    for scope in ("api", "api@a", "api@private"):
+        assert ann.run(read[0], scope, *read[1:]).stderr == ""
+    ann.environment["TARS_SETTINGS_WRITER_KEY"] = ""
+    assert ann.run(read[0], "api@a", *read[1:]).stderr == ""
+
+
+@pytest.mark.parametrize("command", ["get", "explain"])
+@pytest.mark.parametrize("key", ["burst", "port"], ids=["renamed", "removed"])
+def test_a_setting_that_only_an_offline_worker_defines_has_no_known_value(ann, start, tars_fleet, command, key) -> None:
+    straggler = start(Old, "a")
+    start(New, "b")
+    tars_fleet.push("api", {"burst": 7})
+    straggler.close()
+    tars_fleet.settle()
+    assert f"the value of {key} in api@a is unknown" in ann.type(command, "api@a", key, exit_code=1)
+
+
+def test_get_advises_querying_only_names_that_can_be_queried(ann, start, tars_fleet) -> None:
+    start(Old, "a")
+    status = tars_fleet.workers()[0].status
+    report(tars_fleet, "a~2", status, local=(LocalKeys("environment", ("rate",)),))
+    assert ann.run("get", "api", "rate").stderr.endswith(" Additional processes cannot be queried: api@a~2.\n")
+    report(tars_fleet, "b", status, local=(LocalKeys("environment", ("rate",)),))
+    assert ann.run("get", "api", "rate").stderr.endswith(" For their values, query api@b.\n")
