@@ -115,6 +115,13 @@ def test_an_earlier_failure_fails_no_other_push(operator: Fleet, live: Live[Api]
     assert "ZeroDivisionError" in problems(operator)
 
 
+def test_a_failure_does_not_fail_an_earlier_push(operator: Fleet, live: Live[Api]) -> None:
+    live.on_change(divide)
+    earlier = operator.push("api", {"size": 2})
+    operator.push("api", {"rate": 0})
+    assert operator.follow_push("api", earlier.epoch).applied == (WORKER,)
+
+
 def test_a_rollback_succeeds_and_ends_the_report(operator: Fleet, live: Live[Api]) -> None:
     live.on_change(divide)
     failed = operator.push("api", {"rate": 0})

@@ -112,10 +112,16 @@ def test_a_lost_connection_fails_the_push(operator: Fleet, slow: Live[Api], star
     assert (result.applied, result.left, result.failed, result.is_ok) == ((SLOW,), (WEB,), (), False)
 
 
-def test_a_process_that_reconnects_fails_nothing(fleet: BrokerFleet, operator: Fleet, slow: Live[Api]) -> None:
+@pytest.mark.parametrize("then_exits", [False, True])
+def test_a_process_that_reconnects_fails_nothing(
+    fleet: BrokerFleet, operator: Fleet, slow: Live[Api], then_exits: bool
+) -> None:
     def lose_connection_and_return() -> None:
         reconnect(web)
         wait_until(lambda: departures(operator) and is_online(operator, WEB))
+        if then_exits:
+            web.close()
+            wait_until(lambda: departures(operator)[-1].is_clean)
 
     with Live(Api, config=resolve_config({}, fleet.environment("web"))) as web:
         wait_until(lambda: is_online(operator, WEB))
