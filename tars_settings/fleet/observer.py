@@ -45,6 +45,8 @@ class Departure(Struct, frozen=True):
     """The worker with its last status before it left."""
     is_clean: bool
     """Whether the worker announced a clean exit. If so, its status covers every push that it received (H6)."""
+    is_host_online: bool = False
+    """Whether another process of the service was online on the worker's host at that time."""
 
 
 class Focus(Struct, frozen=True):
@@ -87,6 +89,8 @@ class Observer(ClientHandler):
         self._topics = client.peer.store.topics
         self._workers: dict[str, Worker] = {}
         """Keyed by status topic."""
+        self._hosts: dict[tuple[str, str], set[str]] = {}
+        """The topics in `_workers`, by service and instance."""
         self._ages = StatusAges()
         self._aged: dict[str, Worker] = {}
         """The workers that have become silent during this session, as they last reported, by status topic."""
@@ -270,6 +274,7 @@ class Observer(ClientHandler):
             before_silence = self._aged.pop(topic, None)
             self._schemas.pop(topic, None)
             if previous:
+                self._remove_from_host(topic, previous)
                 self.unresponsive = {id_: it for id_, it in self.unresponsive.items() if it.name != previous.name}
 
             if content:
@@ -283,7 +288,18 @@ class Observer(ClientHandler):
             # Silence is no departure, so the will or restart that follows it is one.
             departure = _find_departure(before_silence or previous, status)
             if departure:
-                self._departures.append(departure)
+                self._departures.append(replace(departure, is_host_online=self._has_sibling(topic, departure.worker)))
+
+    def _has_sibling(self, topic: str, worker: Worker) -> bool:
+        """Return whether a worker's host has an online process on another topic. The caller holds the lock."""
+        topics = self._hosts.get((worker.service, worker.instance), ())
+        return any(self._workers[other].is_online for other in topics if other != topic)
+
+    def _remove_from_host(self, topic: str, worker: Worker) -> None:
+        host = worker.service, worker.instance
+        self._hosts[host].remove(topic)
+        if not self._hosts[host]:
+            del self._hosts[host]
 
     def _add_report(self, message: Received, content: bytes, status: Status | None, previous: Worker | None) -> None:
         """Store a status or a schema, if it is on the right topic and there is room. The caller holds the lock."""
@@ -303,6 +319,7 @@ class Observer(ClientHandler):
     def _add_worker(self, message: Received, worker: Worker, previous: Worker | None) -> None:
         """Store a worker with the status in *message*, as silent if that is stale. The caller holds the lock."""
         topic, at, now = message.topic, worker.status.at, self.client.runtime.now()
+        self._hosts.setdefault((worker.service, worker.instance), set()).add(topic)
         # A bridge forwards stored statuses like live ones, so only a change shows that a status was written just now.
         is_changed = previous is not None and at != previous.status.at and not self._ages.is_repeat(topic, at)
         if at and is_changed and not message.retained:

@@ -39,6 +39,8 @@ if TYPE_CHECKING:
     from tars_settings.fleet.fleet import Fleet
 
 PROGRESS_INTERVAL_S = 1.0
+REPLACEMENT_TIMEOUT_S = 20.0
+"""How long a stage waits after its bake time for a pool to replace a process. Less than it takes to look stalled."""
 
 
 class Canaries:
@@ -181,7 +183,7 @@ class Canaries:
         on_progress(result)  # The caller must learn of the push, even if the stage fails now.
         if not result.online and not any(worker.is_online for worker in workers):
             self._abort(f"no worker of {scope} is online")
-        self._monitor.record_applied(scope, result.applied)
+        self._monitor.record_applied(result.applied)
         self._refused += [note for note in result.notes if note.kind == "refused"]
         try:
             require_testable(scope, self._plan.changes.values, result.online, result.notes)
@@ -254,26 +256,41 @@ class Canaries:
     def _judge_stages(self) -> list[Note]:
         """Return the problems that keep the stages so far from passing. Blocks while it queries their workers."""
         self._fleet.refresh()  # The connection may have dropped during the bake time.
+        ended_s = time.monotonic()
+        if problems := self._wait_for_replacements(ended_s):
+            return problems
         snapshot = self.require_stages_active()
-        if problems := self._find_failures(snapshot) + self._find_late(snapshot):
+        if problems := self._find_failures(snapshot, ended_s) + self._find_late(snapshot):
             return problems
 
-        unresponsive = []
         for scope, epoch in self._stages.items():
             holders = self._require_holders(snapshot, scope, epoch)
             if problems := find_unhealthy(holders, filter(self._retried.overlaps, holders)):
                 return problems
-            if unresponsive := self._query(choose_sample(holders, snapshot.workers(scope))):
-                break
+            missing = self._query(choose_sample(holders, snapshot.workers(scope)))
+            # The queries took time, and a status may explain a missing response.
+            if problems := self._find_failures(self.require_stages_active(), ended_s):
+                return problems
+            # A clean exit shows as well as a response does that the process was alive.
+            if unresponsive := [worker for worker in missing if not self._monitor.was_recycled(worker)]:
+                return [Note(worker.name, "unresponsive") for worker in unresponsive]
         self.warnings += map(str, self._exemptions.grant_unqueried(_workers_of(snapshot, self._stages)))
+        return []
 
-        # The queries took time, and a status may explain a missing response.
-        return self._find_failures(self.require_stages_active()) or unresponsive
+    def _wait_for_replacements(self, ended_s: float) -> list[Note]:
+        """Block until the processes that were recycled by *ended_s* are replaced, or overdue. Return new problems."""
+        news = None
+        while not (problems := self._find_new_problems(self.require_stages_active())):
+            remaining_s = ended_s + REPLACEMENT_TIMEOUT_S - time.monotonic()
+            if remaining_s <= 0 or not self._monitor.awaits_replacement(ended_s):
+                break
+            news = self._fleet.wait_for_news(news, remaining_s)
+        return problems
 
-    def _find_failures(self, snapshot: FleetSnapshot) -> list[Note]:
+    def _find_failures(self, snapshot: FleetSnapshot, ended_s: float) -> list[Note]:
         """Return the workers' new problems, or else the workers that have gone offline."""
         workers = _workers_of(snapshot, self._stages)
-        return self._find_new_problems(snapshot) or self._monitor.find_disconnected(workers)
+        return self._find_new_problems(snapshot) or self._monitor.find_disconnected(workers, ended_s)
 
     def _find_late(self, snapshot: FleetSnapshot) -> list[Note]:
         online = [worker for worker in _workers_of(snapshot, self._stages) if worker.is_online]
@@ -299,10 +316,10 @@ class Canaries:
                 problems += [note for note in rejections if self._stages.get(note.scope) == note.epoch]
         return problems
 
-    def _query(self, workers: list[Worker]) -> list[Note]:
+    def _query(self, workers: list[Worker]) -> list[Worker]:
+        """Return the workers that do not respond."""
         signer = require_writer_key(self._fleet.config)
-        missing = find_unresponsive(self._fleet._session.observer, signer, workers, self._plan.timeout_s)
-        return [Note(worker.name, "unresponsive") for worker in missing]
+        return find_unresponsive(self._fleet._session.observer, signer, workers, self._plan.timeout_s)
 
 
 def _workers_of(snapshot: FleetSnapshot, scopes: Iterable[str]) -> list[Worker]:

@@ -1,7 +1,18 @@
-"""Monitoring the workers of a rollout's stages for problems that the new values may have caused."""
+"""Monitoring the workers of a rollout's stages for problems that the new values may have caused.
+
+=======================================================  ===============================================
+An exit that is                                          is allowed
+=======================================================  ===============================================
+clean, while another process of its host stays online    any number of times: a pool recycles processes
+clean, and leaves its host without a process             once, if the host has applied the values
+not clean                                                never
+=======================================================  ===============================================
+
+After an allowed exit, a replacement must come online on the same host, under any process number.
+"""
 
 import re
-from collections import Counter
+from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
@@ -11,86 +22,168 @@ from tars_settings.fleet.snapshot.workers import Worker, has_reported_exit
 
 
 @dataclass
-class _Canary:
-    """What is known about a monitored worker."""
+class _Process:
+    """A monitored process. A later one may get the same worker name."""
 
-    run: str
-    """The ID of the first process that was seen. Empty for a version that reports none."""
+    name: str
+    is_new: bool
+    """Whether it came online after its stage began."""
+    clean_exit: Departure | None = None
+
+    @property
+    def is_recycled(self) -> bool:
+        return self.clean_exit is not None and self.clean_exit.is_host_online
+
+
+@dataclass
+class _Host:
+    """What is known about the monitored processes that share an instance name."""
+
+    processes: dict[tuple[str, str], _Process] = field(default_factory=dict)
+    """By `_identify`, in order of appearance."""
     excused: set[str] = field(default_factory=set)
     """The fingerprints of the problems that it has reported without a break since before its stage."""
-    may_exit_after_s: float | None = None
-    """The time on the monotonic clock after which a clean exit is allowed. None until it has applied the values."""
+    has_applied: bool = False
+
+    def add_arrival(self, worker: Worker) -> _Process:
+        """Return the record of a process that is or was online during a stage, adding it if necessary."""
+        if not self.processes:  # It has started with the values.
+            self.has_applied = True
+        return self.processes.setdefault(_identify(worker), _Process(worker.name, is_new=True))
+
+    def find_required(self) -> list[_Process]:
+        """Return the processes that must be online, because they have made no allowed exit."""
+        others = [process for process in self.processes.values() if not process.is_recycled]
+        unclean = [process for process in others if not process.clean_exit]
+        may_restart = self.has_applied and len(others) - len(unclean) == 1  # More exits are a restart loop.
+        return unclean if may_restart else others
+
+    def find_restarted(self) -> list[str]:
+        """Return the names that have passed to another process without an allowed exit."""
+        latest = {process.name: process for process in self.processes.values()}
+        return [process.name for process in self.find_required() if latest[process.name] is not process]
+
+    def find_unreplaced(self, until_s: float) -> list[_Process]:
+        """Return the processes that exited cleanly and lack a replacement. Recycling after *until_s* needs none yet.
+
+        A new process replaces one that is older, even if it came online before that one's exit.
+        """
+        unreplaced = deque[_Process]()
+        for process in self.processes.values():
+            if process.is_new and unreplaced:
+                unreplaced.popleft()
+            if process.clean_exit and not (process.is_recycled and process.clean_exit.at_s > until_s):
+                unreplaced.append(process)
+        return list(unreplaced)
+
+    def find_new_reports(self, worker: Worker) -> list[Note]:
+        """Return the problems in a worker's status that are not excused."""
+        reports = [note for note in status_notes(worker) if note.kind == "reported"]
+        return [note for note in reports if fingerprint(note.message) not in self.excused]
 
 
 class Monitor:
-    """Compares each worker with its state when its first stage began, or when it first appeared during a stage."""
+    """Compares each host with its state when its first stage began, or when it first appeared during a stage."""
 
     def __init__(self) -> None:
-        self._canaries: dict[str, _Canary] = {}
+        self._hosts = defaultdict[str, _Host](_Host)
+        """By instance name."""
+        self._names: set[str] = set()
+        """The names of all monitored processes."""
         self._started_s: dict[str, float] = {}
         """When each stage began, on the monotonic clock, by scope."""
-        self._silent: dict[str, set[str]] = {}
-        """The excused problems of workers whose status was stale, which may be due to their clocks."""
 
     def begin_stage(self, scope: str, workers: Iterable[Worker], now_s: float) -> list[Worker]:
         """Record the workers of a stage before they get the values. Return those that no earlier stage has reached."""
+        added = [worker for worker in workers if self._find_stage_start(worker) is None]
         self._started_s[scope] = now_s
-        added = []
-        for worker in workers:
-            if worker.name in self._canaries or worker.name in self._silent:
-                continue
-            added.append(worker)
-            problems = set(map(fingerprint, worker.status.problems))
+        for worker in added:
+            host = self._hosts[worker.instance]
+            if worker.is_online or worker.is_silent:  # A status may be stale only because of the worker's clock.
+                host.excused.update(map(fingerprint, worker.status.problems))
             if worker.is_online:
-                self._canaries[worker.name] = _Canary(worker.status.run, problems)
-            elif worker.is_silent:
-                self._silent[worker.name] = problems
+                host.processes[_identify(worker)] = _Process(worker.name, is_new=False)
+                self._names.add(worker.name)
         return added
 
-    def record_applied(self, scope: str, names: Iterable[str]) -> None:
-        """Allow one clean exit to the workers that have applied a stage. Some exit on purpose to pick up a change."""
-        for name in names:
-            canary = self._canaries.get(name)
-            if canary and canary.may_exit_after_s is None:
-                canary.may_exit_after_s = self._started_s[scope]
+    def record_applied(self, names: Iterable[str]) -> None:
+        """Allow one restart to the hosts that have applied a stage. Some exit on purpose to pick up a change."""
+        applied = set(names)
+        for host in self._hosts.values():
+            if any(process.name in applied for process in host.processes.values()):
+                host.has_applied = True
 
     def find_problems(self, workers: Sequence[Worker], departures: Sequence[Departure]) -> list[Note]:
-        """Return the restarts and the new problems of the stages' current *workers*, and monitor any new ones."""
-        self._add_arrivals(workers, departures)
-        may_restart = self._find_single_clean_exits(departures)
+        """Return the restarts and the new problems of the stages' current *workers*, and monitor any new ones.
+
+        *departures* must be at least as recent as *workers*.
+        """
+        last_reports = self._record_departures(departures)
+        self._record_online([worker for worker in workers if worker.is_online])
         problems = []
+        for host in self._hosts.values():
+            problems += [Note(name, "restarted") for name in host.find_restarted()]
         for worker in workers:
-            canary = self._canaries.get(worker.name)
-            if canary is None:
+            if worker.name not in self._names:
                 continue
-            if _has_restarted(canary, worker) and worker.name not in may_restart:
-                problems.append(Note(worker.name, "restarted"))
-            if worker.is_online:
-                # A problem that clears is no longer excused, so that a recurrence aborts the rollout.
-                canary.excused &= set(map(fingerprint, worker.status.problems))
+            host = self._hosts[worker.instance]
+            if not worker.is_online and (worker.name, "") in host.processes:
+                problems.append(Note(worker.name, "restarted"))  # Without run IDs, it cannot be told from a reconnect.
             if worker.is_online or has_reported_exit(worker):  # After a lost connection, a worker may still return.
-                problems += _find_new_reports(canary, worker)
+                problems += host.find_new_reports(worker)
+        return list(dict.fromkeys(problems + last_reports))
+
+    def awaits_replacement(self, until_s: float) -> bool:
+        """Return whether a process that was recycled by a time on the monotonic clock has no replacement yet."""
+        for host in self._hosts.values():
+            if any(process.is_recycled for process in host.find_unreplaced(until_s)):
+                return True
+        return False
+
+    def was_recycled(self, worker: Worker) -> bool:
+        """Return whether the process that had this status has been recycled since."""
+        process = self._hosts[worker.instance].processes.get(_identify(worker))
+        return process is not None and process.is_recycled
+
+    def find_disconnected(self, workers: Iterable[Worker], until_s: float) -> list[Note]:
+        """Return a note for each monitored process that is neither among the online *workers* nor replaced.
+
+        A process that was recycled after *until_s* needs no replacement yet: a busy pool is rarely complete.
+        """
+        online = {worker.name for worker in workers if worker.is_online}
+        names = []
+        for host in self._hosts.values():
+            names += [process.name for process in host.find_required() if process.name not in online]
+            names += [process.name for process in host.find_unreplaced(until_s)]
+        return [Note(name, "disconnected") for name in dict.fromkeys(names)]
+
+    def _record_departures(self, departures: Iterable[Departure]) -> list[Note]:
+        """Record the processes that have left a stage. Return the new problems that they had at a clean exit."""
+        problems = []
+        for departure in departures:
+            worker = departure.worker
+            started_s = self._find_stage_start(worker)
+            if started_s is None:
+                continue
+            host = self._hosts[worker.instance]
+            if departure.at_s <= started_s and _identify(worker) not in host.processes:
+                continue
+            process = host.add_arrival(worker)
+            self._names.add(worker.name)
+            if departure.is_clean and not process.clean_exit:
+                process.clean_exit = departure
+                problems += host.find_new_reports(worker)
         return problems
 
-    def find_disconnected(self, workers: Iterable[Worker]) -> list[Note]:
-        """Return a note for each monitored worker that is not among the online *workers*."""
-        online = {worker.name for worker in workers if worker.is_online}
-        return [Note(name, "disconnected") for name in self._canaries if name not in online]
-
-    def _add_arrivals(self, workers: Iterable[Worker], departures: Iterable[Departure]) -> None:
-        """Monitor the workers that have come online during a stage, even if they have left again."""
-        for departure in departures:
-            started_s = self._find_stage_start(departure.worker)
-            if started_s is not None and departure.at_s > started_s:
-                self._add_arrival(departure.worker)
+    def _record_online(self, workers: Iterable[Worker]) -> None:
+        reported = defaultdict[str, set[str]](set)
         for worker in workers:
-            if worker.is_online:
-                self._add_arrival(worker)
-
-    def _add_arrival(self, worker: Worker) -> None:
-        if worker.name not in self._canaries:
-            excused = self._silent.pop(worker.name, set())
-            self._canaries[worker.name] = _Canary(worker.status.run, excused, self._find_stage_start(worker))
+            self._hosts[worker.instance].add_arrival(worker)
+            self._names.add(worker.name)
+            reported[worker.instance].update(map(fingerprint, worker.status.problems))
+        for instance, fingerprints in reported.items():
+            # A problem that clears is no longer excused, so that a recurrence aborts the rollout.
+            self._hosts[instance].excused &= fingerprints
 
     def _find_stage_start(self, worker: Worker) -> float | None:
         """Return when the first stage that includes a worker began, or None if none has."""
@@ -99,27 +192,10 @@ class Monitor:
                 return started_s
         return None
 
-    def _find_single_clean_exits(self, departures: Iterable[Departure]) -> set[str]:
-        """Return the workers that applied the values and then exited once, cleanly. More exits are a restart loop."""
-        exits = []
-        for departure in departures:
-            canary = self._canaries.get(departure.worker.name)
-            if canary and canary.may_exit_after_s is not None and departure.at_s > canary.may_exit_after_s:
-                exits.append(departure)
-        counts = Counter(departure.worker.name for departure in exits)
-        clean = {departure.worker.name for departure in exits if departure.is_clean}
-        return {name for name in clean if counts[name] == 1}
 
-
-def _has_restarted(canary: _Canary, worker: Worker) -> bool:
-    if worker.is_online:
-        return worker.status.run != canary.run
-    return not canary.run  # Without run IDs, a restart cannot be told from a reconnect.
-
-
-def _find_new_reports(canary: _Canary, worker: Worker) -> list[Note]:
-    reports = [note for note in status_notes(worker) if note.kind == "reported"]
-    return [note for note in reports if fingerprint(note.message) not in canary.excused]
+def _identify(worker: Worker) -> tuple[str, str]:
+    """Return the name and the run ID of a process. The ID is empty for a version that reports none."""
+    return worker.name, worker.status.run
 
 
 def fingerprint(problem: str) -> str:
