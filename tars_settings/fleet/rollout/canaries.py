@@ -20,7 +20,7 @@ from tars_settings.fleet.rollout.evidence import (
     Holders,
     choose_sample,
     find_holders,
-    find_unhealthy,
+    require_recovery,
     require_responses,
 )
 from tars_settings.fleet.rollout.exemptions import Exemptions
@@ -56,8 +56,6 @@ class Canaries:
         """The revision of each stage, by scope."""
         self._known: set[PushId] = set()
         """The pushes that had set these keys before the rollout. Any other push invalidates the canary."""
-        self._retried = KeySet(())
-        """The keys whose previous rollout failed. A problem that all canaries still report may be due to that one."""
         self._monitor = Monitor()
         self._exemptions = Exemptions()
         self.warnings: list[str] = []
@@ -90,7 +88,7 @@ class Canaries:
             raise BrokerError(describe_failures(failures))
 
     def check(self) -> None:
-        """Raise PushError if a group cannot be a canary: it is unknown or offline, or overrides one of the keys."""
+        """Raise PushError if a group cannot be a canary: it is unknown, offline or unrecovered, or overrides a key."""
         snapshot = self._fleet.snapshot()
         names = Renames(snapshot, self._service).with_all_names(self._plan.changes.values)
         self._keys = KeySet(SharedNames(snapshot.report(self._service).schemas).with_competing_keys(names))
@@ -104,10 +102,8 @@ class Canaries:
             self.warnings.append(other.warning)
         self.warnings += map(str, self._exemptions.grant(workers))
         keys = [snapshot.current_names(self._service, [key]).get(key, key) for key in self._plan.changes.values]
-        retried = find_retried_keys(snapshot.pushes, rollouts, keys)
-        self._retried = KeySet(retried)
-        if retried and any(worker.status.problems for worker in workers):
-            self.warnings.append(_describe_retry(retried))
+        if retried := find_retried_keys(snapshot.pushes, rollouts, keys):
+            require_recovery(snapshot, workers, retried)
 
     def _check_group(self, scope: str) -> None:
         self._fleet._session.require_readable(scope)
@@ -265,8 +261,6 @@ class Canaries:
 
         for scope, epoch in self._stages.items():
             holders = self._require_holders(snapshot, scope, epoch)
-            if problems := find_unhealthy(holders, filter(self._retried.overlaps, holders)):
-                return problems
             missing = self._query(choose_sample(holders, snapshot.workers(scope)))
             # The queries took time, and a status may explain a missing response.
             if problems := self._find_failures(self.require_stages_active(), ended_s):
@@ -327,13 +321,6 @@ def _workers_of(snapshot: FleetSnapshot, scopes: Iterable[str]) -> list[Worker]:
     for scope in scopes:
         workers.update(snapshot.workers(scope))
     return sorted(workers)
-
-
-def _describe_retry(keys: Iterable[str]) -> str:
-    return (
-        f"The previous rollout of {', '.join(keys)} failed. This one is aborted if every canary of a stage still "
-        "reports a problem when the bake time ends: clear the problems, or choose another group."
-    )
 
 
 def _describe_cause(cause: BaseException | None) -> str:

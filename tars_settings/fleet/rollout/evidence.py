@@ -12,10 +12,12 @@ from msgspec.structs import replace
 from tars_settings.errors import PushError
 from tars_settings.fleet.observer import Observer
 from tars_settings.fleet.queries import MAX_ASKED, can_receive_responses
-from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, find_users
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.reasons import is_canary
+from tars_settings.text import list_names
+
+MAX_NAMES = 5
 
 Holders = Mapping[str, Sequence[Worker]]
 """The online workers that use a stage's value, by key."""
@@ -31,14 +33,6 @@ def find_holders(snapshot: FleetSnapshot, scope: str, epoch: int) -> Holders:
     return holders
 
 
-def find_unhealthy(holders: Holders, keys: Iterable[str]) -> list[Note]:
-    """Return the problems of the workers that hold one of *keys*, if none of its holders is free of problems."""
-    for key in keys:
-        if all(worker.status.problems for worker in holders[key]):
-            return [Note(worker.name, "still reported", message=worker.status.problems[0]) for worker in holders[key]]
-    return []
-
-
 def choose_sample(holders: Holders, workers: Iterable[Worker]) -> list[Worker]:
     """Return the workers of a stage to query: one holder of each value, then other holders, then the rest."""
     first_holders = []
@@ -51,6 +45,18 @@ def choose_sample(holders: Holders, workers: Iterable[Worker]) -> list[Worker]:
         if len(sample) == MAX_ASKED:
             break
     return list(sample.values())
+
+
+def require_recovery(snapshot: FleetSnapshot, workers: Iterable[Worker], retried_keys: Iterable[str]) -> None:
+    """Raise PushError if a canary has a problem. The failed rollout may have caused it, and a retry would excuse it."""
+    names = [worker.name for worker in workers if any(note.is_problem for note in snapshot.notes(worker))]
+    if names:
+        subject = f"{list_names(names, MAX_NAMES)} {'has a problem' if len(names) == 1 else 'have problems'}"
+        raise PushError(
+            f"the previous rollout of {', '.join(retried_keys)} failed, and {subject}",
+            "Run `tars-settings status` and fix what it reports, or choose another canary group",
+            separator=". ",
+        )
 
 
 def require_responses(observer: Observer, workers: Iterable[Worker]) -> None:

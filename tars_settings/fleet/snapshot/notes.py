@@ -28,7 +28,6 @@ PROBLEMS = {
     "disconnected": "went offline during the rollout",
     "restarted": "has restarted",
     "unresponsive": "did not respond when the bake time ended",
-    "still reported": "has not recovered since the previous rollout failed: {message}",
 }
 """Message templates, by kind, for notes that need an operator's attention."""
 REMARKS = {

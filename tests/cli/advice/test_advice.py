@@ -27,7 +27,7 @@ from tests.support.waiting import wait_until
 
 KINDS_NOT_IN_STATUS = {
     "push": ("left", "waiting", "offline", "stronger", "own value", "unknown"),
-    "push --canary": ("restarted", "disconnected", "unresponsive", "still reported"),
+    "push --canary": ("restarted", "disconnected", "unresponsive"),
     "check": ("new", "still refused"),
     "explain": ("local",),
 }

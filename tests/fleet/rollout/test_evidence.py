@@ -20,6 +20,7 @@ from tests.support.virtual_time import VirtualTime
 
 VALUES = {"rate": 7}
 ALARM = "40% of requests failed"
+REFUSAL = "the previous rollout of rate failed, and api@c1 has a problem"
 
 
 class Api(Settings, service="api"):
@@ -246,46 +247,72 @@ def alarmed(tars_fleet, canary, other):
     return canary
 
 
-def test_the_alarm_of_an_aborted_rollout_aborts_its_repetitions(tars_fleet, alarmed, other):
-    for _ in range(2):
-        result = roll_out(tars_fleet)
-        assert describe(result) == [f"api@c1 has not recovered since the previous rollout failed: errors: {ALARM}"]
-    assert other.current.rate == 1
-
-
-def test_a_healthy_worker_that_overrides_the_value_does_not_excuse_the_alarm(tars_fleet, alarmed):
-    tars_fleet.join(Api(rate=3), instance="c2", groups=["canary"])
-    assert not roll_out(tars_fleet).is_ok
-
-
-def test_a_repetition_passes_if_the_alarm_clears(tars_fleet, alarmed):
-    assert roll_out(tars_fleet, lambda: alarmed.set_problem("errors", None)).is_ok
-
-
-def test_a_repetition_passes_with_one_healthy_canary_and_ends_the_suspicion(tars_fleet, alarmed):
+def test_a_retry_is_refused_while_a_canary_has_a_problem(tars_fleet, alarmed, other):
     healthy = tars_fleet.join(Api, instance="c2", groups=["canary"])
-    assert roll_out(tars_fleet).is_ok
-    healthy.close()
+    revision = tars_fleet.last_epoch("api@canary")
+    with pytest.raises(PushError, match=REFUSAL):
+        tars_fleet.roll_out("api", {"rate": 8}, canary=["canary"], bake_s=0, force=True)
+    assert (tars_fleet.last_epoch("api@canary"), healthy.current.rate, other.current.rate) == (revision, 1, 1)
+
+
+def test_a_refused_retry_names_the_workers_of_every_stage(tars_fleet, alarmed):
+    tars_fleet.join(Api, instance="b1", groups=["berlin"]).set_problem("disk", "full")
     tars_fleet.settle()
+    with pytest.raises(PushError, match="failed, and api@b1, api@c1 have problems"):
+        roll_out(tars_fleet, groups=["canary", "berlin"])
+
+
+def test_a_retry_starts_once_the_alarm_has_cleared(tars_fleet, alarmed):
+    alarmed.set_problem("errors", None)
+    tars_fleet.settle()
+    assert roll_out(tars_fleet).is_ok
+
+
+def test_a_retry_on_another_group_ends_the_suspicion(tars_fleet, alarmed):
+    tars_fleet.join(Api, instance="b1", groups=["berlin"])
+    assert roll_out(tars_fleet, groups=["berlin"]).is_ok
     assert roll_out(tars_fleet, values={"rate": 8}).is_ok
+
+
+def test_the_advice_for_a_crashed_canary_allows_a_retry(tars_fleet, canary, other, tmp_path):
+    tars_fleet.join(Api, instance="c2", groups=["canary"])
+    assert not roll_out(tars_fleet, lambda: crash(canary)).is_ok
+    with pytest.raises(PushError, match=f"{REFUSAL}. Run `tars-settings status`"):
+        roll_out(tars_fleet)
+    ann = Person("ann", tmp_path)
+    assert "tars-settings status --forget" in " ".join(ann.run("status").output.split())
+    ann.run("status", "--forget")
+    assert roll_out(tars_fleet).is_ok
 
 
 def test_the_alarm_does_not_block_other_settings(tars_fleet, alarmed):
     assert roll_out(tars_fleet, values={"burst": 2}).is_ok
-    assert not roll_out(tars_fleet, values={"burst": 3, "rate": 7}).is_ok
+    with pytest.raises(PushError, match=REFUSAL):
+        roll_out(tars_fleet, values={"burst": 3, "rate": 7})
+
+
+@pytest.mark.parametrize("option", ["--dry-run", "--bake=1s"])
+def test_the_command_refuses_a_retry(tars_fleet, alarmed, tmp_path, option):
+    result = Person("ann", tmp_path).run("push", "api", "rate=7", "--canary", "canary", option)
+    assert (result.exit_code, REFUSAL in result.stderr) == (1, True)
+
+
+def test_the_web_ui_refuses_a_retry(tars_fleet, alarmed):
+    body = {"scope": "api", "values": VALUES, "canary": ["canary"]}
+    with TestClient(create_app(tars_fleet, lambda _: "ann")) as client:
+        assert client.post("/api/preview", json=body).json()["refusal"] == REFUSAL
 
 
 @pytest.mark.parametrize("option", ["--dry-run", "--bake=1s"])
 def test_the_command_names_excused_problems_once(tars_fleet, alarmed, tmp_path, option):
-    errors = Person("ann", tmp_path).run("push", "api", "rate=7", "--canary", "canary", option).stderr
+    errors = Person("ann", tmp_path).run("push", "api", "burst=7", "--canary", "canary", option).stderr
     assert errors.count(f'api@c1: "errors: {ALARM}" is already reported') == 1
-    assert errors.count("The previous rollout of rate failed.") == 1
 
 
 @pytest.mark.parametrize(("groups", "workers"), [(["canary"], [["api@c1"]]), ([], [])])
 def test_the_preview_of_the_web_ui_names_excused_problems(tars_fleet, alarmed, groups, workers):
     with TestClient(create_app(tars_fleet, lambda _: "ann")) as client:
-        preview = client.post("/api/preview", json={"scope": "api", "values": VALUES, "canary": groups}).json()
+        preview = client.post("/api/preview", json={"scope": "api", "values": {"burst": 7}, "canary": groups}).json()
     assert [caveat["workers"] for caveat in preview["caveats"] if ALARM in caveat["text"]] == workers
 
 
