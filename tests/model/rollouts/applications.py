@@ -2,15 +2,17 @@
 
 import math
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum, auto
 from unittest.mock import patch
 
 from tars_settings import Live, Settings, SettingsConfigDict
 from tests.support.faulty_links import FaultyLink, newest_link
+from tests.support.pools import add_process
 
 DEFAULTS = {"rate": 1, "size": 2}
 LOCAL_VALUE = 3
+POOL_SIZE = 2
 
 
 class App(Settings, service="app", env_prefix="MODEL_"):
@@ -28,6 +30,8 @@ class Kind(Enum):
     OVERRIDES_LOCALLY = auto()
     """Its environment sets every key, so it never holds a pushed value."""
     STARTS_LATER = auto()
+    POOL = auto()
+    """It has child processes, which are workers too. They start after it, and stop before it."""
 
 
 class Fault(Enum):
@@ -47,9 +51,24 @@ class Fault(Enum):
     """It starts, or recovers from a hang or from silence."""
     REPORT_PROBLEM = auto()
     CLEAR_PROBLEM = auto()
+    CHILD_EXITS = auto()
+    CHILD_CRASHES = auto()
+    CHILD_IS_KILLED = auto()
+    CHILD_STARTS = auto()
+    """A pool replaces one of its missing processes."""
+    CHILD_HANDS_OVER = auto()
+    """A process exits cleanly after its replacement has started, so the replacement has another number."""
 
 
 DEPARTURES = (Fault.CRASH, Fault.KILL, Fault.EXIT)
+CHILD_DEPARTURES = {Fault.CHILD_CRASHES: Fault.CRASH, Fault.CHILD_IS_KILLED: Fault.KILL, Fault.CHILD_EXITS: Fault.EXIT}
+CHILD_FAILURES = (Fault.CHILD_CRASHES, Fault.CHILD_IS_KILLED)
+
+
+@dataclass
+class Child:
+    live: Live
+    link: FaultyLink
 
 
 @dataclass(eq=False)
@@ -60,6 +79,9 @@ class Application:
     live: Live | None = None
     link: FaultyLink | None = None
     has_problem: bool = False
+    has_failed: bool = False
+    """Whether it is down after a crash or a kill."""
+    children: list[Child] = field(default_factory=list)
 
     def __repr__(self):
         return self.name
@@ -84,9 +106,16 @@ class Application:
     def follows_pushes(self):
         return self.kind is not Kind.OVERRIDES_LOCALLY
 
+    @property
+    def lacks_children(self):
+        return self.kind is Kind.POOL and len(self.children) < POOL_SIZE
+
     def read(self, key):
         """Return the value in the application's own object."""
         return getattr(self.live.current, key)
+
+    def read_children(self, key):
+        return [getattr(child.live.current, key) for child in self.children]
 
     def can_suffer(self, fault):
         if not self.is_running:
@@ -102,25 +131,25 @@ class Application:
                 return not self.has_problem
             case Fault.CLEAR_PROBLEM:
                 return self.has_problem
+            case Fault.CHILD_STARTS:
+                return self.lacks_children
+            case Fault.CHILD_EXITS | Fault.CHILD_CRASHES | Fault.CHILD_IS_KILLED | Fault.CHILD_HANDS_OVER:
+                return bool(self.children)
         return True
 
     def suffer(self, fault, fleet):
         """Block until everything that the fault causes has reached the operators."""
         match fault:
-            case Fault.CRASH:
-                self._stop(ZeroDivisionError())
-            case Fault.KILL:
-                self.link.cut()
-                self.link.thaw()
-                self._stop(SystemExit(137))
-            case Fault.EXIT:
-                self._stop(None)
+            case Fault.CRASH | Fault.KILL | Fault.EXIT:
+                self._leave(fault, fleet)
+            case Fault.CHILD_EXITS | Fault.CHILD_CRASHES | Fault.CHILD_IS_KILLED:
+                _stop(self.children.pop(), CHILD_DEPARTURES[fault])
+            case Fault.CHILD_STARTS | Fault.CHILD_HANDS_OVER:
+                self._start_child(fleet, hands_over=fault is Fault.CHILD_HANDS_OVER)
             case Fault.HANG:
                 self.link.freeze()
-            case Fault.GO_SILENT:
-                self.link.queries_to_lose = math.inf
-            case Fault.LOSE_ONE_QUERY:
-                self.link.queries_to_lose = 1
+            case Fault.GO_SILENT | Fault.LOSE_ONE_QUERY:
+                self.link.queries_to_lose = math.inf if fault is Fault.GO_SILENT else 1
             case Fault.RETURN if self.is_running:
                 self.link.queries_to_lose = 0
                 self.link.thaw()
@@ -136,8 +165,28 @@ class Application:
         model = App if self.takes_queries else AppWithoutQueries
         with patch.dict(os.environ, variables):
             self.live = fleet.join(model, instance=self.name, groups=[self.group])
-        self.link = newest_link(fleet)
+        self.link, self.has_failed = newest_link(fleet), False
+        while self.lacks_children:
+            self._start_child(fleet)
 
-    def _stop(self, error):
-        self.live.__exit__(error and type(error), error, None)
-        self.live, self.has_problem = None, False
+    def _start_child(self, fleet, *, hands_over=False):
+        live = add_process(fleet, App, self.name, [self.group])
+        self.children.append(Child(live, newest_link(fleet)))
+        if hands_over:
+            _stop(self.children.pop(0), Fault.EXIT)
+
+    def _leave(self, fault, fleet):
+        while self.children:
+            _stop(self.children.pop(), fault)
+            fleet.settle()
+        _stop(self, fault)
+        self.live, self.has_problem, self.has_failed = None, False, fault is not Fault.EXIT
+
+
+def _stop(process, fault):
+    """End an application's own process, or a child, by one of the `DEPARTURES`."""
+    if fault is Fault.KILL:
+        process.link.cut()
+        process.link.thaw()
+    error = {Fault.CRASH: ZeroDivisionError(), Fault.KILL: SystemExit(137), Fault.EXIT: None}[fault]
+    process.live.__exit__(error and type(error), error, None)

@@ -6,8 +6,7 @@ Nothing here reads a status, a result or the history. In the few cases between t
 from collections import Counter
 from dataclasses import dataclass, field
 
-from tests.model.rollouts.applications import DEPARTURES, Application, Fault
-from tests.model.rollouts.ledger import Ending
+from tests.model.rollouts.applications import CHILD_FAILURES, DEPARTURES, Application, Fault
 
 
 @dataclass
@@ -20,21 +19,25 @@ class Verdict:
 class Evidence:
     """What the test knows about the canaries of one rollout. Objections are text only for failure messages."""
 
-    def __init__(self, applications, key, value, previous_ending):
+    def __init__(self, applications, key, value):
         self._applications = applications
         self._key, self._value = key, value
-        self._previous_ending = previous_ending
         self._groups = []
         """The groups that the rollout has reached."""
         self._incidents = []
         """What must abort the rollout, even if the canary recovers."""
         self._departed = set()
         self._clean_exits = Counter()
+        self._pool_sizes = {}
+        """How many children each application had when its stage began."""
+        self._recycling = set()
+        """The applications of which a child has exited cleanly."""
         self._verdicts = {}
         """By group, the state of all stages so far when its bake time ended."""
 
     def begin_bake(self, group):
         self._groups.append(group)
+        self._pool_sizes |= {application: len(application.children) for application in self._running(group)}
 
     def record_interference(self, description):
         self._incidents.append(description)
@@ -44,8 +47,10 @@ class Evidence:
             return  # It does not have the value yet, so the value is not the cause.
         if fault in DEPARTURES:
             self._departed.add(application)
-        if fault in (Fault.CRASH, Fault.KILL, Fault.REPORT_PROBLEM):
+        if fault in (Fault.CRASH, Fault.KILL, Fault.REPORT_PROBLEM, *CHILD_FAILURES):
             self._incidents.append(f"{application}: {fault.name}")
+        if fault is Fault.CHILD_EXITS:
+            self._recycling.add(application)
         if fault is Fault.EXIT:
             self._clean_exits[application] += 1
             if self._clean_exits[application] > 1:
@@ -62,8 +67,8 @@ class Evidence:
                     verdict.objections.append(f"{application} has not received the value")
                 if application.takes_queries and not application.is_responsive:
                     verdict.objections.append(f"{application} cannot respond")
-            if self._previous_ending is Ending.ABORTED and self._has_only_unhealthy_canaries(group):
-                verdict.objections.append(f"every holder in {group} still has a problem after an aborted rollout")
+                if len(application.children) < self._pool_sizes.get(application, 0):
+                    verdict.objections.append(f"{application} has not replaced a child")
         self._verdicts[self._groups[-1]] = verdict
 
     def require_passed(self, group):
@@ -84,11 +89,9 @@ class Evidence:
             return True
         if any(not application.follows_pushes for application in self._clean_exits):
             return True  # A clean exit is allowed only after applying the value.
-        # An abandoned rollout can raise an alarm too, so an operator may distrust it like an aborted one.
-        may_distrust_problems = self._previous_ending in (Ending.ABORTED, Ending.ABANDONED)
+        if any(application.lacks_children for application in self._recycling):
+            return True
         for group in self._groups:
-            if may_distrust_problems and self._has_only_unhealthy_canaries(group):
-                return True
             if not all(application.is_responsive for application in self._running(group)):
                 return True
         return not all(map(self.can_test, planned_groups[: len(self._groups) + 1]))
@@ -101,11 +104,6 @@ class Evidence:
         """Return the objections that count for every group that the rollout has reached."""
         offline = [application for application in self._departed if not application.is_running]
         return [*self._incidents, *(f"{application} has left" for application in offline)]
-
-    def _has_only_unhealthy_canaries(self, group):
-        """A worker that overrides the value is no canary, so its health proves nothing."""
-        canaries = [application for application in self._running(group) if application.follows_pushes]
-        return all(application.has_problem for application in canaries)
 
     def _running(self, group):
         return [it for it in self._applications if it.group == group and it.is_running]

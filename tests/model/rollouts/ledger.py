@@ -66,10 +66,13 @@ class Ledger:
         """Return the rollouts that have a stage in effect."""
         return [rollout for rollout in self.rollouts if rollout.groups and self.now_s < rollout.expires_s]
 
-    def last_ending(self, key):
-        """Return how the latest rollout of a key ended, or None if there was none."""
-        endings = [rollout.ending for rollout in self.rollouts if rollout.key == key]
-        return endings[-1] if endings else None
+    def has_failed(self, key):
+        """Return whether the latest rollout of a key was aborted or has expired."""
+        rollouts = [rollout for rollout in self.rollouts if rollout.key == key]
+        if not rollouts:
+            return False
+        latest = rollouts[-1]
+        return latest.ending is Ending.ABORTED or (latest.ending is Ending.ABANDONED and latest not in self.in_effect())
 
     def must_refuse_rollback(self):
         if self.in_effect() or self._values_before_last_push is None:

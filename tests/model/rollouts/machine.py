@@ -20,13 +20,24 @@ SEQUENCES = (
     (Fault.RETURN, Fault.HANG),
     (Fault.RETURN, Fault.REPORT_PROBLEM),
 )
+POOL_SEQUENCES = (
+    (Fault.CHILD_EXITS,),
+    (Fault.CHILD_STARTS,),
+    (Fault.CHILD_HANDS_OVER,),
+    (Fault.CHILD_EXITS, Fault.CHILD_STARTS),
+    (Fault.CHILD_EXITS, Fault.CHILD_EXITS, Fault.CHILD_STARTS, Fault.CHILD_STARTS),
+    (Fault.CHILD_CRASHES, Fault.CHILD_STARTS),
+    (Fault.CHILD_IS_KILLED, Fault.CHILD_STARTS),
+)
 MAX_REQUESTS = 14
-"""More pushes and queries than a healthy rollout sends."""
+"""More pushes and queries than a healthy rollout without pools sends."""
 
 keys = st.sampled_from(["rate", "rate", "size"])
 targets = st.sampled_from([*CANARIES, "west", "east"])
-kinds = st.dictionaries(st.sampled_from(CANARIES), st.sampled_from(Kind), max_size=3)
+kinds = st.dictionaries(st.sampled_from(CANARIES), st.sampled_from([*Kind, Kind.POOL]), max_size=3)
 faults = st.builds(Faults, targets, st.sampled_from([*((fault,) for fault in Fault), *SEQUENCES]))
+failures = st.sampled_from([Fault.REPORT_PROBLEM, Fault.CRASH, Fault.KILL])
+pool_faults = st.builds(Faults, st.sampled_from(["west", "east"]), st.sampled_from(POOL_SEQUENCES))
 steps = st.integers(0, 2 * STEPS_PER_STAGE - 1)
 
 
@@ -56,6 +67,11 @@ class RolloutMachine(RuleBasedStateMachine):
     def roll_out_with_faults(self, script):
         self._roll_out(script)
 
+    @precondition(lambda self: any(application.children for application in self.world.applications))
+    @rule(script=scripts(pool_faults))
+    def roll_out_while_pools_change(self, script):
+        self._roll_out(script)
+
     @rule(script=scripts(faults | st.sampled_from(Action)))
     def roll_out_beside_another_operator(self, script):
         self._roll_out(script)
@@ -64,9 +80,9 @@ class RolloutMachine(RuleBasedStateMachine):
     def roll_out_until_killed(self, script):
         self._roll_out(script)
 
-    @rule(key=keys, canary=targets, step=steps, repeat=scripts(faults))
-    def raise_an_alarm_and_repeat(self, key, canary, step, repeat):
-        self._roll_out(Script(key, events={step: Faults(canary, (Fault.REPORT_PROBLEM,))}))
+    @rule(key=keys, canary=targets, step=steps, failure=failures, repeat=scripts(faults))
+    def fail_and_repeat(self, key, canary, step, failure, repeat):
+        self._roll_out(Script(key, events={step: Faults(canary, (failure,))}))
         self._roll_out(repeat)
 
     @rule(faults=faults)
@@ -77,7 +93,7 @@ class RolloutMachine(RuleBasedStateMachine):
     def repair(self):
         """Without this, few rollouts late in a history would have healthy canaries."""
         for name in CANARIES:
-            self.world.inflict(name, Fault.RETURN)
+            self.world.inflict(name, Fault.RETURN, Fault.CLEAR_PROBLEM, Fault.CHILD_STARTS)
 
     @rule(key=keys)
     def push(self, key):

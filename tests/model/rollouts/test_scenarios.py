@@ -13,6 +13,8 @@ from tests.model.rollouts.world import World
 
 WEST_BEGINS, WEST_MIDDLE, WEST_ENDS, EAST_BEGINS, EAST_MIDDLE, EAST_ENDS = range(6)
 LATE = {"west-2": Kind.STARTS_LATER}
+POOL = {"west-1": Kind.POOL}
+RECYCLE = Fault.CHILD_EXITS, Fault.CHILD_STARTS
 NO_QUERIES = {"west-1": Kind.TAKES_NO_QUERIES, "west-2": Kind.TAKES_NO_QUERIES}
 
 
@@ -45,6 +47,10 @@ FATAL = {
     "late canary leaves": (LATE, {WEST_MIDDLE: hit("west-2", Fault.RETURN, Fault.EXIT)}),
     "late canary has a problem": (LATE, {WEST_MIDDLE: hit("west-2", Fault.RETURN, Fault.REPORT_PROBLEM)}),
     "problem without queries": (NO_QUERIES, {WEST_ENDS: hit("west-1", Fault.REPORT_PROBLEM)}),
+    "child is not replaced": (POOL, {WEST_BEGINS: hit("west-1", Fault.CHILD_EXITS, *RECYCLE)}),
+    "child crashes": (POOL, {WEST_MIDDLE: hit("west-1", Fault.CHILD_CRASHES, Fault.CHILD_STARTS, *RECYCLE)}),
+    "child is killed": (POOL, {WEST_ENDS: hit("west-1", Fault.CHILD_IS_KILLED, Fault.CHILD_HANDS_OVER)}),
+    "pool restarts twice": (POOL, {WEST_BEGINS: hit("west-1", Fault.EXIT, Fault.RETURN, Fault.EXIT, Fault.RETURN)}),
     "conflicting push": ({}, {EAST_MIDDLE: Action.PUSH_SAME_KEY}),
     "abort by another operator": ({}, {EAST_ENDS: Action.ABORT}),
 }
@@ -58,6 +64,8 @@ HARMLESS = {
         Script(events={WEST_ENDS: hit("east", Fault.GO_SILENT), EAST_ENDS: hit("east", Fault.RETURN)}),
     ),
     "healthy late canary": (LATE, west_only({WEST_MIDDLE: hit("west-2", Fault.RETURN)})),
+    "recycling": (POOL, west_only({WEST_BEGINS: hit("west-1", *RECYCLE * 3, Fault.CHILD_HANDS_OVER)})),
+    "pool restarts once": (POOL, west_only({WEST_BEGINS: hit("west-1", *RECYCLE, Fault.EXIT, Fault.RETURN)})),
     "no queries": (NO_QUERIES, west_only()),
     "one local override": ({"west-1": Kind.OVERRIDES_LOCALLY}, west_only()),
     "unrelated commands": ({}, west_only({WEST_BEGINS: Action.PUSH_OTHER_KEY, WEST_ENDS: Action.ROLL_BACK})),
@@ -95,16 +103,25 @@ def test_a_chronic_problem_blocks_nothing(world):
     assert roll_out(world, west_only()) is Ending.COMPLETED
 
 
-def test_a_repeat_is_aborted_until_a_canary_has_recovered(world):
-    assert roll_out(world, ALARM) is Ending.ABORTED
-    assert roll_out(world, west_only()) is Ending.ABORTED
-    assert roll_out(world, west_only({WEST_ENDS: hit("west-1", Fault.CLEAR_PROBLEM)})) is Ending.COMPLETED
+@pytest.mark.parametrize("failure", [Fault.REPORT_PROBLEM, Fault.CRASH, Fault.KILL])
+def test_a_retry_is_refused_until_every_canary_has_recovered(world, failure):
+    assert roll_out(world, west_only({WEST_MIDDLE: hit("west-1", failure)})) is Ending.ABORTED
+    assert roll_out(world, west_only()) is Ending.REFUSED
+    world.inflict("west-1", Fault.RETURN, Fault.CLEAR_PROBLEM)
+    assert roll_out(world, west_only()) is Ending.COMPLETED
+
+
+def test_a_retry_of_an_expired_rollout_is_refused_too(world):
+    assert roll_out(world, KILLED) is Ending.ABANDONED
+    world.inflict("west-1", Fault.CRASH)
+    world.wait(900)
+    assert roll_out(world, west_only()) is Ending.REFUSED
 
 
 def test_an_abort_does_not_block_a_rollout_of_another_key(world):
     assert roll_out(world, ALARM) is Ending.ABORTED
     assert roll_out(world, west_only(key="size")) is Ending.COMPLETED
-    assert roll_out(world, west_only(key="rate")) is Ending.ABORTED
+    assert roll_out(world, west_only(key="rate")) is Ending.REFUSED
 
 
 def test_a_rollback_is_refused_after_an_abort_until_the_next_push(world):

@@ -63,21 +63,25 @@ class Trial:
         self._world, self._ledger, self._script = world, world.ledger, script
         expires_s = self._ledger.now_s + BAKE_S * len(script.groups) + EXPIRY_MARGIN_S
         self._record = RolloutRecord(script.key, world.new_value(), expires_s)
-        previous_ending = self._ledger.last_ending(script.key)
-        self._evidence = Evidence(world.applications, script.key, self._record.value, previous_ending)
+        self._evidence = Evidence(world.applications, script.key, self._record.value)
         self._baked_groups = []
         self._steps_in_stage = 0
         self._link = None
 
     def run(self):
         rivals = self._ledger.in_effect()
+        suspects = self._find_suspects()
+        has_unhealthy_suspect = any(it.has_failed or it.has_problem for it in suspects)
+        has_hung_suspect = any(it.is_hung for it in suspects)  # It has a problem only if it has missed a push.
         result = self._run_operator()
         published = [group for group in self._script.groups if self._find_own_pushes(f"app@{group}")]
         if not published:
             can_test = all(map(self._evidence.can_test, self._script.groups))
-            assert self._link.is_cut or rivals or not can_test, "a rollout with healthy canaries was refused"
+            may_refuse = rivals or has_unhealthy_suspect or has_hung_suspect or not can_test
+            assert self._link.is_cut or may_refuse, "a rollout with healthy canaries was refused"
             self._world.check()
             return Ending.REFUSED
+        assert not has_unhealthy_suspect, "a retry has started although a canary has a problem"
         for rival in rivals:
             is_shared = not set(rival.groups).isdisjoint(self._script.groups)
             assert not (is_shared and rival.key == self._script.key), "a second rollout replaced a stage of the first"
@@ -89,6 +93,12 @@ class Trial:
         self._world.end_hangs()
         self._world.check()
         return self._record.ending
+
+    def _find_suspects(self):
+        """Return the canaries if the latest rollout of the key was aborted or has expired, and otherwise none."""
+        if not self._ledger.has_failed(self._script.key):
+            return []
+        return [it for it in self._world.applications if it.group in self._script.groups]
 
     def _run_operator(self):
         """Return the result of `roll_out`, or None if it refused or was killed."""

@@ -116,6 +116,8 @@ class World:
                 held = {key: application.read(key) for key in DEFAULTS}
                 expected = {key: self.ledger.expected(application, key) for key in DEFAULTS}
                 assert held == expected, f"{application} holds {held}, not {expected}"
+                for key, value in expected.items():
+                    assert set(application.read_children(key)) <= {value}, f"a child of {application} lacks {value}"
 
     def end_hangs(self):
         """No hang outlasts a rollout or a wait. Operators would come to count the worker as offline."""
