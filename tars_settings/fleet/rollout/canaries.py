@@ -20,7 +20,7 @@ from tars_settings.fleet.rollout.evidence import (
     Holders,
     choose_sample,
     find_holders,
-    find_unhealthy,
+    require_recovery,
     require_responses,
 )
 from tars_settings.fleet.rollout.exemptions import Exemptions
@@ -39,6 +39,8 @@ if TYPE_CHECKING:
     from tars_settings.fleet.fleet import Fleet
 
 PROGRESS_INTERVAL_S = 1.0
+REPLACEMENT_TIMEOUT_S = 20.0
+"""How long a stage waits after its bake time for a pool to replace a process. Less than it takes to look stalled."""
 
 
 class Canaries:
@@ -54,8 +56,6 @@ class Canaries:
         """The revision of each stage, by scope."""
         self._known: set[PushId] = set()
         """The pushes that had set these keys before the rollout. Any other push invalidates the canary."""
-        self._retried = KeySet(())
-        """The keys whose previous rollout failed. A problem that all canaries still report may be due to that one."""
         self._monitor = Monitor()
         self._exemptions = Exemptions()
         self.warnings: list[str] = []
@@ -88,7 +88,7 @@ class Canaries:
             raise BrokerError(describe_failures(failures))
 
     def check(self) -> None:
-        """Raise PushError if a group cannot be a canary: it is unknown or offline, or overrides one of the keys."""
+        """Raise PushError if a group cannot be a canary: it is unknown, offline or unrecovered, or overrides a key."""
         snapshot = self._fleet.snapshot()
         names = Renames(snapshot, self._service).with_all_names(self._plan.changes.values)
         self._keys = KeySet(SharedNames(snapshot.report(self._service).schemas).with_competing_keys(names))
@@ -102,10 +102,8 @@ class Canaries:
             self.warnings.append(other.warning)
         self.warnings += map(str, self._exemptions.grant(workers))
         keys = [snapshot.current_names(self._service, [key]).get(key, key) for key in self._plan.changes.values]
-        retried = find_retried_keys(snapshot.pushes, rollouts, keys)
-        self._retried = KeySet(retried)
-        if retried and any(worker.status.problems for worker in workers):
-            self.warnings.append(_describe_retry(retried))
+        if retried := find_retried_keys(snapshot.pushes, rollouts, keys):
+            require_recovery(snapshot, workers, retried)
 
     def _check_group(self, scope: str) -> None:
         self._fleet._session.require_readable(scope)
@@ -181,7 +179,7 @@ class Canaries:
         on_progress(result)  # The caller must learn of the push, even if the stage fails now.
         if not result.online and not any(worker.is_online for worker in workers):
             self._abort(f"no worker of {scope} is online")
-        self._monitor.record_applied(scope, result.applied)
+        self._monitor.record_applied(result.applied)
         self._refused += [note for note in result.notes if note.kind == "refused"]
         try:
             require_testable(scope, self._plan.changes.values, result.online, result.notes)
@@ -254,26 +252,39 @@ class Canaries:
     def _judge_stages(self) -> list[Note]:
         """Return the problems that keep the stages so far from passing. Blocks while it queries their workers."""
         self._fleet.refresh()  # The connection may have dropped during the bake time.
+        ended_s = time.monotonic()
+        if problems := self._wait_for_replacements(ended_s):
+            return problems
         snapshot = self.require_stages_active()
-        if problems := self._find_failures(snapshot) + self._find_late(snapshot):
+        if problems := self._find_failures(snapshot, ended_s) + self._find_late(snapshot):
             return problems
 
-        unresponsive = []
         for scope, epoch in self._stages.items():
             holders = self._require_holders(snapshot, scope, epoch)
-            if problems := find_unhealthy(holders, filter(self._retried.overlaps, holders)):
+            missing = self._query(choose_sample(holders, snapshot.workers(scope)))
+            # The queries took time, and a status may explain a missing response.
+            if problems := self._find_failures(self.require_stages_active(), ended_s):
                 return problems
-            if unresponsive := self._query(choose_sample(holders, snapshot.workers(scope))):
-                break
+            # A clean exit shows as well as a response does that the process was alive.
+            if unresponsive := [worker for worker in missing if not self._monitor.was_recycled(worker)]:
+                return [Note(worker.name, "unresponsive") for worker in unresponsive]
         self.warnings += map(str, self._exemptions.grant_unqueried(_workers_of(snapshot, self._stages)))
+        return []
 
-        # The queries took time, and a status may explain a missing response.
-        return self._find_failures(self.require_stages_active()) or unresponsive
+    def _wait_for_replacements(self, ended_s: float) -> list[Note]:
+        """Block until the processes that were recycled by *ended_s* are replaced, or overdue. Return new problems."""
+        news = None
+        while not (problems := self._find_new_problems(self.require_stages_active())):
+            remaining_s = ended_s + REPLACEMENT_TIMEOUT_S - time.monotonic()
+            if remaining_s <= 0 or not self._monitor.awaits_replacement(ended_s):
+                break
+            news = self._fleet.wait_for_news(news, remaining_s)
+        return problems
 
-    def _find_failures(self, snapshot: FleetSnapshot) -> list[Note]:
+    def _find_failures(self, snapshot: FleetSnapshot, ended_s: float) -> list[Note]:
         """Return the workers' new problems, or else the workers that have gone offline."""
         workers = _workers_of(snapshot, self._stages)
-        return self._find_new_problems(snapshot) or self._monitor.find_disconnected(workers)
+        return self._find_new_problems(snapshot) or self._monitor.find_disconnected(workers, ended_s)
 
     def _find_late(self, snapshot: FleetSnapshot) -> list[Note]:
         online = [worker for worker in _workers_of(snapshot, self._stages) if worker.is_online]
@@ -299,10 +310,10 @@ class Canaries:
                 problems += [note for note in rejections if self._stages.get(note.scope) == note.epoch]
         return problems
 
-    def _query(self, workers: list[Worker]) -> list[Note]:
+    def _query(self, workers: list[Worker]) -> list[Worker]:
+        """Return the workers that do not respond."""
         signer = require_writer_key(self._fleet.config)
-        missing = find_unresponsive(self._fleet._session.observer, signer, workers, self._plan.timeout_s)
-        return [Note(worker.name, "unresponsive") for worker in missing]
+        return find_unresponsive(self._fleet._session.observer, signer, workers, self._plan.timeout_s)
 
 
 def _workers_of(snapshot: FleetSnapshot, scopes: Iterable[str]) -> list[Worker]:
@@ -310,13 +321,6 @@ def _workers_of(snapshot: FleetSnapshot, scopes: Iterable[str]) -> list[Worker]:
     for scope in scopes:
         workers.update(snapshot.workers(scope))
     return sorted(workers)
-
-
-def _describe_retry(keys: Iterable[str]) -> str:
-    return (
-        f"The previous rollout of {', '.join(keys)} failed. This one is aborted if every canary of a stage still "
-        "reports a problem when the bake time ends: clear the problems, or choose another group."
-    )
 
 
 def _describe_cause(cause: BaseException | None) -> str:
