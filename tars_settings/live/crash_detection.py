@@ -1,8 +1,50 @@
-"""Telling a crash from an orderly exit, without a signal handler or an excepthook."""
+"""Telling a crash from an orderly exit, without a signal handler or an excepthook, and counting crashes."""
 
+import math
 import sys
 from asyncio import CancelledError
 from threading import main_thread
+
+from tars_settings.connection.runtime import Clock
+from tars_settings.storage.process_number import MAX_RESTART_S, ProcessNumber
+
+MIN_LOOP_CRASHES = 2
+
+
+class CrashLoop:
+    """Whether this process is in a crash loop: exceptions ended its predecessors, each soon after its start.
+
+    The loop is over once this process has run for `MAX_RESTART_S`, or has ended in any other way.
+    """
+
+    def __init__(self, earlier_crashes: int, clock: Clock) -> None:
+        self._earlier_crashes = earlier_crashes
+        self._clock = clock
+        self._stable_s = clock.monotonic() + MAX_RESTART_S
+        self.next_s = self._stable_s if earlier_crashes >= MIN_LOOP_CRASHES else math.inf
+        """When the problem clears, on the monotonic clock, so that a new status is due."""
+
+    def problems(self) -> list[str]:
+        """Return the problem to report, if any."""
+        if self._earlier_crashes < MIN_LOOP_CRASHES or self._is_stable():
+            return []
+        return [
+            "is in a crash loop: check its log for the exception, and if a push caused it, roll that back. "
+            "This clears once the worker has run for ten minutes"
+        ]
+
+    def poll(self) -> None:
+        """Clear `next_s` if it is due. Call this before building a status."""
+        if self._is_stable():
+            self.next_s = math.inf
+
+    def record_crash(self, process: ProcessNumber) -> None:
+        """Tell the next process that an exception has ended this one, unless it ran for long enough. Idempotent."""
+        if not self._is_stable():
+            process.record_crash(self._earlier_crashes + 1)
+
+    def _is_stable(self) -> bool:
+        return self._clock.monotonic() >= self._stable_s
 
 
 def find_crash_type(error: BaseException | None) -> str:

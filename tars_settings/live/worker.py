@@ -20,7 +20,7 @@ from tars_settings.connection.handler import ClientHandler
 from tars_settings.connection.runtime import Runtime
 from tars_settings.limits import MAX_SHADOWS, MAX_STATUS_ITEMS, MAX_STATUS_KEYS
 from tars_settings.live.binding import SEE_LOG, Binding, log_error, read_assignments
-from tars_settings.live.crash_detection import find_crash_type, find_uncaught_exception, is_cancellation
+from tars_settings.live.crash_detection import CrashLoop, find_crash_type, find_uncaught_exception, is_cancellation
 from tars_settings.live.fetch_handover import unsaved_messages
 from tars_settings.live.query_responder import Responder
 from tars_settings.live.status_readback import Found, ReadBack
@@ -92,6 +92,7 @@ class LocalWorker(ClientHandler):
         self._responder = Responder()
         self._read_keys = config.fleet_key.read_key_ids if config.fleet_key else ()
         self._claim_process_name()
+        self._crash_loop = CrashLoop(self.process.count_crashes(), runtime.clock)
         has_values = any(map(self.client.peer.store.journals, self.client.peer.store.scopes))
         self.must_catch_up_first = self.process.record_start() and has_values
         """Whether the previous process appears to have crashed. A pushed value may be the cause and the broker may hold
@@ -152,6 +153,7 @@ class LocalWorker(ClientHandler):
                 yield f"{subject}: {text}"
         if self._update_problem:
             yield self._update_problem
+        yield from self._crash_loop.problems()
         with self.client.signal.lock:
             early = self.client.peer.ended_early()
         for scope, values in groupby(early, attrgetter("scope")):
@@ -179,6 +181,14 @@ class LocalWorker(ClientHandler):
         if is_last and not self._crash_type:
             self.process.record_exit()
 
+    def _record_end(self) -> str:
+        """Tell the next process how this one ended. Return the type of the exception that ended it, if any."""
+        # An application that never calls `close` gets here from the library's `atexit` handler.
+        crash_type = find_crash_type(find_uncaught_exception()) or self._crash_type
+        if crash_type:
+            self._crash_loop.record_crash(self.process)
+        return crash_type
+
     @property
     def helper(self) -> Thread | None:
         """The thread that responds to queries."""
@@ -189,7 +199,12 @@ class LocalWorker(ClientHandler):
     @property
     def next_timer_s(self) -> float:
         """When the status must be read back or refreshed."""
-        return min(self._read_back.next_s, self._next_refresh_s) if self._may_publish else math.inf
+        timers_s = (
+            self._read_back.next_s,
+            self._next_refresh_s,
+            self._crash_loop.next_s,
+        )
+        return min(timers_s) if self._may_publish else math.inf
 
     @property
     def _may_publish(self) -> bool:
@@ -237,9 +252,7 @@ class LocalWorker(ClientHandler):
     def closing_messages(self) -> Iterable[Publish]:
         """Return the last messages of this process. They report a crash, or acknowledge the latest pushes (H6)."""
         now = int(self.client.runtime.clock.time())
-        # An application that never calls `close` gets here from the library's `atexit` handler.
-        crash_type = find_crash_type(find_uncaught_exception()) or self._crash_type
-        if crash_type:
+        if crash_type := self._record_end():
             return [self._offline_message(at=now, problems=truncate_strings([f"exited with {crash_type}"]))]
         offline = self._offline_message(at=now)
         has_applied_all = self._catch_ups > 0 and not self._outdated and not self._update_problem
@@ -276,6 +289,7 @@ class LocalWorker(ClientHandler):
         """Yield the status and schemas when they change, and after each catch-up in case the broker has lost them."""
         if not self._may_publish:
             return
+        self._crash_loop.poll()
         self._check_status()
         if self._catch_ups != self.client.peer.completed_catch_ups:
             self._catch_ups = self.client.peer.completed_catch_ups
@@ -341,6 +355,7 @@ class LocalWorker(ClientHandler):
 
     def release(self) -> None:
         """Delete temporary files, and release the process number for reuse."""
+        self._record_end()  # Without a connection, there were no closing messages.
         self._last_known_good.close()
         self.process.release()
 
@@ -349,6 +364,7 @@ class LocalWorker(ClientHandler):
         self._run_id, self._responder = token_hex(4), Responder()
         self.process.release()
         self._claim_process_name()
+        self._crash_loop = CrashLoop(0, self.client.runtime.clock)
         self._published = None
         for binding in self.bindings:
             binding.restart_after_fork()

@@ -1,4 +1,13 @@
-"""The number that tells apart processes with the same name, as in `stt-worker@kitchen~2`. A lock file holds it."""
+"""The number that tells apart processes with the same name, as in `stt-worker@kitchen~2`. A lock file holds it.
+
+The file's content tells the next process what became of the previous holder:
+
+    (empty)     It closed its settings.
+    started     It is running, was killed, or crashed long after its start.
+    crashed N   An exception ended it soon after its start, as it did N processes in a row.
+
+Older versions only check whether the file is empty. For them too, its modification time is the holder's start.
+"""
 
 import os
 import time
@@ -13,6 +22,10 @@ from tars_settings.storage.private_files import private_directory
 MAX_RESTART_S = 600.0
 """The window for detecting a crash loop. Supervisors back off for up to five minutes between restarts."""
 
+_STARTED = b"started"
+_CRASHED = b"crashed "
+_MAX_RECORD_BYTES = 64
+
 
 class ProcessNumber:
     """A number that distinguishes processes with the same name on this host (PROTOCOL rule H3).
@@ -21,9 +34,16 @@ class ProcessNumber:
     closes only the child's copy of the lock, so the parent keeps its number.
     """
 
-    def __init__(self, number: int, lock: int | None) -> None:
+    def __init__(self, number: int, lock: int | None, path: Path | None = None) -> None:
         self.number = number
         self._lock = lock
+        self._path = path
+
+    def count_crashes(self) -> int:
+        """Return how many previous holders in a row crashed soon after their start. `record_start` resets this."""
+        record = self._read()
+        count = record.removeprefix(_CRASHED)
+        return int(count) if record.startswith(_CRASHED) and count.isdigit() else 0
 
     def record_start(self) -> bool:
         """Record a start. Return whether the number's previous holder started recently and exited uncleanly."""
@@ -31,7 +51,7 @@ class ProcessNumber:
             return False
         try:
             last = os.fstat(self._lock)
-            os.write(self._lock, b"started")
+            _overwrite(self._lock, _STARTED)
         except OSError:
             return False
         return last.st_size > 0 and abs(time.time() - last.st_mtime) < MAX_RESTART_S
@@ -41,6 +61,27 @@ class ProcessNumber:
         if self._lock is not None:
             with suppress(OSError):
                 os.ftruncate(self._lock, 0)
+
+    def record_crash(self, count: int) -> None:
+        """Record that this process is the last of *count* in a row that crashed soon after their start."""
+        self._amend(b"%s%d" % (_CRASHED, count))
+
+    def _read(self) -> bytes:
+        if self._lock is not None:
+            with suppress(OSError):
+                os.lseek(self._lock, 0, os.SEEK_SET)
+                return os.read(self._lock, _MAX_RECORD_BYTES)
+        return b""
+
+    def _amend(self, record: bytes) -> None:
+        """Replace the record of this process's start, if it still stands, and keep its time."""
+        if self._lock is None or self._path is None or self._read() != _STARTED:
+            return
+        with suppress(OSError):
+            start = os.fstat(self._lock)
+            _overwrite(self._lock, record)
+            file = self._lock if os.utime in os.supports_fd else self._path  # Windows needs the path.
+            os.utime(file, ns=(start.st_atime_ns, start.st_mtime_ns))
 
     def is_deleted(self) -> bool:
         """Return whether the lock file was deleted, in which case another process can claim the same number."""
@@ -54,6 +95,12 @@ class ProcessNumber:
             self._lock = None
 
 
+def _overwrite(descriptor: int, record: bytes) -> None:
+    os.lseek(descriptor, 0, os.SEEK_SET)
+    os.write(descriptor, record)
+    os.ftruncate(descriptor, len(record))
+
+
 def claim_process_number(directory: Path, name: str) -> ProcessNumber:
     """Claim the lowest free number for this process name, starting at 1.
 
@@ -63,7 +110,8 @@ def claim_process_number(directory: Path, name: str) -> ProcessNumber:
     with suppress(OSError, StorageError):
         private_directory(directory)
         for number in range(1, MAX_PROCESSES + 1):
-            lock = try_to_lock(directory / f"{name}~{number}.lock")
+            path = directory / f"{name}~{number}.lock"
+            lock = try_to_lock(path)
             if lock is not None:
-                return ProcessNumber(number, lock)
+                return ProcessNumber(number, lock, path)
     return ProcessNumber(os.getpid(), None)

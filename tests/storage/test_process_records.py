@@ -34,6 +34,39 @@ def test_a_crash_counts_only_near_the_start_even_if_the_clock_was_set_back(tmp_p
     assert run(tmp_path, is_clean=True) is is_recent
 
 
+def crash(directory):
+    process = claim_process_number(directory, "stt")
+    count = process.count_crashes()
+    process.record_start()
+    process.record_crash(count + 1)
+    process.release()
+    return count
+
+
+def test_crashes_are_counted_until_a_process_ends_in_another_way(tmp_path):
+    assert [crash(tmp_path) for _ in range(12)] == list(range(12))
+    run(tmp_path, is_clean=False)
+    assert crash(tmp_path) == 0
+
+
+@pytest.mark.parametrize("record", [b"", b"started", b"started 2", b"crashed ", b"crashed -2", b"2", b"\xff" * 9000])
+def test_a_record_of_an_older_version_or_a_corrupt_one_counts_no_crash(tmp_path, record):
+    """An older version writes `started` over the beginning of the record."""
+    (tmp_path / "stt~1.lock").write_bytes(record)
+    assert [crash(tmp_path), crash(tmp_path)] == [0, 1]
+
+
+def test_after_a_crash_the_file_is_not_empty_and_has_the_time_of_the_start(tmp_path):
+    """That is all that older versions read."""
+    process = claim_process_number(tmp_path, "stt")
+    process.record_start()
+    [path] = tmp_path.iterdir()
+    os.utime(path, (1_000_000, 1_000_000))
+    process.record_crash(1)
+    process.release()
+    assert (path.stat().st_size > 0, path.stat().st_mtime) == (True, 1_000_000)
+
+
 def test_a_number_without_a_usable_lock_file_records_nothing(tmp_path):
     (path := tmp_path / "lock").write_text("started")
     for process in (ProcessNumber(7, None), ProcessNumber(7, os.open(path, os.O_RDONLY))):

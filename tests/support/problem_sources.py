@@ -6,12 +6,14 @@ from tars_settings.connection.client import Client
 from tars_settings.connection.fork import diagnose_fork
 from tars_settings.fleet.history.order_inversions import find_order_problems
 from tars_settings.fleet.observer import Observer
+from tars_settings.live.crash_detection import CrashLoop
 from tars_settings.live.worker import LocalWorker
 from tars_settings.protocol import problems
 
 SOURCES: tuple[Any, ...] = (
     Client._report,
     Client._own_problems,
+    CrashLoop.problems,
     LocalWorker._own_problems,
     LocalWorker.update_settings,
     Observer.problems,

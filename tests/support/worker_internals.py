@@ -60,6 +60,11 @@ def has_waited_after_a_crash(live: Live[Any]) -> bool:
     return live._worker.must_catch_up_first
 
 
+def get_next_timer_s(live: Live[Any]) -> float:
+    """Return in how many seconds the worker wakes up by itself to check its status."""
+    return live._worker.next_timer_s - live._worker.client.runtime.clock.monotonic()
+
+
 def wait_for_state(live: Live[Any], condition: Callable[[], object]) -> None:
     """Block until *condition* holds after a step of the worker."""
     live._worker.client.signal.wait(condition)

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from tars_settings.errors import PushError
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
-from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.fleet.snapshot.workers import Worker, has_reported_exit
 from tars_settings.protocol.names import overlap
 from tars_settings.protocol.status import is_frozen
 
@@ -24,6 +24,7 @@ ADVICE = {
     "forged": "Once the broker is secured, restart the worker to reset the count",
 }
 """Templates by kind of note, for workers that are online."""
+_IF_RETIRED = "If it is retired, run `tars-settings status --forget`"
 
 
 class Advice(NamedTuple):
@@ -55,8 +56,10 @@ def advise(snapshot: FleetSnapshot, workers: Iterable[Worker]) -> Iterator[Advic
 def _describe_remedy(note: Note, worker: Worker) -> str:
     if is_frozen(worker.status):
         return "To resume live updates, remove TARS_SETTINGS_FOLLOW from its environment and restart it"
+    if has_reported_exit(worker):  # Its only possible problem is the exception that ended it.
+        return f"Check its log. If a push caused the crash, roll that back. Then start it. {_IF_RETIRED}"
     if not worker.is_online:  # No push can change its last status.
-        return "Check its host, network and log, and start it. If it is retired, run `tars-settings status --forget`"
+        return f"Check its host, network and log, and start it. {_IF_RETIRED}"
     return ADVICE.get(note.kind, "").format(scope=note.scope)
 
 

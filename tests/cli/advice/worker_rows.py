@@ -17,11 +17,12 @@ from tars_settings import Settings
 from tars_settings.connection import client, saver
 from tars_settings.protocol.signed_lines import join_lines, sign_line
 from tars_settings.protocol.status import Status
+from tars_settings.testing.clock import FakeClock
 from tests.cli.advice.scene import SERVICE, AppSettings, Scene, row
 from tests.support.command_line import TOPICS, invent_worker
 from tests.support.runtimes import SkewedClock, change_runtime
 from tests.support.waiting import wait_until
-from tests.support.worker_internals import reload_and_wait
+from tests.support.worker_internals import reload_and_wait, wake
 from tests.support.worker_mishaps import full_disk, get_last_will, wait_for_subscriptions
 
 Steps = Iterator[None]
@@ -138,6 +139,32 @@ def lost_worker_back(scene: Scene) -> Steps:
     _lose_connection(scene)
     yield
     scene.join()
+
+
+def _crash(scene: Scene) -> None:
+    live = scene.join()
+    live.__exit__(ValueError, ValueError(), None)
+    scene.stop(live)
+
+
+@row("reported", "exited with ValueError", "If a push caused the crash, roll that back. Then start it")
+def crashed_worker(scene: Scene) -> Steps:
+    _crash(scene)
+    yield
+    scene.join()
+
+
+@row("reported", "is in a crash loop", "if a push caused it, roll that back")
+def crash_loop(scene: Scene) -> Steps:
+    scene.set_clock(clock := FakeClock())
+    clock.advance(-600)  # The worker's clock must be right in the end.
+    _crash(scene)
+    _crash(scene)
+    live = scene.join()
+    scene.set_clock(time)
+    yield
+    clock.advance(600)
+    wake(live)
 
 
 @row("silent", "has not reported for more than 25 minutes", "check for a power loss or clock skew")
