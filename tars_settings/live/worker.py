@@ -24,6 +24,7 @@ from tars_settings.live.crash_detection import CrashLoop, find_crash_type, find_
 from tars_settings.live.fetch_handover import unsaved_messages
 from tars_settings.live.query_responder import Responder
 from tars_settings.live.status_readback import Found, ReadBack
+from tars_settings.live.succession import Succession
 from tars_settings.protocol.events import Connected, Disconnected, Event, Now, Publish, Received
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import (
@@ -45,7 +46,7 @@ from tars_settings.settings.stored_values import (
 )
 from tars_settings.settings.validation.local_keys import LocalKey, assigned_keys, group_by_source
 from tars_settings.settings.validation.snapshot import Snapshot
-from tars_settings.storage.process_number import claim_process_number
+from tars_settings.storage.process_number import ProcessNumber, claim_process_number
 from tars_settings.version import VERSION
 
 T = TypeVar("T")
@@ -91,7 +92,7 @@ class LocalWorker(ClientHandler):
         self._logged_forged = 0
         self._responder = Responder()
         self._read_keys = config.fleet_key.read_key_ids if config.fleet_key else ()
-        self._claim_process_name()
+        self._use_number(self._claim_number())
         self._crash_loop = CrashLoop(self.process.count_crashes(), runtime.clock)
         has_values = any(map(self.client.peer.store.journals, self.client.peer.store.scopes))
         self.must_catch_up_first = self.process.record_start() and has_values
@@ -179,7 +180,8 @@ class LocalWorker(ClientHandler):
         else:
             self._crash_type = ""  # The application has handled the exception that made another class leave.
         if is_last and not self._crash_type:
-            self.process.record_exit()
+            with self.client.signal.lock:  # The client's thread may be changing the number.
+                self.process.record_exit()
 
     def _record_end(self) -> str:
         """Tell the next process how this one ended. Return the type of the exception that ended it, if any."""
@@ -187,6 +189,8 @@ class LocalWorker(ClientHandler):
         crash_type = find_crash_type(find_uncaught_exception()) or self._crash_type
         if crash_type:
             self._crash_loop.record_crash(self.process)
+        else:
+            self.process.record_stop()
         return crash_type
 
     @property
@@ -198,11 +202,12 @@ class LocalWorker(ClientHandler):
 
     @property
     def next_timer_s(self) -> float:
-        """When the status must be read back or refreshed."""
+        """When the status must be read back or refreshed, or number 1 checked."""
         timers_s = (
             self._read_back.next_s,
             self._next_refresh_s,
             self._crash_loop.next_s,
+            self._succession.next_s,
         )
         return min(timers_s) if self._may_publish else math.inf
 
@@ -240,9 +245,18 @@ class LocalWorker(ClientHandler):
             self._has_name_clash = found is Found.NAME_CLASH
         if found is Found.NAME_CLASH and self.process.is_deleted():
             self._has_name_clash = False
-            self.process.release()
-            self._claim_process_name()
-            self.client.send(Disconnected("this process has a new name"))  # The last will has the old one.
+            self._rename(self._claim_number())
+
+    def _rename(self, process: ProcessNumber) -> None:
+        """Continue under another number. Dropping the connection makes the broker publish the old name's last will."""
+        process.record_start()
+        self._last_known_good.close()
+        previous = self.process
+        self._use_number(process)
+        with self.client.signal.lock:
+            previous.record_exit()
+            previous.release()
+        self.client.send(Disconnected("this process has a new name"))
 
     def last_will(self) -> Publish:
         """Return the message that the broker publishes if this process is killed or hangs."""
@@ -288,6 +302,9 @@ class LocalWorker(ClientHandler):
     def pending_messages(self) -> Iterator[Publish]:
         """Yield the status and schemas when they change, and after each catch-up in case the broker has lost them."""
         if not self._may_publish:
+            return
+        if first := self._succession.poll(self.client.runtime.clock.monotonic()):
+            self._rename(first)
             return
         self._crash_loop.poll()
         self._check_status()
@@ -363,15 +380,21 @@ class LocalWorker(ClientHandler):
         """Become a separate worker in a forked child."""
         self._run_id, self._responder = token_hex(4), Responder()
         self.process.release()
-        self._claim_process_name()
+        self._use_number(self._claim_number())
+        if self.process.number == 1:
+            self.process.record_start()  # Otherwise, another process would take over and erase its crash report.
         self._crash_loop = CrashLoop(0, self.client.runtime.clock)
         self._published = None
         for binding in self.bindings:
             binding.restart_after_fork()
 
-    def _claim_process_name(self) -> None:
+    def _claim_number(self) -> ProcessNumber:
+        return claim_process_number(self.config.state_dir, f"{self.service}@{self.config.instance}")
+
+    def _use_number(self, number: ProcessNumber) -> None:
         name, sync = self.config.instance, self.client.runtime.sync_to_disk
-        self.process = claim_process_number(self.config.state_dir, f"{self.service}@{name}")
+        self.process = number
+        self._succession = Succession(number, self.client.runtime.clock.monotonic())
         record_host(self.config.state_dir, name, sync=sync)
         self.turn = self.process.number - 1
         process = name if self.process.number == 1 else f"{name}~{self.process.number}"

@@ -38,6 +38,20 @@ def private_directory(path: Path) -> Path:
     return path
 
 
+def private_directory_in_shared(path: Path) -> Path:
+    """Return *path*, creating it with mode 0700 in a directory that all users can write to, such as `/tmp`.
+
+    Raises OSError if that fails, and StorageError if it is a symlink, or if another user owns it or can access it.
+    """
+    path.mkdir(mode=0o700, exist_ok=True)
+    status = path.lstat()
+    if not stat.S_ISDIR(status.st_mode):
+        raise StorageError(f"{path} is a symlink")
+    if HAS_MODES and (status.st_uid != os.geteuid() or status.st_mode & 0o077):
+        raise StorageError(f"other users can access {path}")
+    return path
+
+
 def read_private_file(path: Path) -> bytes:
     """Read a file that contains a key.
 

@@ -4,6 +4,7 @@ The file's content tells the next process what became of the previous holder:
 
     (empty)     It closed its settings.
     started     It is running, was killed, or crashed long after its start.
+    stopped     It exited without a crash, and without closing its settings.
     crashed N   An exception ended it soon after its start, as it did N processes in a row.
 
 Older versions only check whether the file is empty. For them too, its modification time is the holder's start.
@@ -13,16 +14,19 @@ import os
 import time
 from contextlib import suppress
 from pathlib import Path
+from tempfile import gettempdir
 
 from tars_settings.errors import StorageError
 from tars_settings.limits import MAX_PROCESSES
+from tars_settings.protocol.crypto import short_hash
 from tars_settings.storage.locks import try_to_lock
-from tars_settings.storage.private_files import private_directory
+from tars_settings.storage.private_files import private_directory, private_directory_in_shared
 
 MAX_RESTART_S = 600.0
 """The window for detecting a crash loop. Supervisors back off for up to five minutes between restarts."""
 
 _STARTED = b"started"
+_STOPPED = b"stopped"
 _CRASHED = b"crashed "
 _MAX_RECORD_BYTES = 64
 
@@ -66,6 +70,31 @@ class ProcessNumber:
         """Record that this process is the last of *count* in a row that crashed soon after their start."""
         self._amend(b"%s%d" % (_CRASHED, count))
 
+    def record_stop(self) -> None:
+        """Record that this process ends without a crash, whether or not `record_exit` was called."""
+        self._amend(_STOPPED)
+
+    def find_vacancy(self) -> int | None:
+        """Return an id of the last run of number 1, if that run has ended and left no crash report. Takes no lock."""
+        # If the directory was deleted, another user may have created it again.
+        if self._path is None or self.is_deleted():
+            return None
+        try:
+            with _first_path(self._path).open("rb", buffering=0) as file:
+                is_vacant = file.read(_MAX_RECORD_BYTES) in (b"", _STOPPED)
+                return os.fstat(file.fileno()).st_mtime_ns if is_vacant else None
+        except OSError:  # Windows cannot read a locked file.
+            return None
+
+    def claim_first(self) -> "ProcessNumber | None":
+        """Claim number 1 in addition to this one. Return None if it is taken."""
+        if self._path is not None:
+            path = _first_path(self._path)
+            with suppress(OSError):
+                if (lock := try_to_lock(path)) is not None:
+                    return ProcessNumber(1, lock, path)
+        return None
+
     def _read(self) -> bytes:
         if self._lock is not None:
             with suppress(OSError):
@@ -95,6 +124,10 @@ class ProcessNumber:
             self._lock = None
 
 
+def _first_path(path: Path) -> Path:
+    return path.with_name(f"{path.name.rpartition('~')[0]}~1.lock")
+
+
 def _overwrite(descriptor: int, record: bytes) -> None:
     os.lseek(descriptor, 0, os.SEEK_SET)
     os.write(descriptor, record)
@@ -104,14 +137,21 @@ def _overwrite(descriptor: int, record: bytes) -> None:
 def claim_process_number(directory: Path, name: str) -> ProcessNumber:
     """Claim the lowest free number for this process name, starting at 1.
 
-    Falls back to the PID if *directory* is unusable. A PID is also unique on a host, and in a container it is usually
-    stable across restarts.
+    If *directory* is unusable, the lock is in a temporary directory. The last resort is the PID, which is also unique
+    on a host, and in a container is usually stable across restarts.
     """
     with suppress(OSError, StorageError):
-        private_directory(directory)
-        for number in range(1, MAX_PROCESSES + 1):
-            path = directory / f"{name}~{number}.lock"
-            lock = try_to_lock(path)
-            if lock is not None:
-                return ProcessNumber(number, lock, path)
+        return _claim_in(private_directory(directory), name)
+    with suppress(OSError, StorageError):
+        substitute = Path(gettempdir(), f"tars-settings-locks-{short_hash(os.fsencode(directory.absolute()))}")
+        return _claim_in(private_directory_in_shared(substitute), name)
+    return ProcessNumber(os.getpid(), None)
+
+
+def _claim_in(directory: Path, name: str) -> ProcessNumber:
+    for number in range(1, MAX_PROCESSES + 1):
+        path = directory / f"{name}~{number}.lock"
+        lock = try_to_lock(path)
+        if lock is not None:
+            return ProcessNumber(number, lock, path)
     return ProcessNumber(os.getpid(), None)

@@ -87,10 +87,10 @@ def test_each_process_of_a_service_is_counted(operator: Fleet, start_worker: Cal
     start_worker(WebSettings)
     wait_until(lambda: ("pi-3~3", True) in names())
     first.stop()
-    wait_until(lambda: names() == [("pi-3~2", True), ("pi-3~3", True)])
+    wait_until(lambda: [is_online for _, is_online in names()] == [True, True])  # One soon takes the first name.
     assert operator.push("web", {"volume": 6}).offline == ()
     second.stop()
-    wait_until(lambda: names() == [("pi-3~3", True)])
+    wait_until(lambda: [is_online for _, is_online in names()] == [True])
 
 
 def test_only_the_first_process_of_a_service_stays_in_the_list_if_all_are_killed(

@@ -2,6 +2,7 @@ import errno
 import fcntl
 import os
 import signal
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -87,10 +88,42 @@ def test_restarts_leave_no_files_behind(tmp_path: Path) -> None:
     assert len(list(tmp_path.iterdir())) == 1
 
 
-def test_without_a_usable_directory_the_number_is_the_process_id() -> None:
+def test_without_any_writable_directory_the_number_is_the_process_id() -> None:
     def claim(directory: Path) -> None:
         directory.chmod(0o500)
+        tempfile.tempdir = str(directory)
         assert claim_process_number(directory, "stt").number == os.getpid()
         assert claim_process_number(directory / "missing", "stt").number == os.getpid()
 
     run_as_ordinary_user(claim)
+
+
+@pytest.fixture
+def shared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The temporary directory. No state directory can be created below `tmp_path / "card"`."""
+    (tmp_path / "card").touch()
+    (shared := tmp_path / "tmp").mkdir()
+    monkeypatch.setattr(tempfile, "tempdir", str(shared))
+    return shared
+
+
+def test_each_unusable_directory_has_a_private_substitute(tmp_path: Path, shared: Path) -> None:
+    processes = [claim_process_number(tmp_path / "card" / state, "stt") for state in ("a", "a", "b")]
+    assert [process.number for process in processes] == [1, 2, 1]
+    assert [path.stat().st_mode & 0o777 for path in shared.iterdir()] == [0o700, 0o700]
+
+
+@pytest.mark.parametrize("flaw", ["mode", "owner", "symlink"])
+def test_a_substitute_that_is_not_private_is_not_used(
+    tmp_path: Path, shared: Path, monkeypatch: pytest.MonkeyPatch, flaw: str
+) -> None:
+    claim_process_number(tmp_path / "card" / "state", "stt").release()
+    [substitute] = shared.iterdir()
+    if flaw == "mode":
+        substitute.chmod(0o750)
+    elif flaw == "owner":
+        monkeypatch.setattr(os, "geteuid", lambda: substitute.stat().st_uid + 1)
+    else:
+        substitute.symlink_to(substitute.rename(tmp_path / "elsewhere"))
+    assert claim_process_number(tmp_path / "card" / "state", "tts").number == os.getpid()
+    assert [path.name for path in substitute.iterdir()] == ["stt~1.lock"]
