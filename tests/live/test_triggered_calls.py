@@ -122,6 +122,19 @@ def test_a_failure_does_not_fail_an_earlier_push(operator: Fleet, live: Live[Api
     assert operator.follow_push("api", earlier.epoch).applied == (WORKER,)
 
 
+def test_a_failure_aborts_a_rollout_although_the_same_problem_is_excused(
+    fleet: BrokerFleet, operator: Fleet, set_runtime: SetRuntime, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("TARS_SETTINGS_GROUPS", "canary")
+    set_runtime(fleet.broker.url, callback_wait_s=FOREVER_S)
+    with join(Api) as live:
+        wait_for_worker(operator, "api")
+        live.on_change(divide)
+        operator.push("api", {"rate": 0})
+        result = operator.roll_out("api", {"size": 2}, canary=["canary"], bake_s=0)
+    assert [(note.worker, note.kind) for note in result.problems] == [(WORKER, "failed")]
+
+
 def test_a_rollback_succeeds_and_ends_the_report(operator: Fleet, live: Live[Api]) -> None:
     live.on_change(divide)
     failed = operator.push("api", {"rate": 0})

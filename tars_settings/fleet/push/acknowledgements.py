@@ -30,7 +30,7 @@ class Delivery(Enum):
     ACKNOWLEDGED = auto()
     WAITING = auto()
     LEFT = auto()
-    """The worker was online, and has since crashed, lost its connection, or exited without acknowledging."""
+    """The worker was online, and has crashed, lost its connection, or exited uncleanly before acknowledging."""
     OFFLINE = auto()
 
 
@@ -114,11 +114,11 @@ def _group_by_delivery(
         elif worker and (worker.is_online or (worker.is_silent and push.awaits_silent)):
             delivery = Delivery.ACKNOWLEDGED if receipts.has_acknowledged(worker) else Delivery.WAITING
             groups[delivery].append(worker)
-        elif any(not has_received(departure.worker, push.journals) for departure in gone):
+        elif any(_may_have_crashed(departure, push) for departure in gone):
             groups[Delivery.LEFT].append(gone[-1].worker)
         elif gone and gone[-1].is_clean and receipts.has_acknowledged(gone[-1].worker):
             groups[Delivery.ACKNOWLEDGED].append(gone[-1].worker)
-        elif worker:  # It was offline all along, or has stopped without a final status.
+        elif worker:  # It was offline all along, or has shut down and may not have the push.
             groups[Delivery.OFFLINE].append(worker)
     return groups
 
@@ -138,6 +138,11 @@ def _has_failed(worker: Worker | None, departures: Iterable[Departure]) -> bool:
     if worker and worker.is_online:
         lost_runs.discard(worker.status.run)
     return bool(lost_runs)
+
+
+def _may_have_crashed(departure: Departure, push: SentPush) -> bool:
+    """Return whether a process has gone before acknowledging, without a final status that shows a clean exit."""
+    return not departure.is_clean and not has_received(departure.worker, push.journals)
 
 
 def _find_crashes(departures: Mapping[str, list[Departure]]) -> list[WorkerKey]:

@@ -63,7 +63,7 @@ class PushResult(Struct, frozen=True):
     stronger: tuple[WorkerKey, ...] = ()
     """Workers on which a scope with higher precedence, such as their group, overrides a value."""
     left: tuple[str, ...] = ()
-    """Workers that were online, and then crashed, lost their connection, or exited without acknowledging."""
+    """Workers that were online, and then crashed, lost their connection, or exited uncleanly before acknowledging."""
     ended: tuple[Assignment, ...] = ()
     """Temporary values that this push cancelled early. They do not come back when this push expires."""
     undeclared: tuple[str, ...] = ()

@@ -60,8 +60,11 @@ class Canaries:
         self._exemptions = Exemptions()
         self.warnings: list[str] = []
         """What the rollout does not check, and what else the operator should know, in the order of discovery."""
-        self._refused: list[Note] = []
-        """Rejections from the push results. A worker with clock skew does not report its own rejection."""
+        self._failures: list[Note] = []
+        """Rejections and exceptions from the push results, which a worker's problems may not show.
+
+        A worker with clock skew does not report its own rejection, and a callback's earlier failure is excused.
+        """
         self._outcome = ""
         """Why the stages ended, for the history."""
 
@@ -180,7 +183,7 @@ class Canaries:
         if not result.online and not any(worker.is_online for worker in workers):
             self._abort(f"no worker of {scope} is online")
         self._monitor.record_applied(result.applied)
-        self._refused += [note for note in result.notes if note.kind == "refused"]
+        self._failures += [note for note in result.notes if note.kind in ("refused", "failed")]
         try:
             require_testable(scope, self._plan.changes.values, result.online, result.notes)
         except PushError as error:
@@ -231,9 +234,9 @@ class Canaries:
         *on_progress* is called with the remaining seconds. Raises BrokerError, or PushError as `require_stages_active`
         does, or if no worker uses a value at the end.
         """
-        if not self._refused:
+        if not self._failures:
             on_progress(duration_s)
-        problems = self._refused or self._bake(duration_s, on_progress) or self._judge_stages()
+        problems = self._failures or self._bake(duration_s, on_progress) or self._judge_stages()
         if problems:
             first = problems[0]  # A rejection message can quote a secret, so keep it out of the history.
             text = f"rejects {first.key or 'the whole push'}" if first.kind == "refused" else str(first)

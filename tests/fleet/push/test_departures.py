@@ -3,17 +3,20 @@
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
 
-from tars_settings import Fleet, Live, PushResult, Settings, join
+from tars_settings import Fleet, Live, PushResult, Settings, Status, join
 from tars_settings.config import resolve_config
 from tars_settings.fleet.fleet import departures
 from tars_settings.fleet.push.result import WorkerKey
 from tests.support.fleets import BrokerFleet
+from tests.support.interleaving import once_the_push_is_stored
+from tests.support.invented_reports import report_as
 from tests.support.runtimes import SetRuntime, change_runtime
 from tests.support.waiting import wait_until
 from tests.support.worker_internals import reconnect
@@ -140,6 +143,19 @@ def test_a_restart_does_not_hide_the_crash(operator: Fleet, slow: Live[Api], sta
 
     result = push_during(operator, slow, WEB, crash_and_restart)
     assert (result.applied, result.left, result.is_ok) == ((SLOW,), (WEB,), False)
+
+
+@pytest.mark.parametrize("name", [WEB, SECOND])
+def test_a_clean_exit_before_the_push_arrives_fails_nothing(operator: Fleet, slow: Live[Api], name: str) -> None:
+    running = Status("ready", run="1a2b3c4d")
+    report_as(operator, "api", name.partition("@")[2], running)
+
+    def shut_down() -> None:
+        report_as(operator, "api", name.partition("@")[2], Status("offline", at=int(time.time()), final=running))
+
+    with once_the_push_is_stored(shut_down):
+        result = operator.push("api", {"rate": 2})
+    assert (result.applied, result.left, result.is_ok) == ((SLOW,), (), True)
 
 
 @pytest.mark.parametrize("name", [WEB, SECOND])
