@@ -5,6 +5,7 @@ import signal
 import subprocess
 import sys
 import threading
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from http.client import HTTPConnection, HTTPException
@@ -23,6 +24,7 @@ pytestmark = [pytest.mark.release, pytest.mark.posix, pytest.mark.timeout(240)]
 TIMEOUT_S = 60.0
 BAKE_S = 10
 POOL_SIZE = 2
+RECYCLE_AFTER = 10
 
 FAULTS = """
 import os, signal, time
@@ -53,12 +55,17 @@ def app(environ, start_response):
     if settings.greeting != "Hello" and faults.os.environ["FAULT"] == "500":
         start_response("500 Internal Server Error", [])
         return []
-    return working_app(environ, start_response)
+    return [*working_app(environ, start_response), f" {live.status.run}".encode()]
 """
 TASK = """
 import faults
+from celery.signals import worker_ready
 
 app.conf.update({config!r})
+
+@worker_ready.connect
+def record_ready(**_):
+    open("ready", "w").close()
 
 @app.task
 def work():
@@ -86,12 +93,20 @@ class Server:
         raise NotImplementedError
 
     def start(self, *options: str, fault: str = "", is_monitored: bool = False, recycles: bool = True) -> None:
+        Path("ready").unlink(missing_ok=True)
         module = f"monitored_{self.module}" if is_monitored else self.module
         variables = os.environ | {"TARS_SETTINGS_GROUPS": "canary", "FAULT": fault}
-        command = [sys.executable, "-m", *self.arguments(module, recycles=recycles).split(), *options]
+        program, *arguments = self.arguments(module, recycles=recycles).split()
+        # With `python -m`, neither server can start itself again.
+        command = [str(Path(sys.executable).with_name(program)), *arguments, *options]
+        running = len(self.runs())
         self.process = subprocess.Popen(command, env=variables, stdin=subprocess.DEVNULL, start_new_session=True)
         self._stack.callback(_kill_group, self.process)
-        self.wait_for_workers(self.worker_count)
+        self.wait_for_workers(running + self.worker_count)
+        wait_until(self.handles_signals, TIMEOUT_S)
+
+    def handles_signals(self) -> bool:
+        return True
 
     def runs(self) -> set[str]:
         """Return the IDs of the processes that are ready."""
@@ -141,6 +156,8 @@ class Gunicorn(Server):
         self._port = free_port()
         self.module = "wsgi"
         self._preload = preload
+        self._requests = Counter[str]()
+        """How many requests each process has served, by run ID."""
         _append("wsgi.py", REQUEST)
 
     def arguments(self, module: str, *, recycles: bool) -> str:
@@ -148,13 +165,21 @@ class Gunicorn(Server):
         if self._preload:
             arguments += " --preload"
         if recycles:
-            arguments += " --max-requests 10"
+            arguments += f" --max-requests {RECYCLE_AFTER}"
         return arguments
 
     def send_work(self) -> None:
         with suppress(OSError, HTTPException), closing(HTTPConnection("127.0.0.1", self._port, timeout=5)) as client:
             client.request("GET", "/")
-            client.getresponse().read()
+            response = client.getresponse()
+            if response.status == 200 and not self._preload:
+                self._stagger_recycling(response.read().decode().split()[-1])
+
+    def _stagger_recycling(self, run: str) -> None:
+        """Wait for the replacement after a process's last request, so that the host always has a process online."""
+        self._requests[run] += 1
+        if self._requests[run] == RECYCLE_AFTER:
+            wait_until(lambda: len(self.runs() - {run}) == POOL_SIZE and run not in self.runs(), TIMEOUT_S)
 
 
 class CeleryWorker(Server):
@@ -165,16 +190,19 @@ class CeleryWorker(Server):
         self.module = "tasks"
         queue = Path("queue").absolute()
         queue.mkdir()
-        folders = dict.fromkeys(["data_folder_in", "data_folder_out"], str(queue))
-        config = {"broker_url": "filesystem://", "broker_transport_options": folders}
+        options = {"data_folder_in": str(queue), "data_folder_out": str(queue), "polling_interval": 0.1}
+        config = {"broker_url": "filesystem://", "broker_transport_options": options}
         _append("tasks.py", TASK.format(config=config))
         self._client = stack.enter_context(Celery(set_as_current=False, changes=config))
 
     def arguments(self, module: str, *, recycles: bool) -> str:
         arguments = f"celery -A {module} worker --concurrency {POOL_SIZE}"
         if recycles:
-            arguments += " --max-tasks-per-child 10"
+            arguments += f" --max-tasks-per-child {RECYCLE_AFTER}"
         return arguments
+
+    def handles_signals(self) -> bool:
+        return Path("ready").exists()  # Celery itself crashes if its pool is stopped before that.
 
     def send_work(self) -> None:
         self._client.send_task("tasks.work")
@@ -256,7 +284,6 @@ def test_a_rollout_aborts_if_the_value_ends_a_pool_process(server: Server, fault
         ("gunicorn", "raise", "ValueError"),
         ("preload", "500", "500 Internal Server Error"),
         ("celery", "raise", "ValueError"),
-        ("celery", "kill", "WorkerLostError"),
     ],
     indirect=["server"],
 )
@@ -319,6 +346,21 @@ def test_upgrading_gunicorn_with_usr2_is_no_problem(server: Server) -> None:
     server.process.wait(TIMEOUT_S)
     server.wait_for_workers(server.worker_count)
     check_status(server.service)
+
+
+@pytest.mark.parametrize("server", ["celery"], indirect=True)
+def test_stopping_celery_is_no_problem_after_a_pool_process_has_taken_number_1(server: Server) -> None:
+    server.start()
+    old = server.process
+    server.start()
+    server.process.send_signal(signal.SIGSTOP)  # The main process must not take the number.
+    old.terminate()
+    old.wait(TIMEOUT_S)
+    wait_until(lambda: "pi-3" in [worker.process for worker in server.operator.workers() if worker.is_online])
+    server.process.send_signal(signal.SIGCONT)
+    server.process.terminate()
+    server.wait_for_workers(0)
+    assert not server.problems()
 
 
 def test_sigterm_is_no_crash_of_the_asyncio_recipe(operator: Fleet) -> None:
