@@ -45,8 +45,8 @@ class Call(NamedTuple):
 
     settings: Settings
     """The new settings that it was given."""
-    error_type: str
-    """The name of the exception that it raised, or an empty string."""
+    failure: str
+    """How it failed, such as `raised ValueError`, or an empty string."""
 
 
 class Callback(Generic[S]):
@@ -91,23 +91,24 @@ class Callback(Generic[S]):
             # The first change replaces this text, so a canary rollout still sees a new problem.
             self._warn(f"cannot run: {_Obstacle.NO_LOOP.value}")
         for change in self._watch:
-            error_type = self._call_and_report(change)
-            self.last_call = Call(change.new, error_type)
+            failure = self._call_and_report(change)
+            self.last_call = Call(change.new, failure)
             self._wake()
 
     def _call_and_report(self, change: Change[S]) -> str:
-        """Make one call, and set or clear the problem. Return the name of the exception that it raised, if any."""
+        """Make one call, and set or clear the problem. Return how the call failed, if it did."""
         try:
             with self._report_if_overdue():
                 obstacle = self._call(change)
         except BaseException as error:  # One failed call must not prevent later ones, even if it calls `sys.exit`.
             log_error("a callback for changed settings failed", [self.binding])
             self._report(f"failed with {type(error).__name__}, so new settings may have no effect: {SEE_LOG}")
-            return type(error).__name__
+            return f"raised {type(error).__name__}"
         if obstacle is None:
             self._report(None)
         elif not self._is_shutdown(obstacle):
             self._report_obstacle(obstacle)
+            return "could not run"
         return ""
 
     @contextmanager

@@ -1,4 +1,4 @@
-"""Making an acknowledgement wait for the callbacks that its push has triggered, and reporting those that raise (H2)."""
+"""Making an acknowledgement wait for the callbacks that its push has triggered, and reporting those that fail (H2)."""
 
 import math
 import time
@@ -23,7 +23,7 @@ class _Trigger(NamedTuple):
 
 
 class _Failure(NamedTuple):
-    """A call that raised, with a report for each push that triggered it."""
+    """A call that failed, with a report for each push that triggered it."""
 
     call: Call
     reports: list[Refusal]
@@ -80,7 +80,7 @@ class TriggeredCalls:
             call = callback.last_call
             if call and not callback.is_triggered_by(call.settings, trigger.settings):
                 del self._awaited[callback]
-                if call.error_type:
+                if call.failure:
                     self._failures[callback] = _Failure(call, _describe_failure(callback, call, trigger))
         if not self._awaited or self.left_s <= 0:
             self._awaited, self._end_s = {}, math.inf
@@ -97,7 +97,7 @@ class TriggeredCalls:
 
 def _describe_failure(callback: Callback[Any], call: Call, trigger: _Trigger) -> list[Refusal]:
     """Return a report for each push of an update, the latest first. An expired override, for example, has none."""
-    message = f"{callback.subject} raised {call.error_type}"[:MAX_STATUS_TEXT_LENGTH]
+    message = f"{callback.subject} {call.failure}"[:MAX_STATUS_TEXT_LENGTH]
     reports = []
     for scope in sorted(trigger.new_store.scopes):
         for epoch in _epochs(trigger.new_store, scope) - _epochs(trigger.old_store, scope):

@@ -201,7 +201,7 @@ def test_a_restart_loop_stops_it_even_if_each_exit_is_clean(
         canary.close()
         canary = join("kitchen", TARS_SETTINGS_GROUPS="canary,berlin")
     output, _ = process.communicate(timeout=30)
-    assert "stt-worker@kitchen  has restarted" in output
+    assert "stt-worker@kitchen  has crashed or restarted" in output
 
 
 class SmallHostSettings(SttSettings, service="stt-worker"):

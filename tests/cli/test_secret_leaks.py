@@ -525,15 +525,20 @@ def test_no_rollout_shows_a_secret(
 
         return report
 
+    def clear_problems(*subjects: str) -> None:
+        for subject in subjects:
+            kitchen.set_problem(subject, None)
+        wait_until(lambda: ann.run("status").exit_code == 0)
+
     with outputs.watching():
         with during_the_bake_time(lambda: outputs.look_around(*pages)):
             assert "Baking for" in outputs.type("push app pin=hush-promoted --canary berlin")
         with during_the_bake_time(report_a_problem("door")):
             assert f"no access with {MASK}" in outputs.type("push app pin=hush-failed --canary berlin")
-        kitchen.set_problem("door", None)
+        clear_problems("door", "mail")  # Otherwise the next rollout is refused.
         with during_the_bake_time(report_a_problem("gate")):
             assert "aborted" in outputs.type("push app pin=hush-second-failure --canary berlin --json")
-        kitchen.set_problem("gate", None)
+        clear_problems("gate")
         assert "rejects safe_code" in outputs.type("push app safe_code=hush-expired --canary hall --force")
 
         start = {"scope": "app", "canary": ["berlin"], "texts": {"pin": "hush-page-rollout"}}

@@ -74,6 +74,11 @@ def test_a_coroutine_that_raises_fails_the_push(operator: Fleet, live: Live[Api]
     assert failure.message.endswith("reconnect raised ConnectionError")
 
 
+def test_a_coroutine_without_an_event_loop_fails_the_push(operator: Fleet, live: Live[Api]) -> None:
+    live.on_change(asyncio.sleep)
+    assert operator.push("api", {"rate": 2}).failed == (WorkerKey(WORKER, "", "callback sleep could not run"),)
+
+
 def test_a_removal_that_makes_a_callback_raise_fails(operator: Fleet, live: Live[Api]) -> None:
     operator.push("api", {"rate": 0})
     operator.push("api@pi-3", {"rate": 2})

@@ -69,7 +69,7 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, forc
 
         plans = _plan_scopes(fleet, files, differences, force=force, ask=not dry_run)
         if dry_run and plans:
-            yield _preview_plans(fleet, plans, [*notes, *_describe_temporary(snapshot, desired)])
+            yield _preview_plans(fleet, plans, notes)
             return
         for plan in plans:
             yield from _publish(fleet, plan, seen_epoch=snapshot.last_epoch(plan.scope), timeout_s=timeout_s)
@@ -82,9 +82,9 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, forc
 def _report_match(
     compared: str, rejections: Sequence[Note], notes: Sequence[str], *, dry_run: bool, has_pushed: bool
 ) -> Result:
-    """Return the last result, once the pushed values match the files. It fails if workers reject any of them."""
+    """Return the last result, once the pushed values match the files. It fails if there are *rejections*."""
     if rejections:
-        summary = f"The permanent pushed values match {compared}, but workers reject some of them."
+        summary = f"The permanent pushed values match {compared}, but workers reject some of them, or fail on them."
     elif has_pushed or dry_run:
         summary = f"The permanent pushed values match {compared}."
     else:
@@ -153,11 +153,13 @@ def _preview_plans(fleet: Fleet, plans: Sequence[PlannedPush], notes: Sequence[s
 
 
 def _find_rejections(snapshot: FleetSnapshot, scopes: Collection[str]) -> list[Note]:
-    """Return the workers' rejections of values in these scopes."""
+    """Return the workers' rejections of values in these scopes, and the callbacks that have failed on them."""
     rejections = []
     for worker in snapshot.workers():
         if worker.status.refused:
             rejections += [note for note in snapshot.notes(worker) if note.kind == "refused" and note.scope in scopes]
+        messages = dict.fromkeys(failure.message for failure in worker.status.failed if failure.scope in scopes)
+        rejections += [Note(worker.name, "failed", message=message) for message in messages]
     return rejections
 
 

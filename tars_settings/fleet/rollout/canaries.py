@@ -183,7 +183,8 @@ class Canaries:
         if not result.online and not any(worker.is_online for worker in workers):
             self._abort(f"no worker of {scope} is online")
         self._monitor.record_applied(result.applied)
-        self._failures += [note for note in result.notes if note.kind in ("refused", "failed")]
+        still_running = [note for note in result.notes if note.worker not in result.left]  # The monitor sees exits.
+        self._failures += [note for note in still_running if note.kind in ("refused", "failed")]
         try:
             require_testable(scope, self._plan.changes.values, result.online, result.notes)
         except PushError as error:

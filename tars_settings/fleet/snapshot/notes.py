@@ -27,7 +27,7 @@ PROBLEMS = {
     "failed": "failed during the push: {message}",
     "left": "went offline during the push",
     "disconnected": "went offline during the rollout",
-    "restarted": "has restarted",
+    "restarted": "has crashed or restarted",
     "unresponsive": "did not respond when the bake time ended",
 }
 """Message templates, by kind, for notes that need an operator's attention."""

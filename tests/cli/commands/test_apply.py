@@ -136,7 +136,7 @@ def test_a_temporary_override_is_named_and_is_not_drift(
 def test_a_temporary_override_is_named_until_apply_ends_it(ann: Person, join: Join, file: Path) -> None:
     kitchen = join("kitchen", TARS_SETTINGS_GROUPS="berlin")
     ann.type("push", "stt-worker", "silence_s=9", "--for", "1h")
-    assert "has a temporary override of silence_s" in ann.type("apply", file, "--dry-run", exit_code=4)
+    assert "9 (temporary) → 2" in ann.type("apply", file, "--dry-run", exit_code=4)
     assert "Not compared" not in ann.type("apply", file)
     assert kitchen.current.silence_s == 2
 

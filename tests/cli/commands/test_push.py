@@ -91,6 +91,7 @@ def test_a_callback_that_raises_is_named(
     assert "1 of 2 workers applied it" in output
     assert "stt-worker@kitchen failed during the push: callback int raised TypeError" in output
     assert "tars-settings rollback stt-worker 1" in output
+    assert "callback int raised TypeError" in ann.type(command, *arguments, exit_code=1), "a second run passes"
 
 
 def test_a_worker_that_goes_offline_before_its_answer_is_named(ann: Person, join: Join, broker: Mosquitto) -> None:

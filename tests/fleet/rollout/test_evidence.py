@@ -191,8 +191,8 @@ def crash(live):
     [
         (lambda live, restart: None, []),
         (lambda live, restart: restart(), []),
-        (lambda live, restart: (restart(), restart()), ["api@c2 has restarted"]),
-        (lambda live, restart: (crash(live), restart()), ["api@c2 has restarted"]),
+        (lambda live, restart: (restart(), restart()), ["api@c2 has crashed or restarted"]),
+        (lambda live, restart: (crash(live), restart()), ["api@c2 has crashed or restarted"]),
         (lambda live, restart: crash(live), ["api@c2 exited with RuntimeError"]),
         (lambda live, restart: live.close(), ["api@c2 went offline during the rollout"]),
         (lambda live, restart: live.set_problem("errors", "many"), ["api@c2 errors: many"]),

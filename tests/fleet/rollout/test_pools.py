@@ -116,7 +116,7 @@ def test_a_process_can_be_recycled_before_it_receives_the_value(tars_fleet, pool
 
 def test_a_crash_between_recyclings_aborts_it(tars_fleet, pool):
     problems = roll_out(tars_fleet, pool.recycle, lambda: pool.stop(RuntimeError()), pool.start, pool.recycle)
-    assert problems == ["app@c~2 has restarted"]
+    assert problems == ["app@c~2 has crashed or restarted"]
 
 
 def test_a_kill_aborts_it_although_the_replacement_has_another_number(tars_fleet, pool):
@@ -124,7 +124,7 @@ def test_a_kill_aborts_it_although_the_replacement_has_another_number(tars_fleet
     assert roll_out(tars_fleet, pool.start, link.cut, pool.stop) == ["app@c~2 went offline during the rollout"]
 
 
-@pytest.mark.parametrize(("count", "problems"), [(1, []), (2, ["app@c has restarted"])])
+@pytest.mark.parametrize(("count", "problems"), [(1, []), (2, ["app@c has crashed or restarted"])])
 def test_all_processes_may_exit_together_only_once(tars_fleet, pool, count, problems):
     def restart():
         pool.stop()
