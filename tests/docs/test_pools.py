@@ -193,6 +193,8 @@ class CeleryWorker(Server):
         options = {"data_folder_in": str(queue), "data_folder_out": str(queue), "polling_interval": 0.1}
         config = {"broker_url": "filesystem://", "broker_transport_options": options}
         _append("tasks.py", TASK.format(config=config))
+        Path("outbox").mkdir()
+        config["broker_transport_options"] = options | {"data_folder_out": "outbox"}
         self._client = stack.enter_context(Celery(set_as_current=False, changes=config))
 
     def arguments(self, module: str, *, recycles: bool) -> str:
@@ -206,6 +208,8 @@ class CeleryWorker(Server):
 
     def send_work(self) -> None:
         self._client.send_task("tasks.work")
+        for message in Path("outbox").iterdir():  # Written in place, a message could be read before it is complete.
+            message.rename(Path("queue", message.name))
 
 
 def _append(name: str, text: str) -> None:
