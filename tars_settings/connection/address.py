@@ -17,6 +17,7 @@ AWS_DOMAINS = (".amazonaws.com", ".amazonaws.com.cn")
 """On port 443, AWS uses ALPN to recognize MQTT clients. Traefik rejects its protocol names, hence this check."""
 MIN_KEEPALIVE_S = 2
 MAX_KEEPALIVE_S = 65535
+METERED_KEEPALIVE_S = 300
 extra_schemes: set[str] = set()
 """Schemes added by `register_scheme`. `tars_settings.testing` adds `memory`."""
 
@@ -56,6 +57,11 @@ class BrokerAddress:
             return [self]
         hosts = ((self.host, self.port), *self.others)
         return [replace(self, host=host, port=port, others=(), is_one_of_several=True) for host, port in hosts]
+
+    @property
+    def is_metered(self) -> bool:
+        """Whether the keepalive interval indicates a link that is slow, or paid for by the byte."""
+        return (self.keepalive_s or 0) >= METERED_KEEPALIVE_S
 
     @property
     def is_websocket(self) -> bool:
