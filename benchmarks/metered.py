@@ -1,9 +1,10 @@
-"""A worker's traffic per push and while idle, including TCP/IP headers.
+"""A worker's traffic per push, while idle and on a link that keeps dropping, including TCP/IP headers.
 
 The worker's timers use the runtime's clock, which is advanced from timer to timer. paho sends its pings by the real
 clock, so one ping is measured and multiplied.
 """
 
+import math
 import os
 import socket
 import ssl
@@ -16,7 +17,7 @@ from statistics import median
 from benchmarks.proxy import Proxy
 from benchmarks.report import Options, Row
 from benchmarks.settings_classes import KEY
-from benchmarks.systems import TOPICS, Etcd, TarsSettings
+from benchmarks.systems import Etcd, TarsSettings
 from benchmarks.workload import SERVICE, TIMEOUT_S, Workers
 from tars_settings import Live, join
 from tars_settings.connection.mqtt import KEEPALIVE_S
@@ -28,10 +29,12 @@ from tests.support.servers import packet
 from tests.support.waiting import wait_until
 
 METERED_KEEPALIVE_S = 600
+DROPS_PER_DAY = 20
 HEADER_BYTES = 52
 """IPv4 and TCP with timestamps."""
 HOUR_S = 3600
-MONTH_S = 30 * 24 * HOUR_S
+DAY_S = 24 * HOUR_S
+MONTH_S = 30 * DAY_S
 WARM_UP_S = 2 * HOUR_S
 """Longer than the extra rebroadcasts that follow a push."""
 MAX_STEP_S = 60
@@ -39,23 +42,23 @@ QUIET_S = 0.05
 """Longer than a delayed ACK."""
 PUSHES = 5
 AFTER_PUSH_S = 3 * CHANGE_DELAY_S
-"""Longer than the delay of the rebroadcast."""
+"""Long enough for the read-back, and for a rebroadcast if the worker made one."""
 LAST_ACK_S = 0.3
 CONNECT, PINGREQ = 0x10, 0xC0
 
 
 def measure(directory: Path, options: Options) -> list[Row]:
-    duration_s = (1 if options.is_quick else 24) * HOUR_S
     counts = (50,) if options.is_small else (50, 200)
     # etcd's client does not survive a fork, so each measurement gets a new process.
     with ProcessPoolExecutor(2, max_tasks_per_child=1) as pool:
         keepalives = (None, METERED_KEEPALIVE_S)
-        months = [pool.submit(_measure_month, directory, options, it, duration_s) for it in keepalives]
+        months = [pool.submit(_measure_month, directory, options, it, drops_per_day=0) for it in keepalives]
+        unsteady = pool.submit(_measure_month, directory, options, METERED_KEEPALIVE_S, drops_per_day=DROPS_PER_DAY)
         pushes = [pool.submit(_measure_push, directory, options, count) for count in counts]
         etcd_pushes = [pool.submit(_measure_etcd_push, directory, options, count) for count in counts]
     return [
         Row(
-            f"Worker's traffic per push, with {' / '.join(map(str, counts))} pushed settings",
+            f"Metered worker's traffic per push, with {' / '.join(map(str, counts))} pushed settings",
             "KB",
             [run.result() for run in pushes],
             [run.result() for run in etcd_pushes],
@@ -65,17 +68,22 @@ def measure(directory: Path, options: Options) -> list[Row]:
             "MB a month",
             [run.result() for run in months],
         ),
+        Row(
+            f"The same with ``?keepalive={METERED_KEEPALIVE_S}`` and {DROPS_PER_DAY} dropped connections a day",
+            "MB a month",
+            [unsteady.result()],
+            decimals=1,
+        ),
     ]
 
 
 def _measure_push(directory: Path, options: Options, pushed: int) -> float:
-    """Return the kilobytes that a change of one setting costs a worker, up to and including the rebroadcast."""
+    """Return the kilobytes that a change of one setting costs a metered worker, including the next minute."""
     (home := directory / f"push-{pushed}").mkdir()
     with closing(TarsSettings(home, is_small=options.is_small, pushed=pushed)) as system:
         proxy, clock = Proxy(system.broker.port), FakeClock()
         url, runtime = f"mqtt://127.0.0.1:{proxy.port}?keepalive={METERED_KEEPALIVE_S}", Runtime(clock=clock)
         os.environ |= system.environment("pi", url)
-        journal = TOPICS.journal(SERVICE, system.fleet.writers[0].key_id)
         samples = []
         with (
             use_runtime(url, runtime),
@@ -83,17 +91,15 @@ def _measure_push(directory: Path, options: Options, pushed: int) -> float:
             join(system.class_or_instance()) as live,
         ):
             live.wait_until_ready()
-            _advance(live, clock, proxy, 3 * AFTER_PUSH_S)  # Connecting causes rebroadcasts too.
+            _advance(live, clock, proxy, 3 * AFTER_PUSH_S)  # Until the traffic of connecting has ended.
             for value in range(2, 2 + PUSHES):
                 before = _settled_wire_bytes(proxy)
                 with system.fleet.operator() as fleet:
                     result = fleet.push(SERVICE, {KEY: value}, timeout_s=TIMEOUT_S)
                 assert result.applied, result
                 assert not result.unvalidated, result
-                message = system.broker.retained(journal)
                 _advance(live, clock, proxy, AFTER_PUSH_S)
                 samples.append(_settled_wire_bytes(proxy) - before)
-                assert system.broker.retained(journal) != message, "the worker did not rebroadcast the push"
             assert proxy.connections == 1, "the worker reconnected"
     return median(samples) / 1000
 
@@ -115,9 +121,11 @@ def _measure_etcd_push(directory: Path, options: Options, pushed: int) -> float:
     return median(samples) / 1000
 
 
-def _measure_month(directory: Path, options: Options, keepalive_s: int | None, duration_s: float) -> float:
-    """Return the megabytes of 30 days, extrapolated from *duration_s* on the worker's clock."""
-    (home := directory / str(keepalive_s)).mkdir()
+def _measure_month(directory: Path, options: Options, keepalive_s: int | None, *, drops_per_day: int) -> float:
+    """Return the megabytes of 30 days, extrapolated from one day on the worker's clock."""
+    (home := directory / f"month-{keepalive_s}-{drops_per_day}").mkdir()
+    periods_per_day = drops_per_day or 24
+    periods, period_s = 1 if options.is_quick else periods_per_day, DAY_S / periods_per_day
     with closing(TarsSettings(home, is_small=options.is_small, scheme="mqtts")) as system:
         proxy, clock = Proxy(system.broker.port), FakeClock()
         url = system.broker.url.replace(f":{system.broker.port}?", f":{proxy.port}?")
@@ -127,11 +135,25 @@ def _measure_month(directory: Path, options: Options, keepalive_s: int | None, d
             live.wait_until_ready()
             _advance(live, clock, proxy, WARM_UP_S)
             start_s, before = clock.monotonic(), _wire_bytes(proxy)
-            _advance(live, clock, proxy, duration_s)
-            assert proxy.connections == 1, "the worker reconnected"
+            for _ in range(periods):
+                if drops_per_day:
+                    _drop_connection(live, proxy)
+                _advance(live, clock, proxy, period_s)
+            assert proxy.connections == 1 + (periods if drops_per_day else 0), "the worker reconnected by itself"
             bytes_per_s = (_wire_bytes(proxy) - before) / (clock.monotonic() - start_s)
         bytes_per_s += _measure_ping(system.broker) / (keepalive_s or KEEPALIVE_S)
     return bytes_per_s * MONTH_S / 1e6
+
+
+def _drop_connection(live: Live, proxy: Proxy) -> None:
+    """Cut the worker's connection, and block until it has caught up on a new one."""
+    client = live._worker.client
+    catch_ups = client.peer.completed_catch_ups
+    proxy.wait_until_quiet(LAST_ACK_S)
+    client.hurry_until(math.inf)  # The backoff counts real time, in which these sessions are short.
+    proxy.drop()
+    wait_until(lambda: client.peer.completed_catch_ups > catch_ups)
+    proxy.wait_until_quiet(LAST_ACK_S)
 
 
 def _advance(live: Live, clock: FakeClock, proxy: Proxy, duration_s: float) -> None:

@@ -9,6 +9,7 @@ from contextlib import suppress
 from threading import Thread
 
 MAX_SEGMENT_BYTES = 1460
+CLOSING_SEGMENTS = 4
 TCP_INFO_SEGMENTS = struct.Struct("136xII")
 """`tcpi_segs_out` and `tcpi_segs_in` of Linux's `struct tcp_info`."""
 
@@ -25,6 +26,7 @@ class Proxy:
         """The monotonic time of the latest data."""
         self.connections = 0
         self._requests = 0
+        self._dropped_segments = 0
         self._target_port, self._round_trip_s = target_port, round_trip_s
         listener = socket.create_server(("127.0.0.1", 0))
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, MAX_SEGMENT_BYTES)
@@ -32,9 +34,17 @@ class Proxy:
         Thread(target=asyncio.run, args=[self._listen(listener)], daemon=True).start()
 
     def segments(self) -> int:
-        """Return the TCP segments of the latest client connection, which must be open. Includes bare ACKs."""
+        """Return the TCP segments of the dropped client connections and of the latest, which must be open.
+
+        Includes handshakes and bare ACKs.
+        """
         info = self._client_socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, TCP_INFO_SEGMENTS.size)
-        return sum(TCP_INFO_SEGMENTS.unpack(info))
+        return self._dropped_segments + sum(TCP_INFO_SEGMENTS.unpack(info))
+
+    def drop(self) -> None:
+        """End the latest connection as a failing link would, so that the broker publishes the client's will."""
+        self._dropped_segments = self.segments() + CLOSING_SEGMENTS
+        self._client_socket.shutdown(socket.SHUT_RDWR)
 
     def wait_until_quiet(self, quiet_s: float) -> None:
         """Block until no data has arrived for *quiet_s*."""

@@ -67,7 +67,7 @@ def preview_signable(fleet: Fleet, plan: PlannedPush) -> Result:
 
 
 def push_and_wait(fleet: Fleet, plan: PlannedPush, **options: Any) -> Iterator[Result]:
-    """Publish a plan, wait for acknowledgements, and yield the result. Offers a rollback if workers reject it.
+    """Publish a plan, wait for acknowledgements, and yield the result. Offers a rollback if workers object.
 
     *options* are passed to `publish_plan`.
     """
@@ -91,13 +91,13 @@ def push_and_wait(fleet: Fleet, plan: PlannedPush, **options: Any) -> Iterator[R
         if latest is None or fleet.last_epoch(scope) < latest.epoch:
             raise  # Nothing was published yet.
         note = f"Stopped waiting. Revision {latest.epoch} of {scope} is published and stays in effect."
-        yield report(latest, note, snapshot=snapshot, keys=plan.changes.keys)
+        yield report(latest, note, _describe_rollback(latest), snapshot=snapshot, keys=plan.changes.keys)
         return
     yield from report_push(fleet, plan, result)
 
 
 def report_push(fleet: Fleet, plan: PlannedPush, result: PushResult) -> Iterator[Result]:
-    """Yield the result of a push with all its warnings. Offers a rollback if workers reject it."""
+    """Yield the result of a push with all its warnings. Offers a rollback if workers object."""
     scope, changes = result.scope, plan.changes
     notes = [*plan.objections, *fleet.find_ambiguous(scope, changes.values), *fleet.problems]
     for key, name in plan.renamed.items():
@@ -110,8 +110,7 @@ def report_push(fleet: Fleet, plan: PlannedPush, result: PushResult) -> Iterator
             else f"The previous values return in {time}. To remove them permanently, omit --for."
         )
     yield report(result, *notes, snapshot=fleet.snapshot(scope), keys=changes.keys)
-    has_done_harm = result.refused or result.failed or result.left
-    if has_done_harm and not result.is_final and confirm(f"Roll back revision {result.epoch}?"):
+    if _should_roll_back(result) and confirm(f"Roll back revision {result.epoch}?"):
         yield report(fleet.roll_back(scope, result.epoch), snapshot=fleet.snapshot(scope))
 
 
@@ -120,8 +119,13 @@ def report(result: PushResult, *notes: str, snapshot: FleetSnapshot, keys: Colle
     advice = list(result.warnings)
     if not (result.online or result.replaced):
         advice.append("If workers are running, run `tars-settings doctor` to find out why they are not reporting.")
-    if not (result.is_ok or result.replaced or result.overwritten or result.is_final):
-        advice.append(f"To roll back, run: tars-settings rollback {result.scope} {result.epoch}")
+    if _should_roll_back(result):
+        advice.append(_describe_rollback(result))
+    elif result.left:
+        advice.append(
+            "The cause is unknown: a network failure looks the same as a killed process. "
+            "Run `tars-settings status` to see whether the workers return."
+        )
     if result.is_unchanged:
         start = f"Nothing to push: {result.scope} already has these values from revision {result.epoch}, and "
     else:
@@ -129,6 +133,16 @@ def report(result: PushResult, *notes: str, snapshot: FleetSnapshot, keys: Colle
     impacts = describe_notes(snapshot, result.scope, result.notes, keys)
     text = [Line(start, Span(result.summary, _summary_style(result)), "."), *impact_lines(impacts)]
     return Result(result.to_dict(), text, list(dict.fromkeys((*notes, *advice))), exit_code=0 if result.is_ok else 1)
+
+
+def _should_roll_back(result: PushResult) -> bool:
+    """Return whether a worker objects to values that a rollback would remove. Silence may be a radio gap."""
+    has_objection = bool(result.refused or result.failed)
+    return has_objection and not (result.replaced or result.overwritten or result.is_final)
+
+
+def _describe_rollback(result: PushResult) -> str:
+    return f"To roll back, run: tars-settings rollback {result.scope} {result.epoch}"
 
 
 def _summary_style(result: PushResult) -> Style:

@@ -5,6 +5,8 @@ import json
 import logging
 import os
 import socket
+import subprocess
+import sys
 import threading
 from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -12,11 +14,14 @@ from pathlib import Path
 from runpy import run_path
 from typing import Any
 
+import msgspec
 import paho.mqtt.client
 import pytest
 from dotenv import dotenv_values
+from msgspec.structs import replace
 
-from tars_settings import join
+from tars_settings import PushResult, join
+from tars_settings.fleet.push.result import WorkerKey
 from tars_settings.testing import InMemoryFleet
 from tests.docs.reader import DOCS, Reader, read_file
 from tests.support.brokers import Mosquitto
@@ -163,3 +168,21 @@ def test_programs_announce_pushes_and_connect_home_assistant(broker: Mosquitto, 
     (chat, message), (grafana, mark) = requests
     assert (chat, message) == ("/hooks/your-key", {"text": text})
     assert (grafana, mark.pop("time") > 0, mark) == ("/api/annotations", True, {"tags": ["settings"], "text": text})
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_accepted"),
+    [
+        ({"waiting": ("a@dark",), "left": ("a@lost",)}, True),
+        ({"waiting": ("a@dark",) * 3}, False),
+        ({"applied": (), "waiting": ("a@dark",)}, False),
+        ({"refused": (WorkerKey("a@old", "rate"),)}, False),
+        ({"failed": (WorkerKey("a@broken", ""),)}, False),
+        ({"is_stored": False}, False),
+    ],
+)
+def test_ci_accepts_a_few_silent_workers_and_no_objection(changes: dict[str, Any], is_accepted: bool) -> None:
+    result = replace(PushResult("a", 1, is_stored=True, applied=("a@fine",) * 40), **changes)
+    program = [sys.executable, "-c", read_file("change/scripting.rst", "accept.py")]
+    done = subprocess.run(program, input=msgspec.json.encode(result.to_dict()), capture_output=True, check=False)
+    assert (done.returncode == 0, b"Traceback" in done.stderr) == (is_accepted, False)

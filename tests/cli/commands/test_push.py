@@ -2,6 +2,7 @@
 
 import signal
 import subprocess
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -108,7 +109,8 @@ def test_a_worker_that_goes_offline_before_its_answer_is_named(ann: Person, join
     assert "1 of 2 workers applied it" in output
     assert "stt-worker@hall went offline during the push" in output
     assert "stt-worker@attic is offline, and gets it on reconnecting" in output
-    assert "tars-settings rollback stt-worker 1" in output
+    assert "The cause is unknown" in output
+    assert "rollback" not in output
     assert "went offline" not in ann.type("push", "stt-worker", "vad_threshold=0.7")
 
 
@@ -128,6 +130,7 @@ def test_a_worker_that_returns_or_does_not_get_the_push_is_not_named(
         output = ann.run("push", scope, "vad_threshold=0.6", "--timeout", "0.5s").output  # The attic does not answer.
     assert any("attic" in line and "not acknowledged yet" in line for line in output.splitlines())
     assert "went offline" not in output
+    assert "rollback" not in output
 
 
 def test_on_a_terminal_a_push_that_ends_a_worker_can_be_taken_back(ann: Person, join: Join, broker: Mosquitto) -> None:
@@ -136,7 +139,8 @@ def test_on_a_terminal_a_push_that_ends_a_worker_can_be_taken_back(ann: Person, 
 
     def end_hall() -> None:
         wait_until(lambda: kitchen.current.vad_threshold == 0.6)
-        invent_worker(ann.fleet, broker, "hall", Status("offline"))
+        crashed = Status("offline", at=int(time.time()), problems=("exited with ValueError",))
+        invent_worker(ann.fleet, broker, "hall", crashed)
 
     with ThreadPoolExecutor() as pool:
         pool.submit(end_hall)
