@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable, Collection, Iterable
 from threading import Thread
 
+from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.transport import AcceptServer, Transport
 from tars_settings.protocol.events import Event, Publish, Received, Subscribed
 
@@ -33,6 +34,10 @@ class ClientHandler:
     def next_timer_s(self) -> float:
         """When `pending_messages` must be called even without an event, on the runtime's monotonic clock."""
         return math.inf
+
+    def is_frugal(self, server: BrokerAddress) -> bool:
+        """Return whether a session with this server saves data. See `Connected.is_frugal`."""
+        return False
 
     def subscriptions(self) -> Collection[str]:
         """Return the topics to deliver to `receive`. Called after each batch of events."""

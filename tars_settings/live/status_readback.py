@@ -44,6 +44,11 @@ class ReadBack:
         self._is_reading = False
         self._repairs = 0
 
+    @property
+    def has_ended(self) -> bool:
+        """Whether a status was published in this session, and no read-back is scheduled or running."""
+        return self._published is not None and self.next_s == math.inf
+
     def is_unchanged(self, status: Status) -> bool:
         """Return whether a status differs from the last published one only in its timestamp."""
         return self._published is not None and replace(status, at=self._published.at) == self._published

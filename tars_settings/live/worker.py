@@ -23,10 +23,11 @@ from tars_settings.live.binding import SEE_LOG, Binding, log_error, read_assignm
 from tars_settings.live.crash_detection import CrashLoop, find_crash_type, find_uncaught_exception, is_cancellation
 from tars_settings.live.fetch_handover import unsaved_messages
 from tars_settings.live.query_responder import Responder
+from tars_settings.live.schema_uploads import SchemaUploads
 from tars_settings.live.status_readback import Found, ReadBack
 from tars_settings.live.succession import Succession
 from tars_settings.live.triggered_calls import TriggeredCalls
-from tars_settings.protocol.events import Connected, Disconnected, Event, Now, Publish, Received
+from tars_settings.protocol.events import Connected, Disconnected, Event, Now, Publish, PublishDenied, Received
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import (
     FROZEN_MESSAGE,
@@ -77,7 +78,7 @@ class LocalWorker(ClientHandler):
         self._replays = 0
         self._clock_offset_s = 0.0
         """Wall time minus monotonic time, as of the last clock jump."""
-        self._published_schemas: set[str] = set()
+        self._schema_uploads = SchemaUploads()
         self._catch_ups = 0
         self._run_id = token_hex(4)
         self._has_name_clash = False
@@ -222,12 +223,19 @@ class LocalWorker(ClientHandler):
         # With another fleet's key, this worker would overwrite the schemas of the workers on this broker.
         return self.client.state in ("ready", "degraded") and self.client.peer.store.trust.document is not None
 
+    def is_frugal(self, server: BrokerAddress) -> bool:
+        """Return whether the link is metered and the broker has one server (R5)."""
+        return server.is_metered and not server.is_one_of_several
+
     def observe(self, event: Event) -> None:
-        """Start the read-back afresh in each session."""
+        """Start the read-back afresh in each session, and track what may have become of the schemas."""
         if isinstance(event, Connected):
             runtime = self.client.runtime
             self._read_back = ReadBack(runtime.read_back_delay_s, runtime.clock.monotonic())
             self._is_echoed = False
+            self._schema_uploads.on_connected(self.last_will().payload, is_frugal=event.is_frugal)
+        elif isinstance(event, PublishDenied):
+            self._schema_uploads.on_denied(event.topic)
 
     def optional_topics(self) -> Collection[str]:
         """Return the topic on which operators query this process."""
@@ -243,6 +251,8 @@ class LocalWorker(ClientHandler):
             self._responder.pending.append(message)
         if message.topic != self._status_topic:
             return
+        if message.retained:
+            self._schema_uploads.on_status_retained(message.payload)
         status = parse_status(self.client.peer.store.cipher.decrypt(message.topic, message.payload) or b"")
         found = self._read_back.on_received(status, retained=message.retained)
         if found and message.retained:
@@ -321,7 +331,7 @@ class LocalWorker(ClientHandler):
             binding.save(self._last_known_good)
 
     def pending_messages(self) -> Iterator[Publish]:
-        """Yield the status and schemas when they change, and after each catch-up in case the broker has lost them."""
+        """Yield the status and schemas when they change, and when the broker may have lost them (H1)."""
         if not self._may_publish:
             return
         if first := self._succession.poll(self.client.runtime.clock.monotonic()):
@@ -331,7 +341,11 @@ class LocalWorker(ClientHandler):
         self._check_status()
         if self._catch_ups != self.client.peer.completed_catch_ups:
             self._catch_ups = self.client.peer.completed_catch_ups
-            self._published, self._published_schemas = None, set()
+            self._published = None
+            now_s = self.client.runtime.clock.monotonic()
+            self._schema_uploads.on_caught_up(now_s, has_found_loss=self.client.peer.has_found_loss)
+        if self._read_back.has_ended:
+            self._schema_uploads.on_read_back_ended()
         yield from self._unpublished_schemas()
         # By now, every push that arrived before the pending queries has been applied.
         self._responder.answer(self.client, self._process_name, self.bindings, self.config)
@@ -356,9 +370,9 @@ class LocalWorker(ClientHandler):
         """Yield a message for each schema that is not published yet, and record it as published."""
         for binding in self.bindings:
             schema = binding.load_schema()
-            if binding.schema_hash not in self._published_schemas:
-                self._published_schemas.add(binding.schema_hash)
-                yield self._encrypt(self.client.peer.store.topics.schema(self.service, binding.schema_hash), schema)
+            topic = self.client.peer.store.topics.schema(self.service, binding.schema_hash)
+            if self._schema_uploads.take_if_due(topic):
+                yield self._encrypt(topic, schema)
 
     def _expire_status(self, now: Now) -> None:
         """Force a new status if the timestamp of the last one is old, or is wrong after a clock jump."""
@@ -374,7 +388,9 @@ class LocalWorker(ClientHandler):
         self._next_refresh_s = now_s + MAX_STATUS_AGE_S
         if self._read_back.next_s == math.inf:  # The worker is idle, so an echo would only cost bytes.
             self._stop_echo(may_unsubscribe=now_s >= self._read_back.watch_until_s and not self._has_name_clash)
-        return self._encrypt(self._status_topic, encode_status(status))
+        message = self._encrypt(self._status_topic, encode_status(status))
+        self._schema_uploads.on_status_published(message.payload)
+        return message
 
     def _check_status(self) -> None:
         """Request the retained status from the broker if a read-back is due (H9)."""

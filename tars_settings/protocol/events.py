@@ -14,6 +14,12 @@ class Event(Struct, frozen=True):
 class Connected(Event, frozen=True):
     """The broker accepted the connection."""
 
+    is_frugal: bool = False
+    """Whether this is a worker on a metered link to a broker with one server (R5).
+
+    It leaves the precautions for clusters and bridges to other peers.
+    """
+
 
 class Disconnected(Event, frozen=True):
     """The connection was closed or lost."""

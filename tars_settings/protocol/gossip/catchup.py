@@ -43,6 +43,8 @@ class Pass(Enum):
                                            something was missing
     SOME   the topics of this peer's push  unchanged                       changes, after 20 seconds
     =====  ==============================  ==============================  =================================
+
+    A frugal peer schedules the pass after FIRST like the one after ALL, and sends no rebroadcasts.
     """
 
     FIRST, ALL, SOME = range(3)
@@ -71,6 +73,8 @@ class CatchUp:
         """The topics that the broker denied, each with a hint for the operator."""
         self.has_foreign_trust = False
         """Whether the broker retains a trust document that the fleet key cannot decrypt (P5)."""
+        self.has_repaired_trust = False
+        """Whether the peer had to republish the trust document during this pass (P2)."""
         self._requested = set(self.known)
         self._requested_for: Trust | None = None
         """The trust chain whose writers' topics are all in `_requested`. None if there are new scopes."""

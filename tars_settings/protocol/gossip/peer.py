@@ -11,7 +11,8 @@ or less often on a metered link. Between them, each message takes effect immedia
 A broker can lose messages, so the peer compares each topic's retained lines with its own. If a line is missing, it
 schedules a *repair*: it republishes the topic after a random delay, unless another peer does so first. The jitter
 matters because all peers notice the loss at the same time. A peer cannot see what a bridged broker has lost, so it
-also *rebroadcasts* topics as a precaution: see `bridge_rebroadcast`.
+also *rebroadcasts* topics as a precaution: see `bridge_rebroadcast`. A *frugal* peer, which is a worker on a metered
+link to a single server, repairs but never rebroadcasts.
 
 Messages may be reordered or duplicated. `JournalStore` converges to the same state regardless.
 """
@@ -69,8 +70,9 @@ No version mistakes such a key for a topic.
 class ConnectionState:
     """The state of one connection to a broker."""
 
-    def __init__(self, catch_up: CatchUp) -> None:
+    def __init__(self, catch_up: CatchUp, *, is_frugal: bool) -> None:
         self.catch_up: CatchUp | None = catch_up
+        self.is_frugal = is_frugal
         self.next_catch_up_s = math.inf
         self.retained_ids: dict[str, frozenset[str]] = {}
         """The ids of the lines that the broker retains, by topic."""
@@ -95,6 +97,8 @@ class Peer:
         """The number of finished catch-ups, including truncated ones."""
         self.is_truncated = False
         """Whether the last catch-up timed out before the broker had sent everything (R4)."""
+        self.has_found_loss = False
+        """Whether the last catch-up found that the broker had lost lines."""
         self.repaired_topics: set[str] = set()
         """The topics that this peer has republished because the broker had lost lines."""
         self.forged_messages = 0
@@ -238,8 +242,8 @@ class Peer:
 
     def _dispatch(self, event: Event, now: Now) -> Iterator[Effect]:
         match event:
-            case Connected():
-                self._session = ConnectionState(CatchUp(Pass.FIRST, self.store.copy(), now.s))
+            case Connected(is_frugal):
+                self._session = ConnectionState(CatchUp(Pass.FIRST, self.store.copy(), now.s), is_frugal=is_frugal)
                 self._repairs.cancel_all()
             case Disconnected():
                 self._session = None
@@ -430,16 +434,19 @@ class Peer:
         yield Save((self.store.topics.trust, *topics), is_urgent)
 
         self._repairs.cancel_all()
-        for topic in catch_up.lost_topics():
+        lost_topics = catch_up.lost_topics()
+        self.has_found_loss = bool(lost_topics) or catch_up.has_repaired_trust
+        for topic in lost_topics:
             self._repairs.plan(topic, now.s)
 
     def _schedule_catch_up(self, finished: CatchUp, session: ConnectionState, now: Now) -> None:
         """Schedule the next full pass. Call this while `is_truncated` still describes the pass before *finished*."""
+        needs_second_read = finished.kind is Pass.FIRST and not session.is_frugal
         if finished.is_truncated:
             interval_s = RETRY_INTERVAL_S if self.is_truncated else FIRST_RETRY_S
         elif finished.kind is Pass.SOME:
             return
-        elif finished.kind is Pass.FIRST or finished.denied or not finished.has_read_everything:
+        elif needs_second_read or finished.denied or not finished.has_read_everything:
             interval_s = RETRY_INTERVAL_S
         else:
             interval_s = catch_up_interval_s(self._keepalive_s)
@@ -456,7 +463,10 @@ class Peer:
         for topic in self._repairs.take_due(now.s):
             session.unacked_repairs.add(topic)
             yield Subscribe((topic,))
-        for topic in self._rebroadcasts.take_due(now):
+        due = self._rebroadcasts.take_due(now)
+        if session.is_frugal:
+            return  # On a stalled link, it would miss the rebroadcast that cancels its own, and send everybody a copy.
+        for topic in due:
             # A topic that the broker lacks is left to the repair, which first checks for a newer message.
             if self.store.lines(topic) and self.is_stored(topic) and not self.key_problem:
                 yield Publish(topic, self._rebroadcasts.create_payload(topic, self.store, now))
@@ -468,6 +478,7 @@ class Peer:
         else:
             self._repairs.cancel(self.store.topics.trust)
         for topic in self._repairs.take_due(now.s):
+            catch_up.has_repaired_trust = True
             yield from self._republish(topic, catch_up.store)
 
     def _republish(self, topic: str, store: JournalStore) -> Iterator[Effect]:
