@@ -23,8 +23,7 @@ from tars_settings.live.binding import SEE_LOG, Binding, log_error, read_assignm
 from tars_settings.live.crash_detection import CrashLoop, find_crash_type, find_uncaught_exception, is_cancellation
 from tars_settings.live.fetch_handover import unsaved_messages
 from tars_settings.live.query_responder import Responder
-from tars_settings.live.schema_uploads import SchemaUploads
-from tars_settings.live.status_readback import Found, ReadBack
+from tars_settings.live.status_readback import Found, ReadBack, SchemaUploads
 from tars_settings.live.succession import Succession
 from tars_settings.live.triggered_calls import TriggeredCalls
 from tars_settings.protocol.events import Connected, Disconnected, Event, Now, Publish, PublishDenied, Received

@@ -131,12 +131,12 @@ def test_an_idle_worker_on_a_metered_link_uses_at_most_10_mb_a_month_and_is_neve
                 assert live.wait_until_ready(30)
                 assert len(live.status.journals) == 5
                 workers.append(live._worker)
-                meter.run(600)  # The traffic that follows a connection is not idle traffic.
+                meter.run(3 * 3600)  # The day that follows includes a daily upload, and none of a connection's traffic.
                 start, schemas = len(meter.sizes), meter.schemas
                 meter.run(DAY_S)
                 day_bytes = sum(meter.sizes[start:]) + DAY_S // keepalive_s * PING_BYTES  # paho pings in real time.
                 times_s = [*meter.statuses_s, meter.clock.monotonic()]
                 assert (live.status.problems, live.status.state in ("ready", "catching up")) == ((), True)
     assert 30 * day_bytes <= 10_000_000
-    assert meter.schemas > schemas, "a schema that the broker has lost must come back"
+    assert meter.schemas == schemas + 1, "a schema that the broker has silently lost must come back"
     assert max(later - earlier for earlier, later in pairwise(times_s)) < SILENT_AFTER_S / 2
