@@ -316,7 +316,7 @@ class Client:
     def _handle(self, event: Event) -> None:
         """Dispatch an event to the handler or the peer, and execute the peer's effects."""
         if isinstance(event, Connected):
-            event = Connected(is_frugal=self._handler.is_frugal(self.server))
+            event = Connected(is_frugal=self._handler.is_frugal)
         match event:
             case Received(topic, _, retained) if not self.peer.store.accepts(topic):
                 self._handler.receive(event)

@@ -5,7 +5,6 @@ import time
 from collections.abc import Callable, Collection, Iterable
 from threading import Thread
 
-from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.transport import AcceptServer, Transport
 from tars_settings.protocol.events import Event, Publish, Received, Subscribed
 
@@ -35,8 +34,9 @@ class ClientHandler:
         """When `pending_messages` must be called even without an event, on the runtime's monotonic clock."""
         return math.inf
 
-    def is_frugal(self, server: BrokerAddress) -> bool:
-        """Return whether a session with this server saves data. See `Connected.is_frugal`."""
+    @property
+    def is_frugal(self) -> bool:
+        """Whether the session that has just opened saves data. See `Connected.is_frugal`."""
         return False
 
     def subscriptions(self) -> Collection[str]:

@@ -222,8 +222,10 @@ class LocalWorker(ClientHandler):
         # With another fleet's key, this worker would overwrite the schemas of the workers on this broker.
         return self.client.state in ("ready", "degraded") and self.client.peer.store.trust.document is not None
 
-    def is_frugal(self, server: BrokerAddress) -> bool:
-        """Return whether the link is metered and the broker has one server (R5)."""
+    @property
+    def is_frugal(self) -> bool:
+        """Whether the link is metered and the broker has one server (R5)."""
+        server = self.client.server
         return server.is_metered and not server.is_one_of_several
 
     def observe(self, event: Event) -> None:

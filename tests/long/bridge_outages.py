@@ -22,6 +22,8 @@ GATEWAY = "pi-1"
 UNATTENDED_SCOPES = (IDLE_SERVICE, f"{SERVICE}@{GATEWAY}")
 """No running worker follows these scopes while the gateway is offline."""
 BROKERS = {"one": 0, "two": 1}
+METERED_ON = (0, 1, 1)
+"""The only server of each metered worker. Both servers keep a worker while the gateway is offline."""
 PARTITION_S = 95.0
 """Longer than the delay of any rebroadcast, so that none from before the outage repairs it by chance."""
 HANG_S = 135.0
@@ -77,6 +79,42 @@ def test_pushes_during_a_partition_survive(watch_on: str, push_on: str, tmp_path
         time.sleep(PARTITION_S)
         link.repair()
         assert_fleet_recovers(trial)
+
+
+@pytest.mark.parametrize("watch_on", BROKERS)
+def test_pushes_during_a_partition_survive_if_only_watch_rebroadcasts(watch_on: str, tmp_path: Path) -> None:
+    link = Link()
+    with (
+        bridged_mosquittos(tmp_path, link) as cluster,
+        Trial(cluster, tmp_path, workers=3, metered_on=METERED_ON) as trial,
+        WatchService(cluster, trial.fleet_key, tmp_path, BROKERS[watch_on]),
+    ):
+        take_gateway_offline(trial)
+        link.cut()
+        for writer, first in enumerate(BROKERS.values()):
+            push_to_unattended_scopes(trial, first, writer=writer)
+            trial.push(SERVICE, first, writer=writer)
+        time.sleep(PARTITION_S)
+        link.repair()
+        time.sleep(SWAP_S)
+        assert_fleet_recovers(trial)
+
+
+def test_metered_workers_restore_journals_and_schemas_after_both_brokers_are_wiped(tmp_path: Path) -> None:
+    with (
+        bridged_mosquittos(tmp_path) as cluster,
+        Trial(cluster, tmp_path, workers=3, metered_on=METERED_ON) as trial,
+    ):
+        trial.wait_until_settled()
+        trial.wait_until_redundant()
+        trial.push(SERVICE)
+        trial.wait_until_settled()
+        for node in cluster.nodes:
+            node.kill()
+        for node in cluster.nodes:
+            node.start()
+        trial.measure_repair(WINDOW_S)
+        trial.wait_until_schema_is_served()
 
 
 def test_pushes_with_one_key_on_both_sides_of_a_partition_survive(tmp_path: Path) -> None:

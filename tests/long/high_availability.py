@@ -11,12 +11,13 @@ from pathlib import Path
 import pytest
 
 from tests.support.clusters import bridged_mosquittos, nats_cluster
-from tests.support.failover_trial import Trial
+from tests.support.failover_trial import IDLE_SERVICE, SERVICE, Trial
 from tests.support.watch_service import WatchService
 
 FAULTS = {"kill": "start", "pause": "resume", "stop": "start"}
 """The method of a node that causes each fault, and the method that ends it."""
 FAILOVER_TIMEOUT_S = 45.0
+REPAIR_TIMEOUT_S = 60.0
 LONG_OUTAGE_S = 130.0
 """Longer than NATS caches retained messages, and than the bridge's keepalive."""
 
@@ -67,3 +68,23 @@ def test_answers_are_true_and_no_push_is_lost_while_each_node_fails(setup: str, 
         for index in indexes:
             trial.assert_nothing_is_lost(index)
         print("exit codes:", dict(sorted(trial.exit_codes.items())))
+
+
+@pytest.mark.timeout(600)
+def test_metered_workers_get_the_pushes_that_their_only_server_missed(tmp_path: Path) -> None:
+    with (
+        bridged_mosquittos(tmp_path) as cluster,
+        Trial(cluster, tmp_path, workers=2, metered_on=(0, 1)) as trial,
+        WatchService(cluster, trial.fleet_key, tmp_path),
+    ):
+        trial.wait_until_settled()
+        for index, node in enumerate(cluster.nodes):
+            trial.wait_until_redundant()
+            node.kill()
+            for scope in (SERVICE, IDLE_SERVICE):
+                trial.push(scope, 1 - index)
+            node.start()
+            print(f"node {index + 1} repaired after {trial.measure_repair(REPAIR_TIMEOUT_S):.0f} s")
+            trial.wait_until_listed()
+            trial.wait_until_settled()
+            trial.wait_until_schema_is_served()

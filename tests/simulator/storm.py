@@ -33,7 +33,17 @@ from tests.simulator.fleet import (
 )
 from tests.simulator.order import FLEET_AGES_S
 from tests.simulator.swaps import find_lost_update
-from tests.simulator.world import SERVICE, START_UNIX_S, TOPICS, Broker, Host, World, break_bridge, build_bridge
+from tests.simulator.world import (
+    METERED_CATCH_UP_S,
+    SERVICE,
+    START_UNIX_S,
+    TOPICS,
+    Broker,
+    Host,
+    World,
+    break_bridge,
+    build_bridge,
+)
 
 KEYS = ("a", "b", "b.c", "b.d", "b.x-y", "b.0%2E1", "b.x-y.c", "b.c.x-y", "e")
 DICTS = ("b", "b.x-y")
@@ -83,6 +93,10 @@ class Storm:
         self.brokers, self.hosts, self.operators = self.fleet.brokers, self.fleet.hosts, list(self.fleet.operators)
         for host in self.hosts:
             host.on_settings = self.check_settings
+        self.metered = self.fleet.workers[:2] if seed % 3 == 0 else []
+        """The frugal workers. With them, the admin's process stands for `watch`, and runs once the storm is over."""
+        for host in self.metered:
+            host.use_metered_link()
         self.pushes: list[Push] = []
         self.trust_changes: list[Trust] = []
         self.number_of_pushes = 0
@@ -97,14 +111,18 @@ class Storm:
             self.plan(self.random.choice(faults) if self.random.random() < 0.6 else Storm.push)
         self.world.run(STORM_S)
         self.calm_down()
-        self.world.run(STORM_S + AWAY_S)
+        if self.metered:
+            self._wait(11)
+            self.fleet.admin.start()
+            self._wait(METERED_CATCH_UP_S)  # They find the messages that they have missed only then.
+        self._wait(AWAY_S)
         self.check_brokers()
         self.start_all()
         if self.fleet.earlier_releases:  # Without P6, two brokers agree only after the bridge has connected twice.
             self.world.after(20, build_bridge, self.brokers[0], self.brokers[-1])
-        self.world.run(STORM_S + AWAY_S + BACK_OFF_S)
+        self._wait(BACK_OFF_S)
         self.world.publishes.clear()
-        self.world.run(STORM_S + AWAY_S + BACK_OFF_S + QUIET_S)
+        self._wait(QUIET_S)
         self.check()
         self.check_that_a_writer_can_leave()
         self.check_that_each_scope_can_be_changed()

@@ -1,4 +1,4 @@
-"""A long keepalive interval stretches the periodic catch-up, and nothing else (R5)."""
+"""A long keepalive interval stretches the periodic catch-up, and nothing else unless the peer is frugal (R5)."""
 
 import pytest
 
@@ -25,7 +25,7 @@ def test_the_keepalive_interval_sets_the_number_of_catch_ups(
     host.keepalive_s = keepalive_s
     peer = start(host)
     host.world.run(70)
-    assert peer.completed_catch_ups == 2, "the second catch-up of a session is never delayed"
+    assert peer.completed_catch_ups == 2, "the second catch-up of a session is not delayed"
     host.world.run(24 * HOUR_S)
     assert peer.completed_catch_ups - 2 == pytest.approx(per_day, rel=0.1)
 

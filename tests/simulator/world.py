@@ -34,6 +34,9 @@ SERVICE = "stt"
 START_UNIX_S = 1_800_000_000
 STEP_TIMEOUT_S = 15.0
 SAVE_DELAY_S = 0.1
+METERED_KEEPALIVE_S = 300
+METERED_CATCH_UP_S = 6700.0
+"""The time in which a worker on such a link catches up again."""
 
 Task = Generator[Callable[[], bool], bool | None, None]
 """Work of an operator. It yields conditions, and receives whether each one came true in time."""
@@ -207,6 +210,8 @@ class Host:
         self.clock_error_s = 0.0
         self.latency_s = 0.02
         self.keepalive_s: int | None = None
+        self.is_frugal = False
+        """Whether the process is a worker on a metered link that knows one server."""
         self.on_settings: Callable[[Host], None] = lambda host: None
         self._link: Link | None = None
         self.stop()
@@ -229,13 +234,17 @@ class Host:
             self._update_settings()
             self.connect()
 
+    def use_metered_link(self) -> None:
+        """Make the next process a frugal worker."""
+        self.keepalive_s, self.is_frugal = METERED_KEEPALIVE_S, True
+
     def create_peer(self) -> Peer:
         return Peer(self.fleet_key, TOPICS, self.scopes, self.world.random, self.keepalive_s)
 
     def connect(self) -> None:
         if self.peer and (self._link is None or not self._link.is_open):
             self._link = Link(self, self.broker)
-            self.handle(Connected())
+            self.handle(Connected(self.is_frugal))
 
     def on_disconnected(self) -> None:
         self.world.log(self.name, "is disconnected")

@@ -12,7 +12,7 @@ import os
 import threading
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from logging.handlers import BufferingHandler
@@ -46,10 +46,14 @@ RobotSettings = create_model("RobotSettings", __base__=_RobotSettings, **{f"mark
 
 
 class Trial:
-    """Worker processes, two operators with a workstation each, and any number of hosts without local state."""
+    """Worker processes, two operators with a workstation each, and any number of hosts without local state.
 
-    def __init__(self, cluster: Cluster, directory: Path, workers: int) -> None:
+    With *metered_on*, the workers are on metered links, and each knows only the server at its index in that list.
+    """
+
+    def __init__(self, cluster: Cluster, directory: Path, workers: int, metered_on: Sequence[int] = ()) -> None:
         self.cluster = cluster
+        self._metered_on = {f"pi-{n}": index for n, index in enumerate(metered_on)}
         self.exit_codes: Counter[tuple[str, int]] = Counter()
         self._fleet = BrokerFleet(cluster, directory, writers=2, age_s=DAY_S)
         self._groups = {f"pi-{n}": [f"group-{g}" for g in range(n, GROUPS, workers)] for n in range(workers)}
@@ -74,7 +78,10 @@ class Trial:
 
     def start_worker(self, name: str) -> None:
         """Start a worker, with whatever its host has cached."""
-        self._workers[name] = WorkerProcess(self._fleet, RobotSettings, self._worker_variables(name, name))
+        variables = self._worker_variables(name, name)
+        if name in self._metered_on:
+            variables["TARS_SETTINGS_BROKER"] = f"{self.cluster.nodes[self._metered_on[name]].url}&keepalive=600"
+        self._workers[name] = WorkerProcess(self._fleet, RobotSettings, variables)
 
     def stop_worker(self, name: str) -> None:
         """Let a worker leave the fleet. Start it again before the next check of all workers."""
@@ -178,6 +185,12 @@ class Trial:
             return report is not None and len(report["workers"]) == len(self._workers)
 
         assert _poll(is_complete), self._new_host(0).run("status").output
+
+    def wait_until_schema_is_served(self) -> None:
+        """Wait until every server gives the workers' schema to a host without local state."""
+        for node in self.cluster.nodes:
+            reader = self._host(f"ci-{next(self._hosts)}", 0, node.url)
+            assert _poll(lambda it=reader: "mark_149" in it.run("schema", SERVICE).stdout), "the schema is lost"
 
     def _make_workers_report(self, first: int) -> None:
         """Push to all workers until `status` passes. Each new status replaces a retained will."""
