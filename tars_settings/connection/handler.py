@@ -34,6 +34,11 @@ class ClientHandler:
         """When `pending_messages` must be called even without an event, on the runtime's monotonic clock."""
         return math.inf
 
+    @property
+    def is_frugal(self) -> bool:
+        """Whether the session that has just opened saves data. See `Connected.is_frugal`."""
+        return False
+
     def subscriptions(self) -> Collection[str]:
         """Return the topics to deliver to `receive`. Called after each batch of events."""
         return ()
