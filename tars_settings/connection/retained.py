@@ -10,9 +10,14 @@ TIMEOUT_S = 5.0
 RETRY_S = 1.0
 
 
-def read_retained(connection: Connection, topic: str, timeout_s: float = TIMEOUT_S) -> bytes | None:
-    """Return the retained message of a topic, or None if none arrives in time. Raises BrokerError."""
-    connection.subscribe([topic])
+def read_retained(
+    connection: Connection, topic: str, timeout_s: float = TIMEOUT_S, *, wildcard: str = ""
+) -> bytes | None:
+    """Return the retained message of a topic, or None if none arrives in time. Raises BrokerError.
+
+    With *wildcard*, subscribe to that filter instead of the topic.
+    """
+    connection.subscribe([wildcard or topic])
     end_s = time.monotonic() + timeout_s
     while (remaining_s := end_s - time.monotonic()) > 0:
         for event in connection.poll(remaining_s):
@@ -38,3 +43,19 @@ def write_retained(connection: Connection, topic: str, payload: bytes) -> None:
                 f"the broker does not return messages on {topic}. Allow this user to read and write them, and enable "
                 "retained messages"
             )
+
+
+def is_hidden_from_wildcard(connection: Connection, topic: str, wildcard: str) -> bool:
+    """Retain a message on a new topic, and return whether the exact topic returns it but *wildcard* does not.
+
+    Deletes the message afterwards. Raises BrokerError if the broker denies a subscription or the message.
+    """
+    connection.publish(topic, b"wildcard")
+    try:
+        end_s = time.monotonic() + TIMEOUT_S
+        while time.monotonic() < end_s:
+            if read_retained(connection, topic, RETRY_S, wildcard=wildcard):
+                return False
+        return read_retained(connection, topic) is not None  # Silence alone could be an ACL or a stalled link.
+    finally:
+        connection.publish(topic, b"")

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from tars_settings.connection import retained
-from tars_settings.connection.retained import read_retained, write_retained
+from tars_settings.connection.retained import is_hidden_from_wildcard, read_retained, write_retained
 from tars_settings.errors import BrokerError
 from tars_settings.protocol.events import Disconnected, PublishDenied, Received, Subscribed
 
@@ -61,3 +61,28 @@ def test_a_write_is_read_back_until_the_broker_has_stored_it(connect):
 def test_a_write_that_the_broker_does_not_retain_is_an_error(connect):
     with pytest.raises(BrokerError, match="enable retained messages"):
         write_retained(connect(Received("a", b"new")), "a", b"new")
+
+
+@pytest.mark.parametrize(
+    ("answers", "is_hidden"),
+    [
+        pytest.param({"a/+": 1, "a/b": 1}, False, id="returned"),
+        pytest.param({"a/+": 3, "a/b": 1}, False, id="stored late"),
+        pytest.param({}, False, id="silent broker"),
+        pytest.param({"a/b": 1}, True, id="hidden"),
+    ],
+)
+def test_a_wildcard_is_blamed_only_if_the_exact_topic_returns_the_message(connect, answers, is_hidden):
+    """*answers* says which subscription to each filter is the first to return the message."""
+    connection = connect()
+    stay_silent = connection.poll
+
+    def poll(timeout_s):
+        filters = [call.args[0][0] for call in connection.subscribe.call_args_list]
+        if filters.count(filters[-1]) == answers.get(filters[-1]):
+            return [Received("a/b", b"stored", retained=True)]
+        return stay_silent(timeout_s)
+
+    connection.poll = poll
+    assert is_hidden_from_wildcard(connection, "a/b", "a/+") == is_hidden
+    connection.publish.assert_called_with("a/b", b"")

@@ -27,7 +27,7 @@ from tars_settings.connection.freshness_probe import (
     watch,
 )
 from tars_settings.connection.mqtt import Connection
-from tars_settings.connection.retained import write_retained
+from tars_settings.connection.retained import is_hidden_from_wildcard, write_retained
 from tars_settings.connection.runtime import Runtime, resolve_runtime
 from tars_settings.connection.server_comparison import compare_servers
 from tars_settings.connection.servers import has_several_servers, resolve_servers
@@ -254,15 +254,37 @@ def _check_broker(config: CompleteConfig, address: BrokerAddress) -> Iterator[Di
     with closing(Connection(address, f"doctor-{name[:8]}")) as connection:
         connection.open(CONNECT_TIMEOUT_S)
         yield Diagnosis("broker", True, f"{address} is reachable")
+        retained_kinds = set()
         for kind, topic in probes.items():
             try:
                 write_retained(connection, topic, b"doctor")  # Peers ignore messages that they cannot decrypt.
+                retained_kinds.add(kind)
                 yield Diagnosis("broker", True, f"it retains {kind}")
             except BrokerError as error:
                 yield Diagnosis("broker", False, str(error))
             connection.publish(topic, b"")
+        if "status" in retained_kinds:
+            yield from _check_wildcards(connection, topics, service)
     if address.host in ("localhost", "127.0.0.1", "::1"):
         yield from _check_persistence()
+
+
+def _check_wildcards(connection: Connection, topics: Topics, service: str) -> Iterator[Diagnosis]:
+    """Report a broker that returns retained messages only to subscriptions without wildcards."""
+    name = f"doctor-{os.urandom(16).hex()}"
+    # An ACL for one service covers this filter, and it matches no status that could fill the broker's queue.
+    wildcard = f"{topics.prefix}/{service}/+/{name}"
+    try:
+        is_hidden = is_hidden_from_wildcard(connection, topics.status(service, name), wildcard)
+    except BrokerError:
+        return  # The other checks report the denied topics that commands need, and a lost connection.
+    if is_hidden:
+        yield Diagnosis(
+            "broker",
+            False,
+            "wildcard subscriptions return no retained messages, as on AWS IoT Core and RabbitMQ, so `status`, `push` "
+            "and `export` miss workers and settings. Use another broker, such as mosquitto",
+        )
 
 
 def _check_persistence() -> Iterator[Diagnosis]:

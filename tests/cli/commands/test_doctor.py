@@ -16,6 +16,7 @@ from tars_settings.cli.commands import doctor
 from tars_settings.protocol.status import Status
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, Workers, invent_worker
+from tests.support.limited_broker import limit
 from tests.support.waiting import wait_until
 
 Join = Callable[..., Any]
@@ -63,6 +64,29 @@ def test_workers_that_may_not_report_are_noticed(tmp_path: Path) -> None:
             output = ann.type("push", "stt-worker", "vad_threshold=0.6", "--yes")
             assert "no worker is online" in output
             assert "tars-settings doctor" in output
+
+
+@pytest.mark.release
+def test_wildcards_that_return_no_retained_messages_are_found(ann: Person, broker: Mosquitto) -> None:
+    with limit(broker.port, hides_retained=True) as port:
+        ann.environment["TARS_SETTINGS_BROKER"] = f"mqtt://127.0.0.1:{port}"
+        (problem,) = find_problems(ann)
+    assert "wildcard subscriptions return no retained messages" in problem
+    assert "doctor" not in "".join(broker.retained())
+
+
+def test_a_denied_wildcard_is_reported_as_a_denial(ann: Person, broker: Mosquitto) -> None:
+    with limit(broker.port, unreadable="+") as port:
+        ann.environment["TARS_SETTINGS_BROKER"] = f"mqtt://127.0.0.1:{port}"
+        problems = find_problems(ann)
+    assert all("the broker denies" in problem for problem in problems)
+
+
+def test_a_user_who_may_read_only_one_service_has_no_problems(tmp_path: Path) -> None:
+    with Mosquitto(acl="\n".join(f"topic system/config/{it}" for it in ("_trust", "_all/#", "app/#"))) as broker:
+        ann = Person("ann", tmp_path)
+        ann.type("init", broker.url)
+        Person("bob", tmp_path, ann.read("keys", "worker", "app")["environment"]).type("doctor")
 
 
 def test_a_certificate_problem_never_leads_to_less_security(tmp_path: Path) -> None:
