@@ -9,7 +9,10 @@ NO_THREAD = (
     "cannot start a thread, so this process is not receiving live updates. Raise the limit: "
     "pids_limit of the container, TasksMax of the systemd unit, or `ulimit -u`"
 )
-INCOMPLETE_READ = "the read timed out before it was complete. Try again, or check the network and the broker"
+INCOMPLETE_READ = (
+    "the read timed out before it was complete. Try again. With about 1,000 workers or more, raise the broker's queue "
+    "limit (max_queued_messages in mosquitto)"
+)
 
 
 def explain(error: Exception) -> str:

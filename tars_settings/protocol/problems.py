@@ -3,7 +3,8 @@
 from collections.abc import Sequence
 
 TRUNCATED = (
-    "reading from the broker timed out, so settings or workers may be missing: check the network and the broker's load"
+    "reading from the broker timed out, so settings or workers may be missing: check the broker's load and its queue "
+    "limit (max_queued_messages in mosquitto)"
 )
 KEY_ROTATED = "your fleet key was rotated: set TARS_SETTINGS_FLEET_KEY to the new one"
 
