@@ -18,6 +18,7 @@ from tars_settings.fleet.operator_client import OperatorClient
 from tars_settings.fleet.push.publisher import TIMEOUT_S, Publisher
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.names import Topics, is_scope, scopes_above, service_of
+from tars_settings.protocol.problems import denied_topics
 from tars_settings.protocol.trust import Writer
 from tars_settings.storage.replica import Replica
 
@@ -164,6 +165,44 @@ class Session:
             known = self.observer.snapshot()
             self.subscribe({above for scope in scopes for above in known.scopes_above(scope)})
         return self.observer.snapshot()
+
+    def snapshot_to_save(self, scope: str = "", *, needs_reports: bool = False) -> FleetSnapshot:
+        """Return a snapshot that has every push to *scope* (default: all scopes) and the scopes that it inherits from.
+
+        *needs_reports* also requires the workers' statuses and schemas. Blocks to repeat an interrupted read. Raises
+        BrokerError if the read stays incomplete, or if the broker denies a part of it.
+        """
+        with self.client.signal.lock:
+            if not self.client.is_closed and (self._is_read_interrupted() or self.client.peer.is_catching_up):
+                self.client.catch_up(TIMEOUT_S)
+            if self._is_read_interrupted():
+                raise BrokerError("nothing was saved, because the read from the broker was interrupted", "try again")
+            if denials := self._journal_denials(scope) or self._wildcard_denials(scope, needs_reports=needs_reports):
+                raise BrokerError(f"nothing was saved, because values could be missing: {'; '.join(denials)}")
+            return self.observer.snapshot()
+
+    def _is_read_interrupted(self) -> bool:
+        return self.client.peer.is_truncated or not self.client.peer.is_connected
+
+    def _journal_denials(self, scope: str) -> list[str]:
+        """Describe the denied journals and trust document, except the journals that *scope* does not depend on."""
+        peer = self.client.peer
+        if not scope or not peer.is_stored(peer.store.topics.trust):  # A denied trust document can hide any writer.
+            return peer.denials()
+        denials = []
+        for above in self.snapshot().scopes_above(scope):
+            denials += peer.denials(above)
+        return denials
+
+    def _wildcard_denials(self, scope: str, *, needs_reports: bool) -> list[str]:
+        """Describe the denied wildcards that are needed to find all scopes, or to read the workers' reports."""
+        discovery = self.observer.store.topics.journal("+", "+")
+        denied = []
+        for topic in self.observer.subscriptions():
+            is_needed = not scope if topic == discovery else needs_reports
+            if is_needed and not self.client.may_read(topic):
+                denied.append(topic)
+        return [denied_topics(denied, "check its ACLs and its limit on subscriptions")] if denied else []
 
     def subscribe(self, scopes: Collection[str]) -> None:
         """Subscribe to the scopes that are new to this session, and block until they are read."""

@@ -21,6 +21,7 @@ from tests.support.command_line import invent_worker
 from tests.support.fleets import BrokerFleet
 from tests.support.runtimes import SetRuntime, SkippingClock, call_when_idle
 from tests.support.servers import packet, read_packet, serve
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.usefixtures("short_waits")
 
@@ -150,7 +151,7 @@ def test_opening_a_fleet_fails_if_the_link_stalls_halfway(fleet: BrokerFleet, se
 
     with proxy(fleet.broker.port, pass_first_half) as port:
         set_runtime(f"mqtt://127.0.0.1:{port}", **time_out_once(lambda _: has_stalled.is_set()))
-        with pytest.raises(BrokerError, match="timed out before it was complete"):
+        with pytest.raises(BrokerError, match=r"timed out before it was complete.*max_queued_messages"):
             fleet.operator(port=port).__enter__()
 
 
@@ -164,3 +165,28 @@ def test_a_refresh_fails_if_the_broker_hangs(fleet: BrokerFleet, set_runtime: Se
             operator.refresh()
         fleet.broker.resume()
         operator.refresh()
+
+
+def test_an_export_fails_after_a_read_that_timed_out(fleet: BrokerFleet, set_runtime: SetRuntime) -> None:
+    is_paused = threading.Event()
+    set_runtime(fleet.broker.url, **time_out_once(lambda connection: is_paused.is_set() and connection.unanswered))
+    with fleet.operator() as operator:
+        fleet.broker.pause()
+        is_paused.set()
+        with pytest.raises(BrokerError):
+            operator.refresh()
+    fleet.broker.resume()
+    with pytest.raises(BrokerError, match="nothing was saved"):
+        operator.export()
+
+
+def test_an_export_fails_only_while_the_broker_is_down(fleet: BrokerFleet) -> None:
+    with fleet.operator() as operator:
+        backup = operator.export()
+        fleet.broker.stop()
+        wait_until(lambda: operator.disconnected_at)
+        with pytest.raises(BrokerError):
+            operator.export()
+        fleet.broker.start()
+        assert operator.export() == backup
+    assert operator.export() == backup, "a closed fleet exports what it has read"

@@ -37,7 +37,7 @@ from tars_settings.cli.views.settings import (
     unreported_warnings,
 )
 from tars_settings.fleet.display import format_key
-from tars_settings.fleet.fleet import focused, query_worker, require_snapshot
+from tars_settings.fleet.fleet import focused, query_worker, require_snapshot, snapshot_to_save
 from tars_settings.fleet.snapshot import (
     USAGE_FIELDS,
     FleetSnapshot,
@@ -71,6 +71,8 @@ def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bo
     with focused(tars_settings.Fleet(), ALL if save else service) as fleet:
         snapshot = require_snapshot(fleet, service) if service else fleet.snapshot()
         if save:
+            # Without --reveal, a value is saved only if a worker reports that it is not secret.
+            snapshot = snapshot_to_save(fleet, service, needs_reports=not reveal)
             return _save(snapshot, service, terms, save, reveal=reveal)
         if not service:
             return _list_services(snapshot)
