@@ -6,7 +6,7 @@ import socket
 import ssl
 from collections.abc import Collection
 from dataclasses import dataclass, field, replace
-from typing import Any, Self
+from typing import Self
 from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlsplit
 
 from tars_settings.errors import BrokerError, ConfigurationError
@@ -191,20 +191,6 @@ def _parse_keepalive(text: str | None) -> int | None:
 def _invalid(problem: str) -> ConfigurationError:
     example = "mqtt://user:password@localhost:1883"
     return ConfigurationError(f"invalid broker URL: {problem}. Example: {example}")
-
-
-class HostContext:
-    """Wraps a TLS context to verify a fixed host name. paho would verify the IP address that it connects to."""
-
-    check_hostname = True
-
-    def __init__(self, context: ssl.SSLContext, host: str) -> None:
-        self._context, self._host = context, host
-
-    def wrap_socket(self, sock: socket.socket, **options: Any) -> ssl.SSLSocket:
-        """Return a TLS socket that sends and verifies the host name."""
-        options["server_hostname"] = self._host
-        return self._context.wrap_socket(sock, **options)
 
 
 def websocket_headers(address: BrokerAddress, headers: dict[str, str]) -> dict[str, str]:

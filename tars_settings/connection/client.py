@@ -9,14 +9,14 @@ from collections.abc import Iterable, Sequence
 from random import SystemRandom
 
 from tars_settings.connection.address import BrokerAddress
-from tars_settings.connection.backoff import Backoff
+from tars_settings.connection.backoff import Backoff, Failure
 from tars_settings.connection.fork import clients, diagnose_fork, join_before_fork, process_lock
 from tars_settings.connection.handler import ClientHandler, Subscriptions
 from tars_settings.connection.notifier import Notifier
 from tars_settings.connection.problems import NO_THREAD
 from tars_settings.connection.runtime import Runtime
 from tars_settings.connection.saver import Saver
-from tars_settings.connection.servers import TransientError, mark_failed
+from tars_settings.connection.servers import CertificateError, TransientError, mark_failed
 from tars_settings.connection.transport import Transport
 from tars_settings.errors import BrokerError, LoginRefusedError
 from tars_settings.limits import MAX_PACKET_BYTES
@@ -41,6 +41,8 @@ from tars_settings.protocol.status import State
 from tars_settings.storage.replica import Replica
 
 CONNECT_TIMEOUT_S = 4.0
+PATIENCE_S = 60.0
+"""How long a worker waits for a slow handshake. Starting over would only add to the load of a busy broker."""
 CLOSE_TIMEOUT_S = 0.5
 ERROR_DELAY_S = 1.0
 MAX_WAIT_S = 60.0
@@ -91,7 +93,7 @@ class Client:
         self.disconnected_at = 0.0
         """The Unix timestamp at which the connection was lost, or 0."""
         self._logged_problems: frozenset[str] = frozenset()
-        self._backoff = Backoff()
+        self._backoff = Backoff(address)
         self._session_drops: Counter[str] = Counter()
         """By optional topic, how often the session was dropped while its subscription was unacknowledged."""
         self._next_attempt_s = 0.0
@@ -278,11 +280,20 @@ class Client:
         client_id = f"{self._name[:MAX_CLIENT_NAME_LENGTH]}-{_random.randbytes(4).hex()}"
         try:
             self._session = Subscriptions(self.runtime.transport(self.address, client_id, self._handler.last_will()))
-            self._session.connection.open(CONNECT_TIMEOUT_S, self._handler.accept_server)
+            self._session.connection.open(CONNECT_TIMEOUT_S, self._handler.accept_server, self._patience_s())
+            self._session.opened_s = time.monotonic()
+        except (LoginRefusedError, CertificateError) as error:
+            self._disconnect(error, Failure.REJECTED)
         except (BrokerError, OSError) as error:
-            self._disconnect(error, is_unreachable=not isinstance(error, LoginRefusedError))
+            self._disconnect(error, Failure.UNREACHABLE)
 
-    def _disconnect(self, error: Exception, *, is_unreachable: bool, can_switch: bool = False) -> None:
+    def _patience_s(self) -> float:
+        """Return how long a slow handshake may block this thread, which must also expire temporary overrides."""
+        if not self._handler.is_patient:
+            return 0.0
+        return min(PATIENCE_S, self.peer.next_timer_s - self.runtime.clock.monotonic())
+
+    def _disconnect(self, error: Exception, failure: Failure, *, can_switch: bool = False) -> None:
         """Drop the connection and schedule a reconnect."""
         session, self._session = self._session, None
         if session:
@@ -291,8 +302,8 @@ class Client:
             session.connection.abandon()
         self.is_problem_transient = can_switch or isinstance(error, TransientError)
         self.disconnected_at = self.disconnected_at or self.runtime.clock.time()
-        session_s = time.monotonic() - session.started_s if session else None
-        delay_s = self._backoff.next_delay_s(session_s, is_unreachable=is_unreachable, can_switch=can_switch)
+        session_s = time.monotonic() - session.opened_s if session and session.opened_s else None
+        delay_s = self._backoff.next_delay_s(session_s, failure, can_switch=can_switch)
         self._next_attempt_s = time.monotonic() + delay_s
         is_switching = can_switch and not delay_s  # Nobody gives up before the next server was tried.
         self.connect_problem = "" if is_switching else str(error)
@@ -320,7 +331,7 @@ class Client:
                 self._handler.receive(event)
                 event = OtherReceived(retained)
             case Connected():
-                if self.disconnected_at and self.server.is_one_of_several:
+                if self.disconnected_at:
                     _log.info("reconnected to %s", self.server)
                 self.disconnected_at = 0.0
             case Subscribed() if self._session:
@@ -328,7 +339,7 @@ class Client:
             case Disconnected(reason) if self._session:
                 mark_failed(server := self.server)
                 error = BrokerError(f"the connection to {server} was closed, reconnecting: {reason}")
-                self._disconnect(error, is_unreachable=False, can_switch=server.is_one_of_several)
+                self._disconnect(error, Failure.SESSION_LOST, can_switch=server.is_one_of_several)
         with self.signal.lock:
             effects = self.peer.handle(event, self.runtime.now())
             self._handler.observe(event)

@@ -18,6 +18,9 @@ class ClientHandler:
     continues_after_fork = True
     """Whether a forked child also needs the client."""
 
+    is_patient = True
+    """Whether a slow handshake gets extra time. Not if a caller with a deadline waits for the connection."""
+
     accept_server: AcceptServer | None = None
     """Checks each server before the peer uses it."""
 
@@ -82,7 +85,8 @@ class Subscriptions:
 
     def __init__(self, connection: Transport) -> None:
         self.connection = connection
-        self.started_s = time.monotonic()
+        self.opened_s: float | None = None
+        """The monotonic time at which the broker accepted the session, if it has."""
         self.denied: dict[str, str] = {}
         """The handler's topics that the broker denied, each with a hint for the operator."""
         self._subscriptions: set[str] = set()

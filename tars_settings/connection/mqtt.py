@@ -2,22 +2,31 @@
 
 import contextlib
 import encodings.idna  # noqa: F401  # Preloaded, because a lazy import on connect could race with a fork.
+import math
 import selectors
 import socket
+import ssl
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from paho.mqtt.client import Client, MQTTMessage, MQTTv5, MQTTv311
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 from paho.mqtt.subscribeoptions import SubscribeOptions
 
-from tars_settings.connection.address import BrokerAddress, HostContext, tls_context, websocket_headers
+from tars_settings.connection.address import BrokerAddress, tls_context, websocket_headers
 from tars_settings.connection.paho_compat import LegacyClient, close_leaked_sockets, create_client
-from tars_settings.connection.servers import SlowServerError, TransientError, connect_to_any, not_reached
+from tars_settings.connection.servers import (
+    CertificateError,
+    SlowServerError,
+    TransientError,
+    connect_to_any,
+    not_reached,
+)
+from tars_settings.connection.tls import Handshake
 from tars_settings.connection.transport import AcceptServer
 from tars_settings.errors import BrokerError, LoginRefusedError
 from tars_settings.limits import MAX_PACKET_BYTES
@@ -34,6 +43,10 @@ FIRST_TIMEOUT_S = 0.25
 """The initial connect timeout for each of the host's IP addresses."""
 FIRST_ANSWER_S = 0.5
 """The initial wait for a CONNACK from one of several servers."""
+PATIENT_TIMEOUT_S = 8.0
+"""The most that patience adds to a TCP connection. After that, the OS retries less often than a new attempt would."""
+KEEPALIVE_SHARE = 0.9
+"""The part of the keepalive interval that connecting may take. Then paho gives up, as if the server had hung up."""
 FIRST_FAILURE = 0x80
 QUOTA_EXCEEDED = 0x97
 LIMITS_EXCEEDED = (0x93, 0x95, 0x96, QUOTA_EXCEEDED)
@@ -52,6 +65,8 @@ _Selector: type[selectors.BaseSelector] = getattr(selectors, "PollSelector", sel
 _TCP = (socket.AF_INET, socket.AF_INET6)
 _mqtt_3_brokers: set[BrokerAddress] = set()
 """The brokers that accepted only MQTT 3.1.1 on this process's last connection."""
+_mqtt_5_brokers: set[BrokerAddress] = set()
+"""The brokers that have accepted MQTT 5, or were too slow to tell. Their silence does not mean that they lack it."""
 
 
 class Connection:
@@ -74,7 +89,11 @@ class Connection:
         """The monotonic time at which `open()` last turned to a server that it had not tried."""
         self._client_id = client_id
         self._will = will
-        self._tls: dict[str, Any] = {}
+        self._tls: dict[str, ssl.SSLContext] = {}
+        self._handshake: Handshake | None = None
+        self._patient_until_s = 0.0
+        self._answer_wait_s = 0.0
+        """How long the last CONNECT waited for its CONNACK."""
         self._version: int = MQTTv5
         self._client: Client
         self._socket: Any = None  # A socket, or paho's WebSocket wrapper.
@@ -91,12 +110,14 @@ class Connection:
         self._wake_receiver.setblocking(False)
         self._wake_sender.setblocking(False)
 
-    def open(self, timeout_s: float, accept: AcceptServer | None = None) -> None:
+    def open(self, timeout_s: float, accept: AcceptServer | None = None, patience_s: float = 0.0) -> None:
         """Connect, and block until the broker accepts the session. The first `poll()` then returns `Connected`.
 
         Tries each server of the address. *timeout_s* applies to each connection, and again to the server's response.
+        A slow handshake may outlast it until *patience_s* have passed, unless that would delay a failover.
         DNS lookups have no timeout. Raises BrokerError on failure.
         """
+        self._patient_until_s = time.monotonic() + min(patience_s, KEEPALIVE_SHARE * self._keepalive_s)
 
         def open_server(server: BrokerAddress, is_first_round: bool) -> None:
             self._open_server(timeout_s, server, is_first_round)
@@ -218,29 +239,66 @@ class Connection:
     def _open_server(self, timeout_s: float, server: BrokerAddress, is_first_round: bool) -> None:
         self.server = server
         if server.is_encrypted and server.host not in self._tls:
-            self._tls[server.host] = HostContext(tls_context(server), server.host)
+            self._tls[server.host] = tls_context(server)
         if is_first_round and server.is_one_of_several:
             self.switched_s = time.monotonic()
-        if server not in _mqtt_3_brokers:
-            with contextlib.suppress(_NoAnswerError):
-                self._connect(MQTTv5, timeout_s, is_first_round=is_first_round)
-                return
+        if server in _mqtt_3_brokers:
+            self._connect_mqtt_3(timeout_s, is_first_round=is_first_round)
+        else:
+            self._negotiate_version(timeout_s, is_first_round=is_first_round)
+
+    def _negotiate_version(self, timeout_s: float, *, is_first_round: bool) -> None:
+        """Open a session with MQTT 5, or else with 3.1.1, and remember the outcome for the next connection."""
+        server = self.server
+        is_patient = self._patience_s(is_first_round=is_first_round) > timeout_s
+        try:
+            self._connect(MQTTv5, timeout_s, is_first_round=is_first_round)
+        except _SilentServerError:
+            if is_patient and server in _mqtt_5_brokers:
+                _mqtt_5_brokers.discard(server)  # The next connection falls back: the broker may have been replaced.
+                raise
+            silence_s = self._answer_wait_s
+        except _NoAnswerError:
+            silence_s = math.inf
+        else:
+            _mqtt_5_brokers.add(server)
+            return
+        self._connect_mqtt_3(timeout_s, is_first_round=is_first_round)
+        if self._answer_wait_s < silence_s:
+            _mqtt_3_brokers.add(server)
+        else:  # An answer to MQTT 5 would not have arrived in time either.
+            _mqtt_5_brokers.add(server)
+
+    def _connect_mqtt_3(self, timeout_s: float, *, is_first_round: bool) -> None:
         try:
             self._connect(MQTTv311, timeout_s, is_first_round=is_first_round)
         except _NoAnswerError:
-            _mqtt_3_brokers.discard(server)  # The next connection tries MQTT 5 again: it may only have been busy.
+            _mqtt_3_brokers.discard(self.server)  # The next connection tries MQTT 5 again: it may only have been busy.
             raise
-        _mqtt_3_brokers.add(server)
+
+    def _patience_s(self, *, is_first_round: bool) -> float:
+        """Return how much longer the current server may take, whatever the timeout.
+
+        Another server may be faster. But a metered link is slow to all of them, and its failover takes minutes anyway.
+        """
+        if self.server.is_one_of_several and (is_first_round or not self.server.is_metered):
+            return 0.0
+        return max(0.0, self._patient_until_s - time.monotonic())
 
     def _connect(self, version: int, timeout_s: float, *, is_first_round: bool) -> None:
         """Open a session with one MQTT version. In the first round, a slow server soon raises SlowServerError."""
         self._events = []
         self._answer = None
         self._version = version
+        started_s = time.monotonic()
+        patience_s = self._patience_s(is_first_round=is_first_round)
         steps = 1 + self.server.is_encrypted + self.server.is_websocket  # paho applies the timeout per step.
-        step_timeout_s = timeout_s / steps
         if is_first_round:
-            step_timeout_s = min(step_timeout_s, FIRST_TIMEOUT_S * steps)
+            step_timeout_s = min(timeout_s / steps, FIRST_TIMEOUT_S * steps)
+        else:
+            step_timeout_s = max(timeout_s / steps, min(patience_s, PATIENT_TIMEOUT_S))
+        if self.server.is_encrypted:
+            self._handshake = Handshake(self._tls[self.server.host], self.server.host, max(step_timeout_s, patience_s))
         error = self._start_session(step_timeout_s)
         if error:
             if is_first_round and _is_timeout(error):
@@ -248,7 +306,11 @@ class Connection:
             raise not_reached(self.server, error)
 
         is_hurried = is_first_round and self.server.is_one_of_several
-        self._wait_for_connack(timeout_s, is_hurried=is_hurried)
+        setup_s = time.monotonic() - started_s
+        wait_s = self._connack_timeout_s(timeout_s, setup_s, self._patience_s(is_first_round=is_first_round))
+        if is_hurried:
+            wait_s = min(wait_s, FIRST_ANSWER_S)
+        self._wait_for_connack(min(wait_s, KEEPALIVE_SHARE * self._keepalive_s - setup_s))
         try:
             if is_hurried and self._is_open and self._answer is None:
                 raise SlowServerError(f"cannot connect to {self.server}: the server is not responding")
@@ -258,19 +320,24 @@ class Connection:
             self._end("")
             raise
 
-    def _wait_for_connack(self, timeout_s: float, *, is_hurried: bool) -> None:
-        """Block until the server answers the CONNECT or closes the connection, or until it is no longer worth it."""
-        # MQTT 5 brokers respond quickly, while older ones may never respond to an MQTT 5 CONNECT.
-        wait_s = timeout_s / 2 if self._version == MQTTv5 else timeout_s
-        wait_s = min(wait_s, 0.9 * self._keepalive_s)  # paho would give up first, as if the server had hung up.
-        if is_hurried:
-            wait_s = min(wait_s, FIRST_ANSWER_S)
-        end_s = time.monotonic() + wait_s
+    def _connack_timeout_s(self, timeout_s: float, setup_s: float, patience_s: float) -> float:
+        """Return how long to wait for a CONNACK on a connection that took *setup_s* to establish."""
+        if self._version == MQTTv311:
+            return max(timeout_s, patience_s)
+        if self.server not in _mqtt_5_brokers:
+            # An older broker may never respond to MQTT 5. The setup shows how slow the link and the server are.
+            patience_s = min(patience_s, 0.75 * timeout_s + 2 * setup_s)
+        return max(timeout_s / 2, patience_s)
+
+    def _wait_for_connack(self, timeout_s: float) -> None:
+        """Block until the server answers the CONNECT or closes the connection, or for *timeout_s*."""
+        started_s = time.monotonic()
         while self._is_open and self._answer is None:
-            left_s = end_s - time.monotonic()
+            left_s = started_s + timeout_s - time.monotonic()
             if left_s <= 0:
-                return
+                break
             self._process(left_s)
+        self._answer_wait_s = time.monotonic() - started_s
 
     def _start_session(self, step_timeout_s: float) -> Exception | None:
         """Connect to the server and send the CONNECT. Return the error on failure."""
@@ -296,11 +363,7 @@ class Connection:
                 f"{prefix}: the server is not responding. Check that it is an MQTT broker, and check its log"
             )
         if self._answer is None:
-            need = "a client certificate (?cert=FILE&key=FILE)" if self.server.is_encrypted else "mqtts:// or ws://"
-            raise _NoAnswerError(
-                f"{prefix}: the server closed the connection immediately. If it is a proxy, the broker behind it "
-                f"may be down. Otherwise it has too many connections, or needs {need}"
-            )
+            raise self._closed_error()
         if self._answer.value >= FIRST_FAILURE:
             advice = _REFUSALS.get(self._answer.value, "The broker's log may say why")
             raise _REFUSAL_ERRORS.get(self._answer.value, BrokerError)(
@@ -308,6 +371,21 @@ class Connection:
             )
         if 0 in (getattr(self._limits, "RetainAvailable", 1), getattr(self._limits, "MaximumQoS", 1)):
             raise BrokerError(f"{prefix}: the broker has retained messages or QoS 1 disabled. Enable them")
+
+    def _closed_error(self) -> BrokerError:
+        """Return the error for a server that closed the connection without a CONNACK."""
+        server = self.server
+        refusal = self._handshake.refusal if self._handshake else None
+        if server.cert and refusal:  # Another MQTT version would be refused too.
+            return not_reached(server, refusal.with_traceback(None))
+        message = (
+            f"cannot connect to {server}: the server closed the connection immediately. If it is a proxy, the broker "
+            "behind it may be down. Otherwise it has too many connections, or"
+        )
+        if server.cert:
+            return _ClosedWithCertificateError(f"{message} rejects '{server.cert}', which may have expired")
+        need = "a client certificate (?cert=FILE&key=FILE)" if server.is_encrypted else "mqtts:// or ws://"
+        return _NoAnswerError(f"{message} needs {need}")
 
     def _new_client(self) -> Client:
         address = self.server
@@ -320,8 +398,8 @@ class Connection:
         client = create_client(self._client_id, self._version, transport)
         client.username_pw_set(address.username, address.password)
         client.ws_set_options(address.path, partial(websocket_headers, address))
-        if address.is_encrypted:
-            client.tls_set_context(self._tls[address.host])
+        if self._handshake:
+            client.tls_set_context(cast(ssl.SSLContext, self._handshake))
         if self._will:
             client.will_set(self._will.topic, self._will.payload, qos=1, retain=True)
         client.on_socket_open = self._on_socket_open
@@ -463,6 +541,10 @@ class _NoAnswerError(BrokerError):
 
 class _SilentServerError(_NoAnswerError, TransientError):
     """The server ignored the CONNECT, as some clusters do during a leader election."""
+
+
+class _ClosedWithCertificateError(_NoAnswerError, CertificateError):
+    """The server gave no reason for closing, so it rejects either the MQTT version or the client certificate."""
 
 
 def _is_timeout(error: Exception) -> bool:

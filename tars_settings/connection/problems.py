@@ -22,6 +22,13 @@ def explain(error: Exception) -> str:
     return f"{error}. Check the URL"
 
 
+def explain_refusal(error: Exception, cert: str) -> str:
+    """Return why a server refused a TLS session with the client certificate in the file *cert*, and a hint."""
+    if getattr(error, "reason", None) == "SSLV3_ALERT_CERTIFICATE_EXPIRED":
+        return f"the client certificate '{cert}' has expired. Renew it, or check the broker's clock"
+    return f"the server does not accept the client certificate '{cert}', or does not speak TLS. Check its log"
+
+
 _UNKNOWN_AUTHORITY = "the certificate is signed by an unknown CA. Add the CA file to the URL: ?ca=FILE"
 _INCOMPLETE = (
     "the CA certificate does not meet this Python version's requirements. To accept it, add its file: ?ca=FILE"

@@ -9,12 +9,13 @@ import ssl
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from urllib.request import getproxies
 
 from tars_settings.connection.address import DEFAULT_PORTS, BrokerAddress
-from tars_settings.connection.problems import explain
+from tars_settings.connection.problems import explain, explain_refusal
+from tars_settings.connection.tls import is_tls_refusal
 from tars_settings.errors import BrokerError, LoginRefusedError
 
 _CONFIGURATION_ERRORS = (socket.gaierror, ssl.SSLError, FileNotFoundError, PermissionError)
@@ -28,6 +29,14 @@ class TransientError(BrokerError):
 
 class SlowServerError(TransientError):
     """A server did not respond within the short timeout of the first round."""
+
+
+class CertificateError(BrokerError):
+    """This client rejected the server's certificate, or the server seems to have rejected the client's."""
+
+
+class _SuspectedCertificateError(CertificateError, TransientError):
+    """All servers seem to reject a certificate, but one that closed without a reason may only be restarting."""
 
 
 def resolve_servers(address: BrokerAddress) -> list[BrokerAddress]:
@@ -95,7 +104,12 @@ def _in_order(address: BrokerAddress, errors: dict[BrokerAddress, BaseException]
 
 def not_reached(server: BrokerAddress, cause: Exception) -> BrokerError:
     """Return the error for a failure that precedes the MQTT handshake."""
-    error = BrokerError(f"cannot connect to {server}: {explain(cause)}")
+    if server.cert and is_tls_refusal(cause):
+        error: BrokerError = CertificateError(f"cannot connect to {server}: {explain_refusal(cause, server.cert)}")
+    elif isinstance(cause, ssl.SSLCertVerificationError):
+        error = CertificateError(f"cannot connect to {server}: {explain(cause)}")
+    else:
+        error = BrokerError(f"cannot connect to {server}: {explain(cause)}")
     error.__cause__ = cause
     return error
 
@@ -108,13 +122,17 @@ def _combine(errors: dict[BrokerAddress, BaseException]) -> BaseException:
     """Return one error for all servers."""
     if not any(server.is_one_of_several for server in errors):
         return min(errors.values(), key=_is_unreachable)  # Many servers listen on only one of IPv4 and IPv6.
-    kind: type[BrokerError] = TransientError
-    if any(isinstance(error, LoginRefusedError) for error in errors.values()):
-        kind = LoginRefusedError
-    elif all(isinstance(error.__cause__, _CONFIGURATION_ERRORS) for error in errors.values()):
-        kind = BrokerError
     # Sorted, so that every attempt gives the same message, which is then logged only once.
-    return kind("; ".join(sorted(set(map(str, errors.values())))))
+    return _combined_kind(errors.values())("; ".join(sorted(set(map(str, errors.values())))))
+
+
+def _combined_kind(errors: Collection[BaseException]) -> type[BrokerError]:
+    if any(isinstance(error, LoginRefusedError) for error in errors):
+        return LoginRefusedError
+    is_permanent = all(isinstance(error.__cause__, _CONFIGURATION_ERRORS) for error in errors)
+    if all(isinstance(error, CertificateError) for error in errors):  # Otherwise another server may soon be back.
+        return CertificateError if is_permanent else _SuspectedCertificateError
+    return BrokerError if is_permanent else TransientError
 
 
 def _is_unreachable(error: BaseException) -> bool:

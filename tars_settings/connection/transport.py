@@ -30,8 +30,11 @@ class Transport(Protocol):
     def unanswered(self) -> Sequence[str]:
         """The topics of subscriptions that the broker has not acknowledged."""
 
-    def open(self, timeout_s: float, accept: AcceptServer | None = None) -> None:
-        """Connect, or raise BrokerError. The first `poll` then returns `Connected`."""
+    def open(self, timeout_s: float, accept: AcceptServer | None = None, patience_s: float = 0.0) -> None:
+        """Connect, or raise BrokerError. The first `poll` then returns `Connected`.
+
+        A slow handshake may outlast *timeout_s* until *patience_s* have passed.
+        """
 
     def poll(self, timeout_s: float) -> list[Event]:
         """Block until events arrive and return them. Return an empty list after *timeout_s* or `wake`."""

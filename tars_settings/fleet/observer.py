@@ -84,6 +84,8 @@ class Recording:
 class Observer(ClientHandler):
     """Receives what workers publish. That data is unsigned, so it is informational and never decides a value."""
 
+    is_patient = False
+
     def __init__(self, client: OperatorClient, history: LocalHistory, focus: Focus = WHOLE_FLEET) -> None:
         self.client = client
         self.focus = focus

@@ -140,6 +140,7 @@ class _Reader(ClientHandler):
     """Leaves each of several servers once if it has no trust document, as after a restart without persistence."""
 
     continues_after_fork = False  # Only the calling thread needs the result, and a forked child does not get it.
+    is_patient = False
 
     def __init__(self, client: Client) -> None:
         self._client = client

@@ -86,7 +86,7 @@ class InMemoryConnection:
         self.events.append(event)
         self._has_work.notify()
 
-    def open(self, timeout_s: float, accept: object = None) -> None:
+    def open(self, timeout_s: float, accept: object = None, patience_s: float = 0.0) -> None:
         with self._changed:
             self.events.append(Connected())
             self._broker.connections.append(self)

@@ -170,7 +170,10 @@ def test_a_failover_abandons_the_session_and_recovers_with_a_new_one(scene, capl
     assert scene.broker.retained["will"] == b"lost"
     states = [event for event in scene.handler.events if isinstance(event, Connected | Disconnected)]
     assert states == [Connected(), Disconnected("stale"), Connected()]
-    assert caplog.messages == [f"the connection to {client.address} was closed, reconnecting: stale"]
+    assert caplog.messages == [
+        f"the connection to {client.address} was closed, reconnecting: stale",
+        f"reconnected to {client.address}",
+    ]
 
 
 def test_the_time_of_a_disconnect_is_that_of_the_first_failure(scene):

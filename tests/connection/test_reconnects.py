@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import os
+import socket
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -15,14 +16,16 @@ from unittest.mock import patch
 import pytest
 from pydantic import ValidationError, model_validator
 
-from tars_settings import Settings, join
+from tars_settings import Settings, fetch, join
 from tars_settings.connection import backoff, client, handler
 from tars_settings.connection.handler import ClientHandler, Subscriptions
 from tars_settings.connection.mqtt import Connection
+from tars_settings.connection.servers import CertificateError
 from tars_settings.errors import BrokerError
 from tars_settings.protocol.crypto import FleetKey, Signer
 from tars_settings.protocol.events import Effect, Event, Now, Subscribed
 from tars_settings.protocol.gossip.peer import Peer
+from tests.connection.sessions import connack
 from tests.support.brokers import Mosquitto
 from tests.support.expired_waits import record_expired_waits
 from tests.support.fleets import BrokerFleet
@@ -110,7 +113,7 @@ def test_a_broker_that_hangs_up_at_once_is_tried_less_and_less_often(
     assert_doubling(delays_s)
 
 
-def test_after_a_stable_session_a_worker_reconnects_soon(
+def test_a_failed_attempt_is_not_a_stable_session(
     fleet: BrokerFleet, delays_s: list[float], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(backoff, "MAX_RECONNECT_DELAY_S", 60.0)
@@ -119,7 +122,72 @@ def test_after_a_stable_session_a_worker_reconnects_soon(
         monkeypatch.setenv("TARS_SETTINGS_BROKER", f"mqtt://127.0.0.1:{port}")
         with join(SttSettings):
             wait_until(lambda: len(delays_s) >= ATTEMPTS)
+    assert_doubling(delays_s)
+
+
+def test_after_a_stable_session_a_worker_reconnects_soon(
+    fleet: BrokerFleet, delays_s: list[float], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def accept_and_close(client: socket.socket) -> None:
+        client.recv(4096)
+        client.sendall(connack(b""))
+        client.recv(1)
+
+    monkeypatch.setattr(backoff, "MAX_UNSTABLE_DELAY_S", 60.0)
+    monkeypatch.setattr(backoff, "STABLE_SESSION_S", -1.0)
+    with serve(accept_and_close) as port:
+        monkeypatch.setenv("TARS_SETTINGS_BROKER", f"mqtt://127.0.0.1:{port}")
+        with join(SttSettings):
+            wait_until(lambda: len(delays_s) >= ATTEMPTS)
     assert max(delays_s) <= 1
+
+
+def test_a_certificate_failure_is_tried_rarely(
+    fleet: BrokerFleet, delays_s: list[float], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*_: object) -> None:
+        raise CertificateError("expired")
+
+    monkeypatch.setattr(backoff, "MAX_UNSTABLE_DELAY_S", 60.0)
+    monkeypatch.setattr(Connection, "open", fail)
+    with join(SttSettings):
+        wait_until(lambda: len(delays_s) >= ATTEMPTS)
+    assert_doubling(delays_s)
+
+
+def test_the_log_says_when_an_outage_is_over(fleet: BrokerFleet, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("INFO", "tars_settings")
+    with join(SttSettings) as live:
+        assert live.wait_until_ready(30)
+        assert "reconnected" not in caplog.text
+        fleet.broker.stop()
+        wait_until(lambda: live.status.state == "offline")
+        fleet.broker.start()
+        wait_until(lambda: f"reconnected to {fleet.broker.url}" in caplog.messages)
+
+
+def test_only_a_worker_is_patient_and_only_until_an_override_expires(
+    fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    patiences_s, connect = [], Connection.open
+
+    def record(connection: Connection, timeout_s: float, accept: Any = None, patience_s: float = 0.0) -> None:
+        patiences_s.append(patience_s)
+        connect(connection, timeout_s, accept, patience_s)
+
+    monkeypatch.setattr(Connection, "open", record)
+    monkeypatch.setattr(client, "PATIENCE_S", 2 * FOREVER_S)
+    with fleet.operator() as operator:
+        fetch(SttSettings, 30)
+        assert set(patiences_s) == {0}
+        with join(SttSettings) as live:
+            assert live.wait_until_ready(30)
+            assert max(patiences_s) == 2 * FOREVER_S
+            operator.push("stt-worker", {"volume": 6}, for_s=FOREVER_S)
+            patiences_s.clear()
+            fleet.broker.stop()
+            wait_until(lambda: any(patiences_s))
+    assert max(patiences_s) < 2 * FOREVER_S
 
 
 def test_problems_that_alternate_are_logged_once(

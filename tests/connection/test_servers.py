@@ -14,7 +14,7 @@ import pytest
 from tars_settings import Fleet, Settings, fetch, join
 from tars_settings.connection import servers
 from tars_settings.connection.address import BrokerAddress
-from tars_settings.connection.backoff import Backoff
+from tars_settings.connection.backoff import Backoff, Failure
 from tars_settings.connection.mqtt import Connection
 from tars_settings.connection.runtime import Runtime
 from tars_settings.connection.servers import TransientError, connect_to_any, has_several_servers, resolve_servers
@@ -212,8 +212,8 @@ def test_one_record_of_each_family_is_one_server(dns: Records) -> None:
 
 
 def test_only_the_first_of_consecutive_lost_sessions_skips_the_backoff() -> None:
-    backoff = Backoff()
-    delays = [backoff.next_delay_s(0.1, is_unreachable=False, can_switch=True) for _ in range(4)]
+    backoff = Backoff(BrokerAddress.parse("mqtt://one,two"))
+    delays = [backoff.next_delay_s(0.1, Failure.SESSION_LOST, can_switch=True) for _ in range(4)]
     assert [delay_s > 0 for delay_s in delays] == [False, True, False, True]
 
 
