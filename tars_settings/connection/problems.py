@@ -39,7 +39,7 @@ _INCOMPLETE = (
 _OTHER_HOST = "the certificate is for another host name. Use that name in the URL"
 _CERTIFICATE_PROBLEMS = {
     9: "the certificate is not valid yet. Check this host's clock",
-    10: "the certificate has expired. Renew it, or check this host's clock",
+    10: "the broker's certificate has expired. Renew it, or check this host's clock",
     **dict.fromkeys(range(18, 22), _UNKNOWN_AUTHORITY),
     **dict.fromkeys((62, 64), _OTHER_HOST),
     **dict.fromkeys(range(80, 94), _INCOMPLETE),
@@ -54,5 +54,9 @@ _NETWORK_PROBLEMS: dict[type[Exception], str] = {
     WebsocketConnectionError: "the server does not accept MQTT over WebSocket. Check the port and path",
     IndexError: "paho-mqtt cannot parse the server's WebSocket handshake. Use mqtt:// or mqtts://",
     ConnectionError: "the server closed the connection. Check that the port matches the URL scheme",
+    ssl.SSLEOFError: (
+        "the server closed the connection. If it is a proxy, the broker behind it may be down. "
+        "Otherwise check that the port speaks TLS"
+    ),
     ssl.SSLError: "the server does not speak TLS, or needs a client certificate (?cert=FILE&key=FILE). Check the port",
 }

@@ -174,7 +174,7 @@ def test_a_tls_handshake_may_outlast_the_timeout(
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
 @pytest.mark.parametrize(
     ("servers_own", "clients_own", "message"),
-    [("expired", "valid", "the certificate has expired"), ("valid", "expired", "expired.pem' has expired")],
+    [("expired", "valid", "the broker's certificate has expired"), ("valid", "expired", "expired.pem' has expired")],
 )
 def test_an_expired_certificate_is_named_after_one_handshake(
     certificates: dict[str, Certificate], servers_own: str, clients_own: str, message: str, version: ssl.TLSVersion

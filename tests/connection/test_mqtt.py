@@ -311,7 +311,7 @@ def test_open_says_what_failed_and_what_to_do(tmp_path: Path, monkeypatch: pytes
             f"mqtt://worker:wrong@127.0.0.1:{broker.port}": "'Not authorized'. Check the username and password",
             f"mqtts://127.0.0.1:{tls.port}?ca={authority.ca}": "the certificate is signed by an unknown CA",
             tls.url.replace("127.0.0.1", "localhost"): "the certificate is for another host name",
-            expired.url: "the certificate has expired",
+            expired.url: "the broker's certificate has expired",
             f"mqtts://127.0.0.1:{tls.port}?ca={tmp_path}/absent": "Check the certificates in",
             f"mqtt://127.0.0.1:{tls.port}": "the broker behind it may be down. Otherwise it has too many connections, "
             "or needs mqtts://",

@@ -175,7 +175,7 @@ def test_programs_announce_pushes_and_connect_home_assistant(broker: Mosquitto, 
     [
         ({"waiting": ("a@dark",), "left": ("a@lost",)}, True),
         ({"waiting": ("a@dark",) * 3}, False),
-        ({"applied": (), "waiting": ("a@dark",)}, False),
+        ({"applied": (), "offline": ("a@dark",)}, False),
         ({"refused": (WorkerKey("a@old", "rate"),)}, False),
         ({"failed": (WorkerKey("a@broken", ""),)}, False),
         ({"is_stored": False}, False),

@@ -59,7 +59,7 @@ def _describe_remedy(note: Note, worker: Worker) -> str:
     if has_reported_exit(worker):  # Its only possible problem is the exception that ended it.
         return f"Check its log. If a push caused the crash, roll that back. Then start it. {_IF_RETIRED}"
     if not worker.is_online:  # No push can change its last status.
-        return f"Check its host, network and log, and start it. {_IF_RETIRED}"
+        return f"Check its host, network and log, and start it if it has stopped. {_IF_RETIRED}"
     return ADVICE.get(note.kind, "").format(scope=note.scope)
 
 

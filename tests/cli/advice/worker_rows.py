@@ -26,7 +26,10 @@ from tests.support.worker_internals import reload_and_wait, wake
 from tests.support.worker_mishaps import full_disk, get_last_will, wait_for_subscriptions
 
 Steps = Iterator[None]
-FORGET = "Check its host, network and log, and start it. If it is retired, run `tars-settings status --forget`"
+FORGET = (
+    "Check its host, network and log, and start it if it has stopped. "
+    "If it is retired, run `tars-settings status --forget`"
+)
 SEE_LOG = "see the worker's log, fix the cause and restart the worker"
 
 
