@@ -26,6 +26,8 @@ from tests.support.brokers import Mosquitto, free_port
 from tests.support.other_brokers import Amqtt, Nats, RabbitMq, read_example
 from tests.support.servers import refuse_mqtt_5
 from tests.support.waiting import wait_until
+from tests.support.worker_internals import wait_until_reported
+from tests.support.worker_mishaps import wait_for_subscriptions
 
 pytestmark = pytest.mark.timeout(600)
 RECOVERY_TIMEOUT_S = 200.0
@@ -186,7 +188,9 @@ def test_on_rabbitmq_an_operator_sees_a_worker_when_it_reports(computers: Comput
     indirect=["broker"],
 )
 def test_an_operator_sees_thousands_of_workers(computers: Computers, number: int) -> None:
-    computers.start_worker("kitchen")
+    kitchen = computers.start_worker("kitchen")
+    wait_until_reported(kitchen)
+    wait_for_subscriptions(kitchen)  # The broker now has its status, which the other workers copy.
     with computers.operate() as fleet:
         config, status = fleet.config, encode_status(fleet.workers()[0].status)
     assert config.broker
