@@ -134,7 +134,8 @@ class SchemaUploads:
     worker uploads its schemas again
 
     - in each new session. A frugal worker does not if the broker still retains its last status or its will;
-    - after a catch-up, if the broker has lost or denied something, or if the last upload is old.
+    - after a catch-up, if the broker has lost or denied something, or if the last upload is old;
+    - when it encrypts with another read key (T8).
 
     It has no clock and does no I/O. Times are in seconds on the monotonic clock.
     """
@@ -149,6 +150,7 @@ class SchemaUploads:
         """The topics whose upload is known to have arrived, by what the broker has sent in this session."""
         self._assumed: frozenset[str] = frozenset()
         """The topics that the previous session confirmed, until this one learns whether the broker has kept them."""
+        self._read_key_id = ""
         self._status = b""
         self._earlier_statuses: set[bytes] = set()
         """The payloads that only an earlier session can have left on the status topic."""
@@ -169,6 +171,12 @@ class SchemaUploads:
             self._sent = self._assumed = frozenset()
         if has_found_loss:
             self._sent_before_status = self._confirmed = frozenset()
+
+    def use_read_key(self, key_id: str) -> None:
+        """Make all schemas due if the key has changed. Operators will drop the old one, and others may have it."""
+        if key_id != self._read_key_id:
+            self._read_key_id = key_id
+            self._sent = self._sent_before_status = self._confirmed = self._assumed = frozenset()
 
     def on_denied(self, topic: str) -> None:
         """If the broker has denied a schema, try again after the next catch-up. The ACLs may be fixed by then."""

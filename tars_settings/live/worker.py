@@ -369,6 +369,7 @@ class LocalWorker(ClientHandler):
 
     def _unpublished_schemas(self) -> Iterator[Publish]:
         """Yield a message for each schema that is not published yet, and record it as published."""
+        self._schema_uploads.use_read_key(self.client.peer.store.cipher.read_key_id)
         for binding in self.bindings:
             schema = binding.load_schema()
             topic = self.client.peer.store.topics.schema(self.service, binding.schema_hash)

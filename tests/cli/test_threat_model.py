@@ -233,6 +233,15 @@ def test_a_replaced_fleet_key_reads_nothing_new(
     assert "ghost" not in ann.type("status")
 
 
+def test_a_worker_encrypts_its_schema_again_once_the_fleet_key_is_replaced(
+    ann: Person, workers: Workers, member: Member
+) -> None:
+    workers.join("kitchen", **ann.read("keys", "rotate", "read")["environment"])
+    assert any("_schema" in topic for topic in member.readable_topics())
+    ann.type("keys", "rotate", "read", "--finish")
+    wait_until(lambda: member.readable_topics() == [])
+
+
 def test_a_stolen_root_key_can_be_replaced(ann: Person, join: Join, member: Member) -> None:
     """The thief has signed a list of writers with the highest version that a list can have."""
     kitchen = join("kitchen")
