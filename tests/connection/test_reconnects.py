@@ -31,7 +31,7 @@ from tests.support.expired_waits import record_expired_waits
 from tests.support.fleets import BrokerFleet
 from tests.support.servers import serve
 from tests.support.short_silence import short_silence
-from tests.support.waiting import wait_until
+from tests.support.waiting import wait_for_worker, wait_until
 
 pytestmark = pytest.mark.usefixtures("short_waits")
 
@@ -183,6 +183,7 @@ def test_only_a_worker_is_patient_and_only_until_an_override_expires(
         with join(SttSettings) as live:
             assert live.wait_until_ready(30)
             assert max(patiences_s) == 2 * FOREVER_S
+            wait_for_worker(operator, "stt-worker")
             operator.push("stt-worker", {"volume": 6}, for_s=FOREVER_S)
             patiences_s.clear()
             fleet.broker.stop()
