@@ -102,6 +102,8 @@ class Binding(Generic[S]):
         self.lock = threading.Lock()
         """Hold it from `read_assignments` until `update` or `reload` returns. Several threads update a class, and this
         way the last one applies the latest values. A forked child gets a new lock."""
+        self._problems_lock = threading.Lock()
+        """Separate from `lock`, so that the application never waits for a push."""
         self._thread_starters: list[Callable[[], object]] = []
         self._schema = b""
         self._described_fields = frozenset[str]()
@@ -163,10 +165,10 @@ class Binding(Generic[S]):
             snapshot, local, problem = update_instance(
                 self.instance, local, assignments, previous=self.snapshot, last_known_good=self._load_last_known_good
             )
-            self._set_problem("assigned values", problem)
+            self.set_problem("assigned values", problem)
         if has_failed_self_test() and _PYTHON_SUBJECT not in self.problems:
             _log.warning("%s: %s", _PYTHON_SUBJECT, _UNKNOWN_PYTHON)
-            self._set_problem(_PYTHON_SUBJECT, _UNKNOWN_PYTHON)
+            self.set_problem(_PYTHON_SUBJECT, _UNKNOWN_PYTHON)
         if self.snapshot:
             self._remember_secrets(self.snapshot.settings, snapshot.settings)
         if local.by_source is not self._local.by_source:
@@ -176,6 +178,8 @@ class Binding(Generic[S]):
             self._in_use = snapshot.settings if self.instance is None else self.instance.__provenance__.before_join
         self._on_update(snapshot.settings)
         self.snapshot, self._local = snapshot, local  # Last: the worker acknowledges whatever the snapshot contains.
+        with self._problems_lock:  # The application may already have quoted a new secret.
+            self.problems = {subject: self.mask_secrets(text) for subject, text in self.problems.items()}
         log_rejections(snapshot.refused)
 
     def _load_last_known_good(self) -> Sequence[Assignment]:
@@ -238,19 +242,17 @@ class Binding(Generic[S]):
 
     def set_problem(self, subject: str, text: str | None) -> None:
         """Set the problem for a subject, with secrets masked, or clear it if *text* is empty or None."""
-        with self.lock:
-            self._set_problem(subject, text)
-
-    def _set_problem(self, subject: str, text: str | None) -> None:
-        text = text and self.mask_secrets(text)
-        others = {other: problem for other, problem in self.problems.items() if other != subject}
-        self.problems = others | ({subject: text} if text else {})
+        with self._problems_lock:
+            others = {other: problem for other, problem in self.problems.items() if other != subject}
+            self.problems = others | ({subject: self.mask_secrets(text)} if text else {})
 
     def mask_secrets(self, text: str) -> str:
         """Return a message from the application with secrets masked. Exception messages often contain passwords."""
-        if not self.snapshot:
+        snapshot = self.snapshot
+        if not snapshot:
             return mask_passwords(text)
-        redactor = Redactor.for_settings(self.snapshot.settings, self.snapshot.assignments, self._previous_secrets)
+        previous_secrets = self._previous_secrets.copy()  # A push may be adding some.
+        redactor = Redactor.for_settings(snapshot.settings, snapshot.assignments, previous_secrets)
         return str(redactor.mask(text))
 
     def save(self, last_known_good: "LastKnownGood") -> None:
@@ -266,8 +268,8 @@ class Binding(Generic[S]):
         start()
 
     def restart_after_fork(self) -> None:
-        """Reset the lock and the problems in a forked child, and restart the threads, which it does not inherit."""
-        self.lock = threading.Lock()
+        """Reset the locks and the problems in a forked child, and restart the threads, which it does not inherit."""
+        self.lock, self._problems_lock = threading.Lock(), threading.Lock()
         self.problems = {subject: text for subject, text in self.problems.items() if subject in _LASTING_SUBJECTS}
         for start in self._thread_starters:
             start()

@@ -172,12 +172,12 @@ class _Update:
     """A planned change to an object and its nested models. Only `plan` runs the application's code."""
 
     def __init__(self, seen: Settings, before: Settings, new: Settings, replaced: Set[AttributePath]) -> None:
-        new_leaves = leaves(new)
-        updated = differences(leaves(before), new_leaves)
+        differing = new.__provenance__.differing
+        updated = differences(leaves(before, differing), leaves(new, differing))
         self._updated = PathSet(updated | replaced)
         """Where the new snapshot has something new. Other differences are the application's own doing."""
         names = {path[0] for path in self._updated.paths}
-        self._outdated = PathSet(differences(_within(names, leaves(seen)), _within(names, new_leaves)))
+        self._outdated = PathSet(differences(leaves(seen, names), leaves(new, names)))
         """Where the application's object differs from the new snapshot, in the attributes that have something new."""
         self._replaced = replaced
         self._recomputed = new.__provenance__.recomputed
@@ -257,11 +257,6 @@ class _Update:
             if is_private(name) and is_lazy_state_stale(change.model, change.path, name, initial, self._changed):
                 change.values[name] = detached_attribute(name, initial, self._copies)
                 self._changed.add((*change.path, name))
-
-
-def _within(names: Set[str], values: Mapping[AttributePath, Any]) -> dict[AttributePath, Any]:
-    """Return the leaves that belong to some top-level attributes."""
-    return {path: value for path, value in values.items() if path[0] in names}
 
 
 def _assign(model: BaseModel, changes: dict[str, Any]) -> None:

@@ -224,6 +224,7 @@ class Live(Generic[S]):
         """Report a health problem to operators, such as `("microphone", "not connected")`. Pass None to clear it.
 
         A canary rollout (`--canary`) aborts if one of its workers reports a new problem. Has no effect without a fleet.
+        Thread-safe, and does not wait for a push that is being applied.
         """
         self._require_binding().set_problem(subject, text)
         if self._worker:

@@ -38,10 +38,10 @@ class Responder:
         self._is_busy = False
         self._answered: deque[str] = deque(maxlen=MAX_ANSWERED)
 
-    def answer(self, client: Client, worker: str, bindings: Sequence[Binding[Any]], config: FleetConfig) -> None:
-        """Start a thread that responds to all pending queries, unless one is still running."""
+    def answer(self, client: Client, worker: str, bindings: Sequence[Binding[Any]], config: FleetConfig) -> bool:
+        """Start a thread that responds to all pending queries, unless one is still running. Return whether it did."""
         if self._is_busy or not self.pending:
-            return
+            return False
         messages, self.pending = self.pending, []
 
         def answer_all() -> None:
@@ -59,6 +59,8 @@ class Responder:
             self.thread.start()
         except RuntimeError:  # No thread could be started. Operators can retry.
             self._is_busy = False
+            return False
+        return True
 
     def _answer(
         self,

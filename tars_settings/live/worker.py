@@ -349,13 +349,13 @@ class LocalWorker(ClientHandler):
             self._schema_uploads.on_read_back_ended()
         yield from self._unpublished_schemas()
         # By now, every push that arrived before the pending queries has been applied.
-        self._responder.answer(self.client, self._process_name, self.bindings, self.config)
+        is_answering = self._responder.answer(self.client, self._process_name, self.bindings, self.config)
         now = self.client.runtime.now()
         self._expire_status(now)
         if self.triggered_calls.poll():
             return  # A callback may still fail the push.
-        if self._published and self.client.has_new_settings:
-            return  # Let the other workers on this host apply the new values first.
+        if self._published and (self.client.has_new_settings or is_answering):
+            return  # Let the other workers on this host apply the new values first, or the response go first.
         if any(binding.snapshot is None or binding in self._outdated for binding in self.bindings):
             return  # The status would acknowledge a push for a class that is still starting, or already leaving.
         status = self.status()

@@ -93,6 +93,8 @@ class Provenance:
     displaced: Mapping[tuple[str, ...], Displaced] = field(default_factory=dict, repr=False)
     recomputed: Set[tuple[str, ...]] = frozenset()
     """The paths at which the object differs from the previous one, although no setting accounts for it."""
+    differing: Set[str] | None = None
+    """The only top-level attributes that can differ from the previous object. None if that is not known."""
     pinned: frozenset[tuple[str, ...]] = frozenset()
     """The paths at which a value that the application has assigned is in effect."""
     built: Any = field(default=None, repr=False, compare=False)

@@ -113,10 +113,8 @@ def changed_fields(old: Any, new: Any, path: AttributePath = ()) -> Iterator[Att
     extras = new.model_extra or ()
     for name, value in children(new).items():
         previous = before.get(name, MISSING)
-        if value is previous:
-            continue
-        is_field = name in fields or name in extras
-        if is_private(name) or not is_field:
+        is_public_field = name in fields or (name in extras and not is_private(name))
+        if value is previous or not is_public_field:
             continue
         is_same_model_class = type(value) is type(previous) and has_type(value, BaseModel)
         if is_same_model_class and children(value):

@@ -117,7 +117,9 @@ def carry_over(
         if outcome.kept:
             final = Tree(settings)
         _keep_cached_properties(comparison.old, final, cached, comparison.pushed)
-    provenance = replace(after, displaced=_displaced_after(comparison, outcome), recomputed=outcome.recomputed)
+    differing = {path[0] for path in comparison.differing} if settings is new else None
+    displaced = _displaced_after(comparison, outcome)
+    provenance = replace(after, displaced=displaced, recomputed=outcome.recomputed, differing=differing)
     object.__setattr__(settings, "__provenance__", provenance)
     return settings
 

@@ -137,11 +137,12 @@ class Tree:
     A private attribute is a leaf whatever it holds, and so is a reference back to a node above it.
     """
 
-    def __init__(self, root: Any) -> None:
+    def __init__(self, root: Any, names: Set[str] | None = None) -> None:
         self.leaves: dict[AttributePath, Any] = {}
         self.owners: dict[AttributePath, Any] = {}
         self.owner_ids: set[int] = set()
-        self._add(root, children(root), (), ())
+        values = children(root)
+        self._add(root, values if names is None else {name: values[name] for name in values.keys() & names}, (), ())
 
     def _add(self, node: Any, values: Mapping[str, Any], path: AttributePath, above: tuple[int, ...]) -> None:
         above = (*above, id(node))
@@ -188,9 +189,9 @@ class PathSet:
         return False
 
 
-def leaves(value: Any) -> dict[AttributePath, Any]:
-    """Return all leaves by path."""
-    return Tree(value).leaves
+def leaves(value: Any, names: Set[str] | None = None) -> dict[AttributePath, Any]:
+    """Return the leaves by path: all of them, or those that belong to the top-level attributes with these *names*."""
+    return Tree(value, names).leaves
 
 
 def differences(old: Mapping[AttributePath, Any], new: Mapping[AttributePath, Any]) -> set[AttributePath]:

@@ -40,26 +40,23 @@ def update_object(base: Any, changes: dict[str, Any], declared: Sequence[Any]) -
     if not fields:
         return changes
     values = {field.inputs[0]: getattr(base, field.name) for field in fields}
-
     changed = {field.name for field in fields if field.inputs[0] in changes}
-    made = set()
-    passed_in = {}
-    for field in fields:
-        if _is_made_from(base, field.name, changed, values):
-            made.add(field.name)
-        else:
-            passed_in[field.inputs[0]] = values[field.inputs[0]]
-
     try:
         if isinstance(base, BaseModel):
-            return _replace(base, values, changes, made)
+            return _replace(base, values, changes, changed)
         if type(base) not in declared:
-            return TypeAdapter(type(base)).validate_python(passed_in | changes)
+            return TypeAdapter(type(base)).validate_python(_passed_in(base, values, changed) | changes)
     except KeyboardInterrupt:
         raise
     except BaseException:  # Validators can raise anything.
         pass
-    return passed_in | changes
+    return _passed_in(base, values, changed) | changes
+
+
+def _passed_in(base: Any, values: Mapping[str, Any], changed: Set[str]) -> dict[str, Any]:
+    """Return the *values* of an object, except those that its class must make again from the *changed* fields."""
+    kept = [field for field in _init_fields(base) if not _is_made_from(base, field.name, changed, values)]
+    return {field.inputs[0]: values[field.inputs[0]] for field in kept}
 
 
 def with_pushed_names(base: Any) -> Any:
@@ -86,14 +83,14 @@ def _init_fields(base: Any) -> list[ModelField]:
     return fields
 
 
-def _replace(default: BaseModel, values: dict[str, Any], changes: Mapping[str, Any], made: Set[str]) -> BaseModel:
-    """Return a model as if the changes had been passed to the call that made *default*. The *made* fields were not."""
-    fields = fields_of(type(default))
+def _replace(default: BaseModel, values: dict[str, Any], changes: Mapping[str, Any], changed: Set[str]) -> BaseModel:
+    """Return a model as if the changes, to the *changed* fields, had been passed to the call that made *default*."""
     given = _given_fields(default, values)
-    changed = {name for name, field in fields.items() if changes.keys() & field.inputs[:1]}
-    others = tuple(name for name in given if name not in changed and name not in made)
-    before = _build(default, given, values, changes={})
+    others = tuple(name for name in given if name not in changed and not _is_made_from(default, name, changed, values))
     after = _build(default, others, values, changes)
+    if not others:
+        return after
+    before = _build(default, given, values, changes={})
     for name in others:
         # A model validator may have converted this value a second time, independently of the changes.
         if are_equal(before.__dict__[name], after.__dict__[name]):
@@ -109,7 +106,8 @@ def _is_made_from(default: Any, name: str, changed: Set[str], values: Mapping[st
     itself, makes another value, and the same one each time, or if it needs the value and has no code that stores it.
     """
     value = getattr(default, name)
-    if name in changed or not is_owner(default) or children(value) or _is_required(default, name):
+    is_input = bool(fields_of(type(default))[name].inputs)
+    if name in changed or not is_input or not is_owner(default) or children(value) or _is_required(default, name):
         return False
     if is_immutable(value) and has_static_default(default, name, value):
         return False
@@ -146,7 +144,7 @@ def _made_value(default: Any, name: str, values: Mapping[str, Any]) -> Any:
 def _given_fields(default: BaseModel, values: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the fields whose values the class would not produce by itself, from its defaults and validators."""
     fields = fields_of(type(default))
-    not_default = [name for name, field in fields.items() if not are_equal(vars(default).get(name), field.default)]
+    not_default = [name for name, field in fields.items() if not _is_default(field, vars(default).get(name))]
     given = tuple(name for name in fields if name in default.model_fields_set or name in not_default)
     # A validator may have stored such a value: see whether the class arrives at it when it is left out.
     for name in not_default:
@@ -158,6 +156,11 @@ def _given_fields(default: BaseModel, values: Mapping[str, Any]) -> tuple[str, .
             if are_equal(vars(rebuilt)[name], vars(default)[name]):
                 given = without
     return given
+
+
+def _is_default(field: ModelField, value: Any) -> bool:
+    """Return whether a field has its default. `ModelField.default` comes last, because it makes a deep copy."""
+    return bool(field.info and are_equal(value, field.info.default)) or are_equal(value, field.default)
 
 
 def _build(
