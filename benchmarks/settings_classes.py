@@ -132,26 +132,35 @@ def pushed_values(*, is_small: bool, count: int = 50) -> dict[str, Any]:
     return values
 
 
+def local_values(*, is_small: bool) -> dict[str, str]:
+    """Return ten host names by dotted key, for settings that are not pushed. The small class has none."""
+    if is_small:
+        return {}
+    pushed = pushed_values(is_small=False)
+    hosts = [setting for setting in _generate_settings() if setting.kind.suffix == "host" and setting.key not in pushed]
+    return {setting.key: setting.kind.pushed for setting in hosts[::2][:10]}
+
+
 class Application:
     """The settings of an etcd worker or a bare worker, updated as `join` would update them."""
 
     def __init__(self, model: type[BaseModel], values: dict[str, Any], *, is_small: bool) -> None:
         self._model, self._is_small = model, is_small
-        self.settings = model(**_nest(values))
+        self.settings = model(**nest(values))
 
     def apply(self, values: dict[str, Any]) -> None:
         """Validate all pushed values. Replace a small object, and assign the changed fields of a large one."""
         if self._is_small:
             self.settings = self._model(**values)
             return
-        new = self._model(**_nest(values), **{GENERATED_KEY: getattr(self.settings, GENERATED_KEY)})
+        new = self._model(**nest(values), **{GENERATED_KEY: getattr(self.settings, GENERATED_KEY)})
         old_values = vars(self.settings)
         for name, value in vars(new).items():
             if value != old_values[name]:
                 setattr(self.settings, name, value)
 
 
-def _nest(values: dict[str, Any]) -> dict[str, Any]:
+def nest(values: dict[str, Any]) -> dict[str, Any]:
     """Turn dotted keys into the arguments of nested models."""
     arguments: dict[str, Any] = {}
     for key, value in values.items():

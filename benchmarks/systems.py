@@ -21,6 +21,7 @@ from paho.mqtt.client import Client
 from paho.mqtt.enums import CallbackAPIVersion
 from pydantic import BaseModel
 
+from benchmarks.local_sources import LocalSources
 from benchmarks.settings_classes import KEY, Application, create_class, pushed_values
 from benchmarks.workload import SERVICE, TIMEOUT_S, OnApplied, clean_environment
 from tars_settings import Live, Settings
@@ -126,6 +127,19 @@ class TarsSettings(ExitStack):
             assert not result.unvalidated, result
 
         return push
+
+
+class WithLocalSources(TarsSettings):
+    """The same, with workers that also read a realistic environment and a dotenv file."""
+
+    def __init__(self, directory: Path, *, is_small: bool) -> None:
+        super().__init__(directory, is_small=is_small)
+        self._sources = LocalSources(directory, is_small=is_small)
+        self.model = create_class(Settings, is_small=is_small, service=SERVICE, **self._sources.class_keywords)
+
+    def work(self, name: str, on_applied: OnApplied) -> None:
+        os.environ |= self._sources.variables
+        super().work(name, on_applied)
 
 
 class Etcd(ExitStack):
