@@ -74,7 +74,7 @@ class Session:
                 )
             raise BrokerError(
                 "no fleet on this broker matches your fleet key. "
-                "Check the broker URL, and whether the key was rotated. "
+                "Check the broker URL, that the broker's ACL lets your user read, and whether the key was rotated. "
                 "If the broker has lost its data, start a worker or import a backup"
             )
         self._widen_if_needed()

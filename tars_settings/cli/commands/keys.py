@@ -28,6 +28,10 @@ FLEET_KEY = "TARS_SETTINGS_FLEET_KEY"
 WRITER_KEY = "TARS_SETTINGS_WRITER_KEY"
 ROOT_ID = "TARS_SETTINGS_ROOT_ID"
 SET_VARIABLE = "Set this on all workers and operator workstations, and restart them:"
+PER_SERVICE_NOTE = (
+    "This key reads every service. A host or CI job with a per-service key needs the output of "
+    "`tars-settings keys worker SERVICE` instead."
+)
 ROOT_STEPS = (
     "Until then, an attacker with the old key can deceive new hosts. Version 0.1.0 ignores the variable.",
     "Then make a new backup: new hosts reject older backups.",
@@ -206,7 +210,7 @@ def _begin_read_rotation(keys: Keys) -> Result:
     environment = _key_variables(keys, keys.rotate_read())
     _warn_of_missing_keys(keys)
     next_step = "Then run: tars-settings keys rotate read --finish"
-    return Result({"environment": environment}, [SET_VARIABLE, *_show(environment), "", next_step])
+    return Result({"environment": environment}, [SET_VARIABLE, *_show(environment), "", PER_SERVICE_NOTE, next_step])
 
 
 def _key_variables(keys: Keys, fleet_key: FleetKey) -> dict[str, str]:
@@ -239,6 +243,7 @@ def _finish_read_rotation(keys: Keys) -> Result:
             "All values are encrypted with the new key. Set this on all workers and operator workstations:",
             *_show(environment),
             "",
+            PER_SERVICE_NOTE,
             "The part after the comma is the old key. Remove it after they have all restarted again.",
         ],
         [] if keys.is_old_key_signed(fleet_key) else [UNSIGNED_NOTE],

@@ -588,3 +588,8 @@ def test_keys_new_names_the_variable_that_hides_the_new_key(ann: Person, tmp_pat
     assert not bob.run("keys", "new").stderr
     ann.type("keys", "remove", "bob")
     assert "TARS_SETTINGS_WRITER_KEY" in bob.run("keys", "new").stderr
+
+
+def test_both_phases_of_a_rotation_say_how_to_get_per_service_keys(ann: Person) -> None:
+    for step in ([], ["--finish"]):
+        assert "keys worker SERVICE" in ann.type("keys", "rotate", "read", *step)
