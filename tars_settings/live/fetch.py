@@ -309,7 +309,7 @@ def _save_last_known_good(
 
 def _log_temporary(service: str, assignments: Sequence[Assignment], runtime: Runtime) -> None:
     if temporary := [assignment for assignment in effective(assignments) if assignment.for_s]:
-        _log.warning(
+        _log.info(
             "%s starts with a temporary override of %s, which expires in %.0f s only if the object is passed to join()",
             service,
             printable(", ".join(sorted({assignment.key for assignment in temporary}))),

@@ -66,9 +66,12 @@ def test_a_script_without_a_writable_disk_gets_the_newest_values(fleet: BrokerFl
 def test_a_script_is_told_that_it_keeps_a_temporary_value(
     tars_fleet: InMemoryFleet, caplog: pytest.LogCaptureFixture
 ) -> None:
+    caplog.set_level("INFO", "tars_settings")
     tars_fleet.push("cron", {"verbose": True}, for_s=600)
     tars_fleet.push("cron", {"keep_days": 8})
+    caplog.clear()
     assert fetch(CronSettings).model_dump() == {"keep_days": 8, "verbose": True}
+    assert {record.levelname for record in caplog.records} == {"INFO"}
     assert "cron starts with a temporary override of verbose" in caplog.text
     assert CronSettings().model_dump() == {"keep_days": 8, "verbose": False}
     tars_fleet.advance(600)

@@ -53,12 +53,12 @@ def apply(path: str, dry_run: bool, prune: bool, reason: str, timeout: str, forc
         differences: dict[str, Changes] = {}
         notes: list[str] = []
         for scope in snapshot.sort_scopes(desired):
-            changes, kept = _compare(snapshot, scope, desired[scope], prune=prune)
+            changes, unknown = _compare(snapshot, scope, desired[scope], prune=prune)
             if changes.keys:
                 differences[scope] = replace(changes, reason=reason)
-            if kept:
+            if unknown:
                 notes.append(
-                    f"{scope} keeps {', '.join(sorted(kept))}: --prune skips secrets and unknown settings. "
+                    f"{scope} keeps {', '.join(sorted(unknown))}: --prune skips settings that no worker defines. "
                     "Use `unset` to remove them."
                 )
         compared = path
@@ -192,7 +192,7 @@ def _find_unlisted_scopes(snapshot: FleetSnapshot, listed: Collection[str]) -> l
 def _compare(
     snapshot: FleetSnapshot, scope: str, desired: Mapping[str, Any], *, prune: bool
 ) -> tuple[Changes, set[str]]:
-    """Return the changes to push, and the keys that pruning keeps because they are secret or unknown."""
+    """Return the changes to push, and the unknown keys that pruning keeps. It keeps secrets too."""
     secrets = KeySet(setting.info.key for setting in snapshot.settings(scope) if setting.info.secret)
     renames = Renames(snapshot, scope)
     for key in desired:
@@ -202,9 +202,10 @@ def _compare(
             )
     surplus = keys_to_prune(snapshot.assignments(scope), renames.with_all_names(desired)) if prune else {}
     kept = masked_keys(snapshot, scope, surplus)
+    unknown = {key for key in kept if not snapshot.report(scope).find(key)}
     different = renames.diff(desired)
     renames.require_one_value(desired, changed=different)
-    return Changes(different, [key for key in surplus if key not in kept]), kept
+    return Changes(different, [key for key in surplus if key not in kept]), unknown
 
 
 def _read_scopes(snapshot: FleetSnapshot, path: str) -> tuple[dict[str, dict[str, Any]], Files]:

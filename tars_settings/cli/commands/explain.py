@@ -1,8 +1,9 @@
 """`explain`: where a value comes from, and which workers override it."""
 
 import json
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from functools import partial
+from itertools import chain
 
 from msgspec.structs import replace
 
@@ -29,6 +30,7 @@ from tars_settings.cli.views.settings import (
     unknown_value_error,
     unreported_warnings,
 )
+from tars_settings.durations import format_duration
 from tars_settings.fleet.display import WorkerNames, format_key, format_reason, format_user
 from tars_settings.fleet.fleet import focused, query_worker, require_snapshot
 from tars_settings.fleet.queries import format_source, parse_overridden
@@ -46,6 +48,7 @@ from tars_settings.fleet.snapshot import (
 from tars_settings.protocol.merge import Assignment, effective, sets_value_at, without_removed
 from tars_settings.protocol.names import overlap
 from tars_settings.protocol.query import InUse
+from tars_settings.protocol.temporary import CANCEL_TTL_S, ends_at
 
 
 @command(
@@ -75,20 +78,22 @@ def explain(service: str, key: str, reveal: bool) -> Result:
     if key:
         pushes = _list_layers(snapshot, service, keys[0], reveal=reveal)
         notes = _find_notes_at(snapshot, service, keys[0])
+        expiries = _format_expiries(snapshot, pushes)
     else:
         pushes = []
         notes = _find_notes_on_any_key(snapshot, service)
+        expiries = _format_expiries(snapshot, chain.from_iterable(map(snapshot.assignments, snapshot.scopes(service))))
 
     data = _describe_provenance(settings, in_use.values(), pushes, notes)
     if not in_use:
-        text = _format_journals(snapshot, service, settings, pushes, notes)
+        text = [*_format_journals(snapshot, service, settings, pushes, notes), *expiries]
         warnings = [*response_warnings(service, response), *_list_warnings(snapshot, service, settings, notes)]
         return Result(data, text, warnings)
     # The table has the worker's own values, so only what it cannot show needs a note.
     remarks = [note for note in notes if note.kind not in ("hidden", "local")]
     table = _describe_in_use(snapshot, service, in_use.values(), is_whole=not key)
     warnings = list(disconnected_warnings(snapshot, service, settings))
-    return Result(data, [*table, notes_table("NOTE", remarks)], warnings)
+    return Result(data, [*table, notes_table("NOTE", remarks), *expiries], warnings)
 
 
 def _describe_provenance(
@@ -122,6 +127,17 @@ def _format_journals(
         _layers_table(snapshot, scope, pushes, settings),
         notes_table("NOTE", notes, WorkerNames(snapshot.workers(scope))),
     ]
+
+
+def _format_expiries(snapshot: FleetSnapshot, pushes: Iterable[Assignment]) -> list[Line]:
+    """Return a line for each temporary override among *pushes*, with the time that it has left."""
+    lines = []
+    for push in pushes:
+        if push.for_s > CANCEL_TTL_S:
+            left = format_duration(max(0, ends_at(push) - int(snapshot.pushes.now())))
+            key = format_key(snapshot, push.scope, push.key)
+            lines.append(styled(f"The temporary override of {key} in {push.scope} expires in {left}.", "warning"))
+    return lines
 
 
 def _list_warnings(

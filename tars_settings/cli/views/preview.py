@@ -23,7 +23,8 @@ def preview(fleet: Fleet, plan: PlannedPush, together_with: Collection[PlannedPu
     """Return the diff of a push and the workers that it affects. *together_with* is as in `preview_plan`."""
     scope, snapshot = plan.scope, fleet.snapshot(plan.scope, *(other.scope for other in together_with))
     effects, formatter = preview_plan(snapshot, plan, together_with), partial(format_value, snapshot, scope)
-    lines = [Line(Span(scope, "strong"), "  ", Span(summarize_impact(effects.impact), "dim"))]
+    summary = summarize_impact(effects.impact, is_invalid=bool(plan.objections))
+    lines = [Line(Span(scope, "strong"), "  ", Span(summary, "dim"))]
     lines += diff_lines(effects.differences, formatter)
     lines += [Line(Span(f"  = {format_key(snapshot, scope, key)}: unchanged", "dim")) for key in effects.unchanged]
     lines += impact_lines(describe_caveats(snapshot, effects))

@@ -60,7 +60,10 @@ class Difference(Struct, frozen=True, omit_defaults=True):
     new_source: str = ""
     """The same for the new value, which an unset uncovers."""
     is_masked: bool = False
-    """Whether the part is masked only because its setting contains a secret. `old` and `new` are then the mask."""
+    """Whether the part is masked only because its setting contains a secret, or because no class defines it.
+
+    `old` and `new` are then the mask.
+    """
 
 
 class _Value(NamedTuple):

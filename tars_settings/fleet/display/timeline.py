@@ -280,8 +280,13 @@ class Timeline:
         if is_old_known and is_single_name and is_scalar:
             # Only a missing value or a dict lets defaults and inherited values show through.
             mask = partial(self._mask, scope, key, is_secret=is_secret)
-            return find_differences(key, old, new, mask, report.find(key))
-        return self._compare_with_past(action, scope, key, is_secret=is_secret)
+            differences = find_differences(key, old, new, mask, report.find(key))
+        else:
+            differences = self._compare_with_past(action, scope, key, is_secret=is_secret)
+        if is_secret or report.find(key):
+            return differences
+        # A setting that no class defines is masked as a precaution, and is not known to be a secret.
+        return [replace(it, is_secret=False, is_masked=it.is_masked or it.is_secret) for it in differences]
 
     def _compare_with_past(self, action: _Action, scope: str, key: str, *, is_secret: bool) -> list[Difference]:
         """Like `_find_differences`, but rebuild both values from the scope's history, its parents and the defaults."""

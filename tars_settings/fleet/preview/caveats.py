@@ -15,10 +15,12 @@ from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.text import plural
 
 
-def summarize_impact(impact: Impact) -> str:
+def summarize_impact(impact: Impact, *, is_invalid: bool = False) -> str:
     """Return how many workers would get the full change, as a phrase."""
     if not impact.workers:
         return "no known workers"
+    if is_invalid:
+        return "fails validation, so workers may reject it"
     return f"{impact.online + impact.offline:,} of {plural(impact.workers, 'worker')} would get the full change"
 
 

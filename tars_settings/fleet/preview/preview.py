@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.display.differences import DEFAULT, Difference, find_differences, key_of_part
@@ -50,11 +51,14 @@ def preview_plan(snapshot: FleetSnapshot, plan: PlannedPush, together_with: Iter
     roots = [key for key in keys if keys.keys().isdisjoint(keys_above(key)[1:])]
     outcome = Outcome(snapshot, after, scope, roots)
     differences = {key: [*found, *_pinned_defaults(outcome, key)] for key, found in outcome.differences.items()}
+    impact = find_impact(outcome, own)
+    if plan.objections:  # No worker is known to accept the values.
+        impact = replace(impact, online=0, offline=0)
     return Preview(
         scope,
         with_typed_labels(snapshot, scope, chain.from_iterable(differences.values())),
         tuple(key for key in roots if not differences[key]),
-        find_impact(outcome, own),
+        impact,
     )
 
 

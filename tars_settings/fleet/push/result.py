@@ -166,10 +166,20 @@ class PushResult(Struct, frozen=True):
 
 
 def describe_unvalidated(unvalidated: Iterable[WorkerKey]) -> list[str]:
-    """Return one warning for each distinct reason in `PushResult.unvalidated`."""
+    """Return one warning for each distinct reason in `PushResult.unvalidated`. Overridden keys are one reason."""
     workers = defaultdict[str, list[str]](list)
+    overridden = defaultdict[str, list[WorkerKey]](list)
     for it in unvalidated:
-        workers[it.message].append(it.worker)
+        if it.key:
+            overridden[it.worker].append(it)
+        else:
+            workers[it.message].append(it.worker)
+    for worker, items in overridden.items():
+        reason = items[0].message
+        if len(items) > 1:
+            keys = list_names([it.key for it in items], MAX_NAMES)
+            reason = f"{keys} are overridden, so their new values were checked only against the schema"
+        workers[reason].append(worker)
     return [
         f"Pre-flight validation was incomplete on {list_names(names, MAX_NAMES)}: {reason}."
         for reason, names in workers.items()

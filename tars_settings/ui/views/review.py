@@ -84,11 +84,10 @@ def describe_preview(snapshot: FleetSnapshot, plan: PlannedPush) -> PreviewAnswe
     impact = preview.impact
     caveats = [describe_impact(line) for line in describe_caveats(snapshot, preview)]
     diff = describe_differences(snapshot, scope, preview.differences)
-    is_complete = 0 < impact.workers == impact.online + impact.offline and not plan.objections
+    is_complete = 0 < impact.workers == impact.online + impact.offline
+    summary = summarize_impact(impact, is_invalid=bool(plan.objections))
     unchanged = [format_key(snapshot, scope, key) for key in preview.unchanged]
-    return PreviewAnswer(
-        diff=diff, unchanged=unchanged, summary=summarize_impact(impact), is_complete=is_complete, caveats=caveats
-    )
+    return PreviewAnswer(diff=diff, unchanged=unchanged, summary=summary, is_complete=is_complete, caveats=caveats)
 
 
 def describe_exemptions(snapshot: FleetSnapshot, service: str, canary: Sequence[str]) -> list[ImpactAnswer]:

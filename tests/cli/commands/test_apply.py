@@ -49,7 +49,7 @@ def test_prune_removes_what_the_files_do_not_have_except_secrets(ann: Person, jo
     ann.type("push", "stt-worker", "log_level=DEBUG", "audio.device=usb", "api_key=sesame")
     ann.type("push", "stt-worker@kitchen", "chunk_bytes=1")
     ann.type("push", "stt-worker", "silence_s=9", "--for", "1h")
-    assert "stt-worker keeps api_key" in ann.type("apply", file, "--prune")
+    assert "unset`" not in ann.type("apply", file, "--prune"), "workers need the secret"
     assert kitchen.current.api_key.get_secret_value() == "sesame"
     assert kitchen.current.model_dump(exclude={"api_key"}) == SttSettings(
         silence_s=2, vad_threshold=0.7, audio={"gain": 2}, chunk_bytes=1

@@ -12,7 +12,7 @@ from pydantic import Field
 from tars_settings import Settings
 from tars_settings.cli.registry import COMMANDS
 from tars_settings.testing import InMemoryFleet
-from tests.support.command_line import Person
+from tests.support.command_line import OldSttSettings, Person
 
 pytestmark = pytest.mark.in_memory
 
@@ -152,3 +152,17 @@ def test_a_canary_may_return_to_the_value_that_its_workers_started_with(ann: Per
     ann.type("push", "api", "port=9")
     ann.type("push", "api", "port=80", "--canary", "canary", "--bake", "1s")
     assert [(live.current.port, live.status.restart) for live in lives] == 3 * [(80, ())]
+
+
+@pytest.mark.in_memory
+def test_no_worker_is_counted_as_getting_an_invalid_rollback(ann, join) -> None:
+    lenient = join("kitchen")
+    ann.type("push", "stt-worker", "vad_threshold=0.9")
+    ann.type("push", "stt-worker", "vad_threshold=0.6")
+    lenient.close()
+    strict = join("attic", OldSttSettings)
+    ann.type("status", "--forget")
+    assert "workers may reject it" in ann.type("rollback", "stt-worker", "--dry-run")
+    assert ann.read("rollback", "stt-worker", "--dry-run")["impact"]["online"] == 0
+    ann.type("rollback", "stt-worker", exit_code=1)
+    assert strict.current.vad_threshold != 0.9

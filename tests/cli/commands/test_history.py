@@ -10,7 +10,7 @@ from unittest.mock import patch
 
 import pytest
 
-from tars_settings import Fleet
+from tars_settings import Fleet, Settings
 from tars_settings.cli.commands import history
 from tars_settings.cli.views.history import format_records
 from tars_settings.fleet.display.timeline import Timeline
@@ -124,3 +124,19 @@ def test_only_a_terminal_omits_older_entries(ann: Person, join: Join, monkeypatc
     monkeypatch.setattr(history, "terminal_width", lambda _: 80)
     assert "1 older record not shown" in ann.type("history", SERVICE)
     assert ann.type("history", SERVICE, "--since", "1d").count("silence_s") == 3
+
+
+@pytest.mark.in_memory
+def test_a_removed_setting_is_masked_but_not_called_a_secret(ann: Person, join: Join) -> None:
+    class NextRelease(Settings, service=SERVICE):
+        gate: float = 0.5
+
+    old = join("kitchen")
+    for number in (1, 2):
+        ann.type("push", SERVICE, f"chunk_bytes={number}", f"api_key=sesame-{number}")
+    old.close()
+    join("attic", NextRelease)
+    ann.type("status", "--forget")
+    history = ann.type("history", SERVICE)
+    assert re.search(r"chunk_bytes: +\*+ → \*+ \(masked value changed\)", history)
+    assert re.search(r"api_key: +\*+ → \*+ \(secret changed\)", history)

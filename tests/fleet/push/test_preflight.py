@@ -131,6 +131,16 @@ def test_a_value_that_another_scope_overrides_on_every_worker_is_validated(
     )
 
 
+def test_overridden_keys_share_one_warning(ann: Person, join: Join, fleet: Fleet) -> None:
+    join("attic", ModelSettings, STT_MODEL="base", STT_SILENCE_S="3")
+    wait_for(fleet, 1)
+    result = fleet.push(SERVICE, {"model": "large", "silence_s": 2})
+    assert [it.key for it in result.unvalidated] == ["model", "silence_s"]
+    assert result.warnings == (
+        WARNING.format("model, silence_s are overridden, so their new values were checked only against the schema"),
+    )
+
+
 def test_a_value_that_every_environment_overrides_is_reported(ann: Person, join: Join, fleet: Fleet) -> None:
     join("attic", ModelSettings, STT_MODEL="base", STT_AUDIO__GAIN="2")
     wait_for(fleet, 1)
