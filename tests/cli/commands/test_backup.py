@@ -1,6 +1,7 @@
 """`export` and `import`."""
 
 import json
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -174,6 +175,13 @@ def test_a_file_of_another_fleet_is_refused(ann: Person, broker: Mosquitto, tmp_
         assert broker.retained() == messages
     assert "line 1 is not part of a tars-settings export" in ann.type("import", "-", stdin="hello", exit_code=3)
     assert "cannot be read" in ann.type("import", "/nowhere", exit_code=3)
+
+
+def test_a_file_of_blank_lines_is_refused_quickly(tmp_path: Path) -> None:
+    (tmp_path / "backup").write_text("\n" * 200_000)
+    start_s = time.process_time()
+    assert "is empty" in Person("bob", tmp_path).type("import", tmp_path / "backup", exit_code=3)
+    assert time.process_time() - start_s < 5
 
 
 def test_an_empty_backup_is_refused(tmp_path: Path) -> None:
