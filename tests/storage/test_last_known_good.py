@@ -53,6 +53,13 @@ def test_saved_settings_are_there_for_the_next_process(directory: Path, store: L
     assert LastKnownGood(directory, [KEY]).load("tts") == b"other"
 
 
+def test_saving_recreates_a_deleted_state_directory(directory: Path, store: LastKnownGood) -> None:
+    store.save("stt", b"old")
+    shutil.rmtree(directory.parent)
+    store.save("stt", SETTINGS)
+    assert LastKnownGood(directory, [KEY]).load("stt") == SETTINGS
+
+
 def test_the_next_process_does_not_write_equal_settings_again(directory: Path, store: LastKnownGood) -> None:
     store.save("stt", SETTINGS)
     (file,) = directory.iterdir()
