@@ -12,6 +12,8 @@ MAX_PACKET_BYTES = 256 * 1024
 """The largest packet that a broker may send to this process."""
 MAX_LINES = 32
 """The maximum number of lines read from one topic. A peer never writes more."""
+MAX_ROOT_ROTATIONS = MAX_LINES - 2
+"""The trust topic keeps a line for each rotation of the root key, and needs two more for documents (T3, T8)."""
 MAX_NESTING = 64
 """The maximum depth of arrays and objects in a line. It is explicit because JSON libraries differ in their limits."""
 MAX_INTEGER = 2**53 - 1

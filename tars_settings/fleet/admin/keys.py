@@ -26,6 +26,7 @@ from tars_settings.fleet.push.plan import draft_push
 from tars_settings.fleet.push.prepare import with_time
 from tars_settings.fleet.push.signing import write_journal
 from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.limits import MAX_ROOT_ROTATIONS
 from tars_settings.protocol.crypto import Cipher, FleetKey, Signer
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.legacy.markers import undo_marker, with_note
@@ -168,11 +169,13 @@ class Keys:
         self._require_fresh_server()
         path = self._config.state_dir / ROOT_KEY_FILE
         new_path = path.with_name(f"new-{ROOT_KEY_FILE}")
-        if not new_path.exists():  # An interrupted attempt may already have published an existing key (T3).
-            # Save the key before publishing it: a lost root key cannot be replaced.
-            write_private_file(new_path, f"{Signer(os.urandom(32))}\n".encode())
-        new_key = Signer.parse(read_private_file(new_path).decode())
+        # An interrupted attempt may already have published an existing key (T3).
+        new_key = Signer.parse(read_private_file(new_path).decode()) if new_path.exists() else Signer(os.urandom(32))
         if new_key.public_key != self._store.trust.root:
+            if len(self._store.trust.root_changes) >= MAX_ROOT_ROTATIONS:
+                raise PushError(f"the root key can be rotated only {MAX_ROOT_ROTATIONS} times", "create a new fleet")
+            # Save the key before publishing it: a lost root key cannot be replaced.
+            write_private_file(new_path, f"{new_key}\n".encode())
             self._publish(replace(self._document, root=new_key.public_key), "new root key", new_key)
         fleet_key = replace(self._config.fleet_key, later_roots=self._store.trust.root_ids)
         self._config = dataclasses.replace(self._config, fleet_key=fleet_key)

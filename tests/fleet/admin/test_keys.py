@@ -225,6 +225,21 @@ def test_an_interrupted_root_rotation_continues_with_its_key(owner: InMemoryFlee
     assert not staged.exists()
 
 
+def test_root_rotations_stop_while_operators_can_still_be_changed(owner: InMemoryFleet) -> None:
+    for _ in range(30):
+        path = owner.keys.rotate_root()
+    staged = path.with_name("new-root.key")
+    with pytest.raises(PushError, match="can be rotated only 30 times"):
+        owner.keys.rotate_root()
+    assert not staged.exists()
+
+    shutil.copy(path, staged)  # As if the last rotation had been interrupted.
+    assert owner.keys.rotate_root() == path
+    owner.keys.add("bob", new_signer().public_key)
+    with Fleet() as reader:
+        assert "bob" in grants(reader)
+
+
 def test_a_fleet_key_rotation_encrypts_every_signed_message_with_the_new_key(owner: InMemoryFleet) -> None:
     owner.push("api", {"rate": 5})
     (old,) = owner.config.require_fleet_key().read_keys
