@@ -153,6 +153,7 @@ class InMemoryFleet(Fleet):
         return result
 
     def _wait_for_workers(self) -> None:
+        _require_running_clock()
         for live in self._own_lives():
             live.wait_until_ready(TIMEOUT_S)
         self._wait_until_settled()
@@ -217,3 +218,16 @@ class InMemoryFleet(Fleet):
         _open_fleets.remove(self)
         for fleet in later:
             fleet._variables.start()
+
+
+def _require_running_clock() -> None:
+    """Raise RuntimeError if freezegun has stopped this library's timers, because a push would wait forever.
+
+    The fixture cannot prevent that for a `@freeze_time` decorator, which reads its configuration at import time.
+    """
+    if getattr(time.monotonic, "__module__", "") != "freezegun.api":
+        return
+    start_s = time.monotonic()
+    time.sleep(0.02)  # Longer than a clock tick on Windows.
+    if time.monotonic() == start_s:
+        raise RuntimeError('freezegun has stopped the fleet\'s timers: pass ignore=["tars_settings"] to freeze_time')

@@ -37,3 +37,42 @@ def test_the_plugin_loads_nothing_until_a_test_uses_it(tmp_path: Path) -> None:
     )
     loaded = set(run(tmp_path, "-c", program).split())
     assert loaded == {"tars_settings", "tars_settings.testing", "tars_settings.testing.plugin"}
+
+
+FROZEN_TESTS = """
+import time
+
+import pytest
+from freezegun import config, freeze_time
+from tars_settings import Settings, join
+
+class App(Settings, service="app"):
+    rate: int = 1
+
+def push(fleet):
+    with join(App) as live:
+        fleet.push("app", {"rate": 5})
+        assert live.current.rate == 5
+
+def test_block(tars_fleet):
+    with freeze_time("2020-01-01"):
+        push(tars_fleet)
+        assert time.time() == 1577836800
+
+@freeze_time("2020-01-01", ignore=["tars_settings"])
+def test_decorator_that_ignores_the_library(tars_fleet):
+    push(tars_fleet)
+
+@freeze_time("2020-01-01")
+def test_plain_decorator(tars_fleet):
+    with pytest.raises(RuntimeError, match="pass ignore="):
+        push(tars_fleet)
+
+def test_without_the_fixture():
+    assert "tars_settings" not in config.settings.default_ignore_list
+"""
+
+
+def test_a_push_does_not_hang_under_freezegun(tmp_path: Path) -> None:
+    (tmp_path / "test_frozen.py").write_text(FROZEN_TESTS)
+    assert "4 passed" in run(tmp_path, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--timeout", "30")
