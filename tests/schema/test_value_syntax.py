@@ -170,7 +170,14 @@ def test_a_duration_adds_up_its_units() -> None:
     assert parse_duration(" 1D2h3m4.5s ") == 86_400 + 7_200 + 180 + 4.5
 
 
-@pytest.mark.parametrize("text", ["", "m", "1m1h"])
+@pytest.mark.parametrize(
+    ("text", "seconds"), [("500ms", 0.5), ("2.5ms", 0.0025), ("5min", 300), ("1h5min30", 3930), ("1m1s250ms", 61.25)]
+)
+def test_a_duration_may_have_ms_and_min(text: str, seconds: float) -> None:
+    assert parse_duration(text) == seconds
+
+
+@pytest.mark.parametrize("text", ["", "m", "1m1h", "ms", "5ms1s", "1m1min", "1.5.5ms"])
 def test_a_duration_needs_a_number_and_units_in_order(text: str) -> None:
     with pytest.raises(ValueError, match="is not a duration"):
         parse_duration(text)
