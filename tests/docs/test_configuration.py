@@ -43,6 +43,8 @@ MEANINGS = {
     **{("bool", text): True for text in ("on", "yes", "1", "true")},
     ("timedelta", "10m"): timedelta(minutes=10),
     ("timedelta", "1h30m"): timedelta(minutes=90),
+    ("timedelta", "10min"): timedelta(minutes=10),
+    ("timedelta", "500ms"): timedelta(milliseconds=500),
     ("timedelta", "45"): timedelta(seconds=45),
     ("list[str]", "a,b"): ["a", "b"],
     ("list[str]", '["a,b","c"]'): ["a,b", "c"],

@@ -8,6 +8,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from tars_settings.cli.command import argument, command, is_json, option
+from tars_settings.cli.formats.ambiguous_values import warn_of_boolean_strings
 from tars_settings.cli.formats.read_values import (
     SUFFIXES,
     find_repeated_keys,
@@ -113,6 +114,7 @@ def _plan_scopes(
             suspects = _find_invalid_files(fleet, scope, changes, files[scope], force=force)
             error.add_note(f"Nothing was pushed. The error is under {scope} in {' or '.join(suspects)}.")
             raise
+        warn_of_boolean_strings(fleet.snapshot(), scope, changes.values)
         plans.append(plan)
     return plans
 

@@ -14,6 +14,7 @@ from typing import Any, ClassVar, NamedTuple
 
 from dotenv.parser import parse_stream
 
+from tars_settings.cli.formats.ambiguous_values import warn_of_leading_zeros
 from tars_settings.cli.formats.size_limit import Budget, YamlBudget, require_short_blanks, require_short_toml_keys
 from tars_settings.cli.terminal.output import warn
 from tars_settings.errors import PushError, StorageError
@@ -184,10 +185,11 @@ def read_object_file(name: str) -> dict[str, Any]:
 
 
 def read_values(snapshot: FleetSnapshot, scope: str, content: Mapping[str, Any]) -> dict[str, Any]:
-    """Convert a parsed YAML, TOML or JSON object to the values to push, by key."""
+    """Convert a parsed YAML, TOML or JSON object to the values to push, by key. Warns about leading zeros."""
     schema = snapshot.schema(scope)
     values = dict(_flatten(snapshot, scope, schema, content))
     _require_pushable_size(scope, values)
+    warn_of_leading_zeros(values)
     if schema.properties:  # Strings are parsed by the field's type: "10m" may be a duration.
         return snapshot.parse(scope, values)
     return {key: parse_value([], value) for key, value in values.items()}
