@@ -16,6 +16,7 @@ from tars_settings.cli.terminal.output import Result, Table, format_time, is_ter
 from tars_settings.cli.terminal.style import Line, Span, styled
 from tars_settings.cli.terminal.table import PIPE_HINT, Column
 from tars_settings.cli.views.common import (
+    MAX_IDENTICAL_NOTES,
     MAX_REPEATED_LENGTH,
     SAME_NOTE,
     WORKER_COLUMN,
@@ -31,7 +32,15 @@ from tars_settings.connection.servers import has_several_servers
 from tars_settings.fleet.admin import Verdict, load_operator_config
 from tars_settings.fleet.display import WorkerNames
 from tars_settings.fleet.fleet import Fleet, find_gone_workers, focused, require_snapshot
-from tars_settings.fleet.snapshot import Advice, FleetSnapshot, advise, describe_problems
+from tars_settings.fleet.snapshot import (
+    Advice,
+    FleetSnapshot,
+    Note,
+    advise,
+    describe_problems,
+    format_example,
+    identify_problems,
+)
 from tars_settings.protocol.names import ALL, service_of
 from tars_settings.protocol.status import is_frozen
 from tars_settings.text import list_names, plural
@@ -116,7 +125,7 @@ def _format_workers(
         return [_summarise(workers), _worker_table(shown), *_list_advice(remedies, worker_names)]
     return [
         _summarise(workers),
-        *_problem_tables(shown, worker_names),
+        *_problem_tables(shown, advice, worker_names),
         *_list_restarts(snapshot, service, worker_names),
         *_list_advice([it for it in remedies if it.note.is_problem], worker_names),
     ]
@@ -225,14 +234,34 @@ def _worker_rows(worker: Mapping[str, Any]) -> Iterator[tuple[str, Span, Span]]:
     return ((worker["worker"], state, note) for note in notes or [Span("")])
 
 
-def _problem_tables(workers: Sequence[Mapping[str, Any]], worker_names: WorkerNames) -> list[Table]:
-    """Return a table of problems by worker, and a table of the affected groups."""
+def _problem_rows(workers: Sequence[Mapping[str, Any]], advice: Sequence[Advice]) -> list[tuple[str, Span, Span]]:
+    """Return a row for each problem of each worker, the most widespread first. Many workers share one example."""
+    notes = defaultdict[str, list[Note]](list)
+    for note, _ in advice:
+        notes[note.worker].append(note)
+    problems = defaultdict[tuple[Span, str], dict[str, str]](dict)
+    for worker in workers:
+        name = worker["worker"]
+        for text, identity in identify_problems(notes[name]).items():
+            problems[_state(worker), identity][name] = text
+
     rows = []
+    for state, identity in sorted(problems, key=lambda problem: -len(problems[problem])):
+        texts = problems[state, identity]
+        if len(texts) > MAX_IDENTICAL_NOTES:
+            texts = dict.fromkeys(texts, format_example(list(texts.values())))
+        rows += [(name, state, Span(text, "bad")) for name, text in texts.items()]
+    return rows
+
+
+def _problem_tables(
+    workers: Sequence[Mapping[str, Any]], advice: Sequence[Advice], worker_names: WorkerNames
+) -> list[Table]:
+    """Return a table of problems by worker, and a table of the affected groups."""
+    rows = _problem_rows(workers, advice)
     sizes = Counter[str]()
     affected = Counter[str]()
     for worker in workers:
-        for problem in worker["problems"]:
-            rows.append((worker["worker"], _state(worker), Span(problem, "bad")))
         groups = [f"{service_of(worker['worker'])}@{group}" for group in worker["groups"]]
         sizes.update(groups)
         if worker["problems"]:

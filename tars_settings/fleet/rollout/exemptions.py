@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
-from tars_settings.fleet.rollout.monitor import fingerprint
+from tars_settings.fleet.snapshot.notes import fingerprint
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.text import list_names
 

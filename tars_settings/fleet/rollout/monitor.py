@@ -11,13 +11,12 @@ not clean                                                never
 After an allowed exit, a replacement must come online on the same host, under any process number.
 """
 
-import re
 from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from tars_settings.fleet.observer import Departure
-from tars_settings.fleet.snapshot.notes import Note, status_notes
+from tars_settings.fleet.snapshot.notes import Note, fingerprint, status_notes
 from tars_settings.fleet.snapshot.workers import Worker, has_reported_exit
 
 
@@ -196,8 +195,3 @@ class Monitor:
 def _identify(worker: Worker) -> tuple[str, str]:
     """Return the name and the run ID of a process. The ID is empty for a version that reports none."""
     return worker.name, worker.status.run
-
-
-def fingerprint(problem: str) -> str:
-    """Return an identity for a problem that stays the same when `disk: 91% full` becomes `disk: 92% full`."""
-    return re.sub(r"\d+", "", problem)

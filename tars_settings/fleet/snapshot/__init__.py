@@ -8,7 +8,13 @@ from tars_settings.fleet.snapshot.desired_state import is_same, keys_to_prune, v
 from tars_settings.fleet.snapshot.formatting import format_line, format_value, mask_secrets
 from tars_settings.fleet.snapshot.holdings import Holding, Obstacle, WorkerView
 from tars_settings.fleet.snapshot.masking import masked_keys, masked_settings
-from tars_settings.fleet.snapshot.notes import Note, describe_problems, local_notes
+from tars_settings.fleet.snapshot.notes import (
+    Note,
+    describe_problems,
+    format_example,
+    identify_problems,
+    local_notes,
+)
 from tars_settings.fleet.snapshot.outliers import Override
 from tars_settings.fleet.snapshot.settings import USAGE_FIELDS, OutlierReason, Outliers, Setting
 from tars_settings.fleet.snapshot.snapshot import (
@@ -41,9 +47,11 @@ __all__ = [
     "application_of",
     "classes_of",
     "describe_problems",
+    "format_example",
     "format_line",
     "format_value",
     "has_reported_exit",
+    "identify_problems",
     "is_same",
     "keys_to_prune",
     "list_overrides",

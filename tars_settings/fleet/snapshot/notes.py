@@ -5,7 +5,9 @@ The CLI, the metrics and the web UI count and group notes by kind. To add a kind
 clear the note, add that to `advice.ADVICE`. Then add a row that follows the advice to tests/cli/advice.
 """
 
-from collections.abc import Iterable, Iterator
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -128,3 +130,32 @@ def in_own_terms(notes: Iterable[Note], worker: Worker, view: WorkerView) -> lis
 def describe_problems(notes: Iterable[Note]) -> list[str]:
     """Return one message for each distinct problem."""
     return list(dict.fromkeys(str(note) for note in notes if note.is_problem))
+
+
+def fingerprint(problem: str) -> str:
+    """Return an identity for a problem that stays the same when `disk: 91% full` becomes `disk: 92% full`."""
+    return re.sub(r"\d+", "", problem)
+
+
+def identify_problems(notes: Iterable[Note]) -> dict[str, str]:
+    """Return, by message, the identity under which each problem of one worker is grouped with those of others.
+
+    Only what the application reports is grouped despite its numbers. In a rejection, they are part of a key or a limit.
+    """
+    problems = {str(note): note for note in notes if note.is_problem}
+    counts = Counter(map(fingerprint, problems))
+    identities = {}
+    for text, note in problems.items():
+        is_ambiguous = counts[fingerprint(text)] > 1  # Such as `disk1: full` beside `disk2: full`.
+        if note.kind == "reported" and not is_ambiguous:
+            identities[text] = fingerprint(text)
+        else:
+            identities[text] = text
+    return identities
+
+
+def format_example(messages: Sequence[str]) -> str:
+    """Return the first message of a grouped problem, and say so if the others have other numbers."""
+    if len(set(messages)) == 1:
+        return messages[0]
+    return f"{messages[0]} (numbers vary)"

@@ -32,6 +32,20 @@ def test_a_large_fleet_has_a_summary_with_equal_problems_together(ann: Person, b
     ]
 
 
+def test_problems_that_differ_only_in_numbers_share_the_first_row(ann: Person, broker: Mosquitto) -> None:
+    invent_worker(ann.fleet, broker, "attic", Status("ready", problems=("fan: stuck",)))
+    texts = [f"errors: {number}% failed" for number in range(5, 29)]
+    for number, text in enumerate(texts):
+        invent_worker(ann.fleet, broker, f"g{number:02}", Status("ready", problems=(text,), groups=("berlin",)))
+    lines = ann.type("status", exit_code=1).splitlines()
+    assert [" ".join(line.split()) for line in lines[2:4]] == [
+        "24 workers in berlin unhealthy errors: 5% failed (numbers vary)",
+        "stt-worker@attic unhealthy fan: stuck",
+    ]
+    printed = ann.type("status", "--json", exit_code=1)
+    assert all(text in printed for text in texts)
+
+
 def test_prometheus_can_read_the_metrics(ann: Person, join: Join, broker: Mosquitto) -> None:
     parser = pytest.importorskip("prometheus_client.parser")
     join("kitchen", TARS_SETTINGS_GROUPS="berlin,rev-b"), join("attic", OldSttSettings)

@@ -312,3 +312,32 @@ def test_pushes_to_some_groups_do_not_displace_those_to_all_affected_workers(lam
         live.set_problem("disk", "almost full")
     wait_until(lambda: home(lamps).worker_problems.affected == 4)
     assert listed_changes(lamps) == [("gateway", "poll_s"), (f"gateway@{site}", "batch_size"), ("gateway", "log_level")]
+
+
+def test_problems_that_differ_only_in_numbers_are_one_problem(lamps: InMemoryFleet) -> None:
+    for number in range(6):
+        live = lamps.join(LampSettings, instance=f"hall-{number}", groups=["hall"])
+        live.set_problem("errors", f"{8 + number}% failed")
+    live.set_problem("bulb", "dim")
+    lamps.settle()
+    errors, bulb = home(lamps).worker_problems.listed
+    assert (errors.text, errors.group) == ("errors: 8% failed (numbers vary)", problems.GroupShare("lamp@hall", 6, 6))
+    assert (bulb.text, bulb.count) == ("bulb: dim", 1)
+
+
+def test_numbered_problems_of_one_worker_are_all_listed(lamps: InMemoryFleet) -> None:
+    live = lamps.join(LampSettings)
+    live.set_problem("bulb1", "dim")
+    live.set_problem("bulb2", "dim")
+    lamps.settle()
+    assert [problem.text for problem in home(lamps).worker_problems.listed] == ["bulb1: dim", "bulb2: dim"]
+
+
+def test_rejections_with_different_limits_are_different_problems(lamps: InMemoryFleet) -> None:
+    class StricterLampSettings(LampSettings, service="lamp"):
+        level: int = Field(default=5, le=6)
+
+    lamps.join(StrictLampSettings, instance="a")
+    lamps.join(StricterLampSettings, instance="b")
+    lamps.push("lamp", {"level": 9}, force=True)
+    assert [problem.count for problem in home(lamps).worker_problems.listed] == [1, 1]

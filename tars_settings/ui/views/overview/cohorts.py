@@ -13,6 +13,7 @@ from tars_settings.fleet.snapshot import (
     WorkerView,
     advise,
     has_reported_exit,
+    identify_problems,
     workers_by_view,
 )
 from tars_settings.protocol.names import ALL
@@ -54,6 +55,18 @@ class Cohort:
         """The problems by message. What a worker reported before it lost its connection is out of date."""
         found = {str(advice.note): advice for advice in self.advice if advice.note.is_problem}
         return {CONNECTION_LOST: next(iter(found.values()))} if self.health == "lost" else found
+
+    @cached_property
+    def messages(self) -> dict[str, str]:
+        """The keys of `problems`, by the identity under which they are grouped with those of other cohorts."""
+        if self.health == "lost":
+            return {CONNECTION_LOST: CONNECTION_LOST}
+        identities = identify_problems(advice.note for advice in self.advice)
+        return {identity: text for text, identity in identities.items()}
+
+    def get_problem(self, identity: str) -> Advice:
+        """Return the problem for a key of `messages`."""
+        return self.problems[self.messages[identity]]
 
 
 def find_cohorts(snapshot: FleetSnapshot) -> list[Cohort]:

@@ -1,4 +1,4 @@
-"""The workers' problems, grouped by message, each with its remedy, its location and the recent changes there."""
+"""The workers' problems, grouped, each with its remedy, its location and the recent changes there."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from msgspec import Struct
 
 from tars_settings.fleet.display import Timeline
-from tars_settings.fleet.snapshot import ADVICE, Advice, FleetSnapshot
+from tars_settings.fleet.snapshot import ADVICE, Advice, FleetSnapshot, format_example
 from tars_settings.protocol.status import is_frozen
 from tars_settings.ui.answers import MAX_NAMES
 from tars_settings.ui.views.history import HistoryEntry
@@ -29,6 +29,7 @@ class Problem(Struct, frozen=True):
 
     service: str
     text: str
+    """One example, if the workers report different numbers."""
     remedy: str
     """Empty if there is none, or if the text contains it."""
     key: str
@@ -65,8 +66,8 @@ def list_problems(
     largest_first = sorted(found, key=lambda problem: (-count_workers(found[problem]), problem))
     recent = RecentChanges(snapshot, timeline, everyone)
     listed = []
-    for service, text in largest_first[:MAX_PROBLEMS]:
-        listed.append(_describe_problem(snapshot, text, found[service, text], recent))
+    for service, identity in largest_first[:MAX_PROBLEMS]:
+        listed.append(_describe_problem(snapshot, identity, found[service, identity], recent))
     return Problems(
         listed,
         omitted=len(found) - len(listed),
@@ -76,20 +77,22 @@ def list_problems(
     )
 
 
-def _describe_problem(snapshot: FleetSnapshot, text: str, affected: Sequence[Cohort], recent: RecentChanges) -> Problem:
-    example = min(affected, key=lambda cohort: cohort.problems[text].note.scope)
-    advice = example.problems[text]
+def _describe_problem(
+    snapshot: FleetSnapshot, identity: str, affected: Sequence[Cohort], recent: RecentChanges
+) -> Problem:
+    example = min(affected, key=lambda cohort: cohort.get_problem(identity).note.scope)
+    advice = example.get_problem(identity)
     names = sorted(worker.name for cohort in affected for worker in cohort.workers)
     return Problem(
         service=example.first.service,
-        text=text,
+        text=format_example([cohort.messages[identity] for cohort in affected]),
         remedy=_describe_remedy(example, advice),
         key=advice.note.key,
         scope=advice.note.scope,
         count=len(names),
         workers=names[:MAX_NAMES],
         group=_find_group(snapshot, affected) if len(names) > MAX_NAMES else None,
-        changes=_list_changes(example, text, affected, recent),
+        changes=_list_changes(example, identity, affected, recent),
     )
 
 
@@ -100,12 +103,14 @@ def _describe_remedy(cohort: Cohort, advice: Advice) -> str:
     return advice.text
 
 
-def _list_changes(example: Cohort, text: str, affected: Sequence[Cohort], recent: RecentChanges) -> list[HistoryEntry]:
+def _list_changes(
+    example: Cohort, identity: str, affected: Sequence[Cohort], recent: RecentChanges
+) -> list[HistoryEntry]:
     if example.health == "lost" or is_frozen(example.first.status):
         return []
-    kind = example.problems[text].note.kind
+    kind = example.get_problem(identity).note.kind
     if kind == "refused":
-        return recent.list_rejected(cohort.problems[text].note for cohort in affected)
+        return recent.list_rejected(cohort.get_problem(identity).note for cohort in affected)
     if kind == "reported":
         return recent.list_in_effect(affected)
     return []  # The other kinds have a known cause, which their text or remedy gives.
@@ -114,8 +119,8 @@ def _list_changes(example: Cohort, text: str, affected: Sequence[Cohort], recent
 def _by_problem(cohorts: Iterable[Cohort]) -> dict[tuple[str, str], list[Cohort]]:
     found = defaultdict[tuple[str, str], list[Cohort]](list)
     for cohort in cohorts:
-        for text in cohort.problems:
-            found[cohort.first.service, text].append(cohort)
+        for identity in cohort.messages:
+            found[cohort.first.service, identity].append(cohort)
     return found
 
 
