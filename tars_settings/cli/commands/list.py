@@ -22,8 +22,10 @@ from tars_settings.cli.views.common import (
     KEY_COLUMN,
     VALUE_COLUMN,
     describe_push,
+    format_constraints,
     format_description,
     format_type,
+    format_type_name,
 )
 from tars_settings.cli.views.settings import (
     MAX_NAMES,
@@ -151,9 +153,9 @@ def _settings_table(
         overrides[top_level_field(override.assignment.key)].append(override)
     details: Overflow = "wrap" if is_search else "drop"
     kind, set_by, description = Column("TYPE", details), Column("SET BY"), Column("DESCRIPTION", details)
-    services = Column("SERVICES")
+    services, notes, allowed = Column("SERVICES"), Column("NOTES"), Column("ALLOWED", details)
     if is_compact:
-        columns = [KEY_COLUMN, VALUE_COLUMN, set_by, services, kind, description]
+        columns = [KEY_COLUMN, VALUE_COLUMN, kind, notes, services, allowed, description]
     else:
         columns = [services, KEY_COLUMN, VALUE_COLUMN, kind, set_by, description]
     if scope != ALL:
@@ -161,12 +163,15 @@ def _settings_table(
     rows = []
     for s in settings:
         others = format_overrides(snapshot, scope, s, overrides[top_level_field(s.info.key)], reveal=reveal)
+        origin = format_set_by(snapshot, scope, s, others, is_compact=is_compact)
         cells = {
             services: ", ".join(s.services),
             KEY_COLUMN: format_key(snapshot, scope, s.info.key),
             VALUE_COLUMN: style_setting(snapshot, scope, s),
-            kind: Span(format_type(s.info), "dim"),
-            set_by: format_set_by(snapshot, scope, s, others, is_compact=is_compact),
+            kind: Span(format_type_name(s.info) if is_compact else format_type(s.info), "dim"),
+            allowed: Span(format_constraints(s.info), "dim"),
+            set_by: origin,
+            notes: origin,
             description: Span(format_description(s.info), "dim"),
         }
         rows.append([cells[column] for column in columns])

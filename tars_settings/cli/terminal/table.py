@@ -1,7 +1,7 @@
 """Table layout. For a pipe, every row is one complete line. For a terminal, the table is fitted to the width.
 
-To fit a table, optional columns are dropped first. Then the other columns shrink as their `Overflow` allows. What
-still does not fit moves under its row. No step splits a word.
+To fit a table, optional columns are dropped, unless wrapping others makes room. Then the columns shrink as their
+`Overflow` allows. What still does not fit moves under its row. No step splits a word.
 """
 
 from collections.abc import Iterator, Sequence
@@ -66,7 +66,7 @@ def fit(table: Table, width: int, ellipsis: str = "…") -> tuple[list[Line], st
 
     omitted: list[str] = []
     for index in reversed(list(full_widths)):
-        if columns[index].overflow == "drop" and _total(list(full_widths.values())) > width:
+        if columns[index].overflow == "drop" and _wrapped_total(columns, full_widths) > width:
             del full_widths[index]
             omitted.insert(0, columns[index].heading)
     widths = _share_width(columns, full_widths, width)
@@ -136,6 +136,17 @@ def _min_width(column: Column, full: int) -> int:
     else:
         limit = full
     return max(min(full, limit), measure(column.heading))
+
+
+def _wrapped_total(columns: Sequence[Column], full: dict[int, int]) -> int:
+    """Return the width of a table whose text is wrapped as far as possible, but not truncated."""
+    widths = []
+    for index, size in full.items():
+        if columns[index].overflow == "wrap":
+            widths.append(_min_width(columns[index], size))
+        else:
+            widths.append(size)
+    return _total(widths)
 
 
 def _share_width(columns: Sequence[Column], full: dict[int, int], width: int) -> dict[int, int]:

@@ -115,12 +115,25 @@ def format_description(info: SettingInfo) -> str:
 def format_type(info: SettingInfo) -> str:
     """Format a setting's type with its constraints, or its choices."""
     if info.choices:
-        return " or ".join(map(to_text, info.choices))
+        return format_constraints(info)
+    return " ".join(filter(None, (format_type_name(info), format_constraints(info))))
+
+
+def format_type_name(info: SettingInfo) -> str:
+    """Format a setting's type without its constraints."""
+    name = re.sub(r"\btext\b", "string", info.type)
+    return re.sub(r"\blist of (string|integer|number|boolean|choice|duration)\b", r"list of \1s", name)
+
+
+def format_constraints(info: SettingInfo) -> str:
+    """Format a setting's choices, or its limits and unit. Empty if it has none."""
+    if info.choices:
+        return f"one of {', '.join(map(to_text, info.choices))}"
     lower = "above" if info.excludes_minimum else "from"
     upper = "below" if info.excludes_maximum else "to"
     constraints = {lower: info.minimum, upper: info.maximum, "matching": info.pattern or None}
     texts = [f"{label} {to_text(limit)}" for label, limit in constraints.items() if limit is not None]
-    return " ".join(filter(None, (re.sub(r"\btext\b", "string", info.type), *texts, info.unit)))
+    return " ".join(filter(None, (*texts, info.unit)))
 
 
 def describe_temporary_values(snapshot: FleetSnapshot, service: str) -> list[dict[str, Any]]:

@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from io import StringIO
 from pathlib import Path
+from typing import Literal
 from unittest.mock import patch
 
 import pytest
@@ -124,13 +125,27 @@ def test_a_process_of_its_own_shows_the_same(ann: Person) -> None:
 def test_list_marks_rejections_and_overrides(ann: Person) -> None:
     ann.type("push", SERVICE, f"{OTHER_KEY}=300")
     shown = on_terminal(ann, f"list {SERVICE}", 120)
-    assert re.split("  +", unstyled(shown).splitlines()[0]) == ["KEY", "VALUE", "SET BY"]
+    assert re.split("  +", unstyled(shown).splitlines()[0]) == ["KEY", "VALUE", "NOTES"]
     for text in (f"{BOLD}300", f"{RED}5", f"{RED}rejected by 1 of 2 workers", f"{YELLOW}ground-floor keeps 900"):
         assert text in shown
-    assert "Not shown: TYPE, DESCRIPTION, the end of long values." in shown
+    assert "Not shown: TYPE, ALLOWED, DESCRIPTION, the end of long values." in shown
     piped = ann.type("list", SERVICE)
     assert all(text in piped for text in (FILTERS, "DESCRIPTION", "ground-floor keeps 900"))
     assert "\x1b" not in piped
+
+
+def test_list_wraps_its_notes_to_show_types_in_80_columns(ann: Person, workers: Workers) -> None:
+    class Lamp(Settings, service="lamp"):
+        mode: Literal["day", "night", "automatic"] = "day"
+        rooms: list[str] = []
+
+    workers.join("hall", Lamp, TARS_SETTINGS_GROUPS="ground-floor")
+    ann.type("push", "lamp", "mode=night")
+    ann.type("push", "lamp@ground-floor", "mode=automatic")
+    shown = unstyled(on_terminal(ann, "list lamp"))
+    assert shown.splitlines()[0].split() == ["KEY", "VALUE", "TYPE", "NOTES"]
+    assert "list of strings" in shown
+    assert "one of day, night, automatic" in ann.type("list", "lamp")
 
 
 def test_list_masks_a_secret_override(ann: Person) -> None:
