@@ -33,7 +33,7 @@ export function navigation(state, shown) {
         state.services.map((service) => [
           serviceLink(service, shown, state), service.name === shown.split("@")[0] && sectionLinks(state),
         ]),
-        state.services.length > 1 && scopeLink("_all", shown, ["All services", h("span", { "aria-hidden": "true" })])),
+        state.services.length > 1 && scopeLink("_all", shown, ["All services"])),
     ]);
 }
 
@@ -54,7 +54,8 @@ export function hostOf({ broker }) {
 function serviceLink({ name, online, problems }, scope, state) {
   if (!isHealthKnown(state)) return scopeLink(name, scope, [name]);
   const warning = problems > 0 && `, ${count(problems, "worker")} with problems`;
-  const number = h("span", { class: warning && "error", "aria-hidden": "true" }, warning ? `! ${digits(problems)}` : digits(online));
+  const number = h("span", { class: warning && "error", "aria-hidden": "true" },
+    warning ? [h("span", { class: "mark problem" }), " ", digits(problems)] : digits(online));
   return scopeLink(name, scope, [name, number], `${count(online, "worker")} online${warning || ""}`);
 }
 

@@ -1,5 +1,6 @@
 """The overview and the navigation in a browser."""
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -41,7 +42,7 @@ def test_the_cause_is_rolled_back_from_the_alarm_despite_a_later_push(page: Page
     crowd.push("gateway@porto", {"batch_size": 10}, reason="Relieve the disks")
     crowd.report()
     health = page.get_by_label("Health")
-    expect(health).to_contain_text("disk: almost full — gateway, all 25 workers in group porto")
+    expect(health).to_contain_text("All 25 workers in gateway@porto: disk: almost full")
     expect(health.locator(".entry")).to_contain_text(["batch_size", "compress", "log_level"])
     porto = page.get_by_role("row").nth(1)
     expect(porto.get_by_role("cell")).to_contain_text(["25 with problems", "TRACE", "10", "30"])
@@ -53,6 +54,39 @@ def test_the_cause_is_rolled_back_from_the_alarm_despite_a_later_push(page: Page
     expect(page.get_by_role("columnheader", name="log_level")).to_have_count(0)
     crowd.fleet.settle()
     assert (crowd.leaders["porto"].current.log_level, crowd.leaders["porto"].current.batch_size) == ("INFO", 10)
+
+
+def test_the_changes_of_an_alarm_end_with_a_link_to_the_history_of_its_workers(page: Page) -> None:
+    page.get_by_label("Health").get_by_role("link", name="see the history").click()
+    expect(page.locator(".log")).to_contain_text("Debugging a sensor")
+    expect(page.locator(".log")).not_to_contain_text("Satellite link")
+
+
+def test_the_alarm_of_one_worker_starts_with_its_name(page: Page, crowd: Crowd) -> None:
+    crowd.report("oslo-3", problems=("fan: stuck",))
+    expect(page.locator(".alarm > ul > li").last).to_contain_text(re.compile("^gateway@oslo-3: fan: stuck"))
+
+
+def test_a_group_is_tinted_by_its_share_of_unhealthy_workers(page: Page, crowd: Crowd) -> None:
+    crowd.report("oslo-3", problems=("fan: stuck",))
+    for group, quarters in ("oslo", "1"), ("porto", "4"):
+        expect(page.get_by_role("row").filter(has_text=group)).to_have_attribute("data-unhealthy-quarters", quarters)
+    expect(page.locator("[data-unhealthy-quarters]")).to_have_count(2)
+
+
+def test_the_navigation_marks_problems_as_the_tables_do(page: Page) -> None:
+    number = page.get_by_role("navigation").locator(".error")
+    expect(number).to_have_text("25")
+    expect(number.locator(".mark.problem")).to_be_visible()
+
+
+def test_a_description_moves_to_its_own_line_before_it_is_cut(page: Page, crowd: Crowd) -> None:
+    crowd.push("gateway@turin", {"poll_s": 5}, for_s=600)
+    crowd.report()
+    page.get_by_role("navigation").get_by_role("link", name="gateway").click()
+    expect(page.locator(".trials .card")).to_contain_text("temporarily set poll_s")
+    assert page.locator(".description").evaluate("(it) => it.scrollWidth <= it.clientWidth")
+    assert_accessible(page)
 
 
 def test_a_large_push_is_shortened_in_the_recent_changes(page: Page, crowd: Crowd) -> None:

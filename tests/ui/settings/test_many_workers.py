@@ -109,7 +109,7 @@ def test_workers_have_some_seconds_to_receive_a_push(
     expect(health).not_to_contain_text("has not received")
     monkeypatch.setattr("tars_settings.fleet.snapshot.health.GRACE_PERIOD_S", 0)
     monkeypatch.setattr(streams, "MAX_AGE_S", 0)
-    expect(health).to_contain_text("has not received the latest revision yet — 3,000 workers (pi-0, pi-1, pi-10, and")
+    expect(health).to_contain_text("3,000 workers (pi-0, pi-1, pi-10, and 2,997 more): has not received the latest")
     report()
     expect(page.get_by_role("status")).to_have_text("3,001 of 3,001 workers applied it")
 

@@ -147,7 +147,7 @@ export function temporaryOverrides({ temporary, settings }) {
   return temporary.filter((value) => !value.is_canary).map((value) => {
     const { scope, key, text, epoch, at, for_s: forS } = value;
     const info = settings.find((setting) => setting.info.key === key)?.info ?? {};
-    return h("p", { key: `trial ${scope}/${key}` },
+    return h("p", { key: `trial ${scope}/${key}`, class: "card trial" },
       quote(value.author),
       value.is_reset
         ? [" temporarily reset ", linkTo(scope, key), ". The previous value is restored "]

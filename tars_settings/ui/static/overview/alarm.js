@@ -1,7 +1,7 @@
 /** The workers' problems, each with its remedy and the recent changes to the affected workers. */
 
 import { h, quote } from "../common/dom.js";
-import { linkTo, linkWorkers, OVERVIEW } from "../common/links.js";
+import { linkTo, linkWorkers, logAddress, OVERVIEW } from "../common/links.js";
 import { shorten } from "../common/lists.js";
 import { count, digits, shortName } from "../common/text.js";
 import { historyEntry } from "../history/entry.js";
@@ -23,13 +23,9 @@ export function problemList({ scope, worker_problems: { listed, omitted } }) {
 
 /** @param {Problem} problem */
 function problemRow(problem, shown) {
-  const { service, text, remedy, key, scope, count: total, workers, group, changes } = problem;
-  const names = linkWorkers(workers, service, { total });
+  const { service, text, remedy, changes } = problem;
   return h("li", { key: `${service} ${text}` },
-    h("p", {},
-      h("strong", { class: "error" }, scope ? linkWord(text, scope, key) : quote(text)), " — ",
-      service !== shown.split("@")[0] && [h("strong", { translate: "no" }, service), ", "],
-      group ? groupShare(group, total) : total > 1 ? [count(total, "worker"), " (", names, ")"] : names),
+    h("p", {}, h("strong", {}, subject(problem, shown), predicate(problem))),
     remedy && h("p", { class: "soft" }, remedy.split("`").map((part, i) => (i % 2 ? h("span", { class: "mono" }, part) : part)), "."),
     changes.length > 0 && changeList(problem, shown === OVERVIEW));
 }
@@ -38,21 +34,54 @@ function problemRow(problem, shown) {
  * Render the changes of a problem. Above a service's settings, they start collapsed.
  * @param {Problem} problem
  */
-function changeList({ scope: rejectedScope, count: total, changes }, isOpen) {
+function changeList(problem, isOpen) {
+  const { scope: rejectedScope, count: total, changes } = problem;
   const rejected = changes.length === 1 ? "Rejected change" : "Rejected changes";
   const recent = `Recent changes to ${total === 1 ? "this worker" : "these workers"}`;
   return h("details", { key: "changes", open: isOpen },
     h("summary", { class: "soft" }, rejectedScope ? rejected : recent),
-    h("ol", {}, changes.map((entry) => historyEntry(entry, { isBrief: true }))));
+    h("ol", {}, changes.map((entry) => historyEntry(entry, { isBrief: true }))),
+    !rejectedScope && h("p", { class: "older soft" },
+      "The cause may be older: ", h("a", { href: logAddress({ scope: commonScope(problem) }) }, "see the history"), "."));
+}
+
+/**
+ * Return the narrowest scope that has all the workers of a problem.
+ * @param {Problem} problem
+ */
+function commonScope({ service, count: total, workers, group }) {
+  if (total === 1) return workers[0].split("~")[0];
+  return group?.affected === total ? group.scope : service;
+}
+
+/**
+ * Render who has a problem. The service is named unless it is the one that is `shown`.
+ * @param {Problem} problem
+ */
+function subject({ service, count: total, workers, group }, shown) {
+  if (total === 1) return linkWorkers(workers, shown);
+  if (group) return groupShare(group, total, shown);
+  const ofService = service !== shown.split("@")[0] && [" of ", quote(service)];
+  return [count(total, "worker"), ofService, " (", linkWorkers(workers, service, { total }), ")"];
 }
 
 /** @param {GroupShare} group */
-function groupShare({ scope, affected, workers }, total) {
+function groupShare({ scope, affected, workers }, total, shown) {
   return [
-    affected === workers ? `all ${count(workers, "worker")}` : `${digits(affected)} of ${count(workers, "worker")}`,
-    " in group ", h("strong", {}, linkTo(scope, "", shortName(scope, scope))),
-    total > affected && `, and ${count(total - affected, "other")}`,
+    affected === workers ? `All ${count(workers, "worker")}` : `${digits(affected)} of ${count(workers, "worker")}`,
+    " in ", linkTo(scope, "", shortName(scope, shown)),
+    total > affected && ` and ${count(total - affected, "other")}`,
   ];
+}
+
+/**
+ * Render what follows the subject. A rejection continues the sentence, but other messages can be any text.
+ * @param {Problem} problem
+ */
+function predicate({ text, key, scope, count: total }) {
+  if (!scope) return [": ", h("span", { class: "error" }, quote(text))];
+  const rejection = total === 1 ? text : text.replace(/^rejects /, "reject ");
+  return [" ", h("span", { class: "error" }, linkWord(rejection, scope, key))];
 }
 
 /** Render a message, turning the setting's key in it into a link. */

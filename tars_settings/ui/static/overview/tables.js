@@ -66,13 +66,22 @@ const breakable = (key) => key.split(/(?<=[._])/).map((word) => [word, h("wbr", 
 const isUnhealthy = (/** @type {{health: Marks["health"]}} */ { health }) => health === "problem" || health === "lost";
 
 /**
+ * Return the attribute that tints a row by its share of unhealthy workers, rounded up to quarters.
+ * @param {TableRow} row
+ */
+function tint({ marks, workers }) {
+  const unhealthy = marks.filter(isUnhealthy).reduce((sum, some) => sum + some.workers, 0);
+  return { "data-unhealthy-quarters": unhealthy > 0 && Math.ceil(4 * unhealthy / workers) };
+}
+
+/**
  * @param {TableRow} row
  * @param {ServiceTable} table
  */
 function tableRow(row, table) {
   const { keys, prefixes, rows } = table;
   const label = row.name || (rows.length === 1 ? "All workers" : "No group");
-  return h("tr", { key: `${row.kind} ${row.name}`, class: row.marks.some(isUnhealthy) && "unhealthy" },
+  return h("tr", { key: `${row.kind} ${row.name}`, ...tint(row) },
     h("th", { scope: "row" }, row.name ? linkTo(row.scope, "", label) : label),
     h("td", {}, health(row)),
     keys.length > 0 && row.offline === row.workers
@@ -84,7 +93,7 @@ function tableRow(row, table) {
 function briefTable(tables, title) {
   return h("section", { key: "_brief", class: "card", "aria-label": title },
     h("header", {}, h("h2", {}, title)),
-    h("ul", { class: "brief" }, tables.map(({ service, rows: [row] }) => h("li", { key: service, class: row?.marks.some(isUnhealthy) && "unhealthy" },
+    h("ul", { class: "brief" }, tables.map(({ service, rows: [row] }) => h("li", { key: service, ...(row && tint(row)) },
       h("strong", {}, linkTo(service, "", service)),
       row ? health(row, [" on ", linkTo(row.scope, "", row.name)]) : h("p", { class: "soft" }, "no workers")))));
 }
