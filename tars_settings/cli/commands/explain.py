@@ -1,7 +1,7 @@
 """`explain`: where a value comes from, and which workers override it."""
 
 import json
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 from itertools import chain
 
@@ -78,11 +78,10 @@ def explain(service: str, key: str, reveal: bool) -> Result:
     if key:
         pushes = _list_layers(snapshot, service, keys[0], reveal=reveal)
         notes = _find_notes_at(snapshot, service, keys[0])
-        expiries = _format_expiries(snapshot, pushes)
     else:
         pushes = []
         notes = _find_notes_on_any_key(snapshot, service)
-        expiries = _format_expiries(snapshot, chain.from_iterable(map(snapshot.assignments, snapshot.scopes(service))))
+    expiries = _format_expiries(snapshot, service, keys)
 
     data = _describe_provenance(settings, in_use.values(), pushes, notes)
     if not in_use:
@@ -129,14 +128,16 @@ def _format_journals(
     ]
 
 
-def _format_expiries(snapshot: FleetSnapshot, pushes: Iterable[Assignment]) -> list[Line]:
-    """Return a line for each temporary override among *pushes*, with the time that it has left."""
+def _format_expiries(snapshot: FleetSnapshot, scope: str, keys: Sequence[str]) -> list[Line]:
+    """Return the time left for each temporary override or unset of *keys*, or of any setting if there are no keys."""
     lines = []
-    for push in pushes:
-        if push.for_s > CANCEL_TTL_S:
+    for push in chain.from_iterable(map(snapshot.assignments, snapshot.scopes(scope))):
+        is_asked_for = not keys or any(sets_value_at(push, key) for key in keys)
+        if is_asked_for and push.for_s > CANCEL_TTL_S:
+            kind = "unset" if push.is_unset else "override"
             left = format_duration(max(0, ends_at(push) - int(snapshot.pushes.now())))
             key = format_key(snapshot, push.scope, push.key)
-            lines.append(styled(f"The temporary override of {key} in {push.scope} expires in {left}.", "warning"))
+            lines.append(styled(f"The temporary {kind} of {key} in {push.scope} expires in {left}.", "warning"))
     return lines
 
 
