@@ -133,8 +133,8 @@ def describe_problems(notes: Iterable[Note]) -> list[str]:
 
 
 def fingerprint(problem: str) -> str:
-    """Return an identity for a problem that stays the same when `disk: 91% full` becomes `disk: 92% full`."""
-    return re.sub(r"\d+", "", problem)
+    """Return an identity for a problem that stays the same when `disk: 91% full` becomes `disk: 91.5% full`."""
+    return re.sub(r"\d+(?:\.\d+)?", "", problem)
 
 
 def identify_problems(notes: Iterable[Note]) -> dict[str, str]:

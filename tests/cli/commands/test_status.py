@@ -34,7 +34,7 @@ def test_a_large_fleet_has_a_summary_with_equal_problems_together(ann: Person, b
 
 def test_problems_that_differ_only_in_numbers_share_the_first_row(ann: Person, broker: Mosquitto) -> None:
     invent_worker(ann.fleet, broker, "attic", Status("ready", problems=("fan: stuck",)))
-    texts = [f"errors: {number}% failed" for number in range(5, 29)]
+    texts = [f"errors: {number / 2:g}% failed" for number in range(10, 34)]  # 5, 5.5, 6 and so on
     for number, text in enumerate(texts):
         invent_worker(ann.fleet, broker, f"g{number:02}", Status("ready", problems=(text,), groups=("berlin",)))
     lines = ann.type("status", exit_code=1).splitlines()
