@@ -122,7 +122,8 @@ def _format_workers(
     worker_names = WorkerNames(snapshot.workers(service))
     remedies = [it for it in advice if it.text]
     if len(workers) <= MAX_LISTED_WORKERS:
-        return [_summarise(workers), _worker_table(shown), *_list_advice(remedies, worker_names)]
+        shared = _list_shared_problems(shown, advice, worker_names)
+        return [_summarise(workers), *shared, _worker_table(shown), *_list_advice(remedies, worker_names)]
     return [
         _summarise(workers),
         *_problem_tables(shown, advice, worker_names),
@@ -252,6 +253,20 @@ def _problem_rows(workers: Sequence[Mapping[str, Any]], advice: Sequence[Advice]
             texts = dict.fromkeys(texts, format_example(list(texts.values())))
         rows += [(name, state, Span(text, "bad")) for name, text in texts.items()]
     return rows
+
+
+def _list_shared_problems(
+    workers: Sequence[Mapping[str, Any]], advice: Sequence[Advice], worker_names: WorkerNames
+) -> list[Line]:
+    """Return a line for each problem that many workers share, the most widespread first."""
+    names = defaultdict[Span, list[str]](list)
+    for name, _, problem in _problem_rows(workers, advice):
+        names[problem].append(name)
+    return [
+        Line(Span(f"{name_workers(worker_names, some, MAX_NAMES)}:", "strong"), " ", problem)
+        for problem, some in names.items()
+        if len(some) > MAX_IDENTICAL_NOTES
+    ]
 
 
 def _problem_tables(

@@ -46,6 +46,17 @@ def test_problems_that_differ_only_in_numbers_share_the_first_row(ann: Person, b
     assert all(text in printed for text in texts)
 
 
+def test_a_small_fleet_leads_with_a_shared_problem_too(ann: Person, broker: Mosquitto) -> None:
+    invent_worker(ann.fleet, broker, "attic", Status("ready", problems=("fan: stuck",)))
+    for number in range(4):
+        status = Status("ready", problems=(f"errors: {number + 5}% failed",), groups=("berlin",))
+        invent_worker(ann.fleet, broker, f"g{number}", status)
+    _, shared, heading, *rows = ann.type("status", exit_code=1).splitlines()
+    assert shared == "4 workers in berlin: errors: 5% failed (numbers vary)"
+    assert heading.split() == ["WORKER", "STATE", "NOTE"]
+    assert rows[0].endswith("fan: stuck")
+
+
 def test_prometheus_can_read_the_metrics(ann: Person, join: Join, broker: Mosquitto) -> None:
     parser = pytest.importorskip("prometheus_client.parser")
     join("kitchen", TARS_SETTINGS_GROUPS="berlin,rev-b"), join("attic", OldSttSettings)
