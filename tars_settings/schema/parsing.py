@@ -161,10 +161,15 @@ def parse_text(schema: Schema, key: str, text: str) -> Any:
 def _choose_interpretation(parts: Sequence[Schema], text: str, decoded: Any) -> Any:
     """Return the first valid interpretation of a string, or else the one that gives the most useful error.
 
-    *decoded* is what pydantic-settings would make of the string. A JSON list or object has no other interpretation.
+    *decoded* is what pydantic-settings would make of the string.
     """
     candidates = [decoded]
-    if not isinstance(decoded, list | dict):
+    if isinstance(decoded, list | dict):
+        with suppress(RecursionError):
+            with_durations = parse_value(parts, decoded)  # As in a file, it may contain shorthands such as `10m`.
+            if with_durations != to_json(decoded):
+                candidates.append(with_durations)
+    else:
         candidates.append(text)
         for shorthand in _parse_shorthands(options_of(parts), text):
             candidates.append(match_choices(parts, shorthand))

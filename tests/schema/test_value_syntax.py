@@ -177,6 +177,11 @@ def test_a_duration_may_have_ms_and_min(text: str, seconds: float) -> None:
     assert parse_duration(text) == seconds
 
 
+def test_durations_inside_json_can_be_shorthands() -> None:
+    durations = Schema("array", items=Schema("string", format="duration"))
+    assert parse_text(setting(durations), "a", '["500ms", "5min", "PT1H"]') == ["PT0.5S", "PT5M", "PT1H"]
+
+
 @pytest.mark.parametrize("text", ["", "m", "1m1h", "ms", "5ms1s", "1m1min", "1.5.5ms"])
 def test_a_duration_needs_a_number_and_units_in_order(text: str) -> None:
     with pytest.raises(ValueError, match="is not a duration"):
