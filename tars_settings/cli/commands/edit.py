@@ -14,6 +14,7 @@ from typing import Any
 
 import tars_settings
 from tars_settings.cli.command import command
+from tars_settings.cli.formats.ambiguous_values import warn_of_boolean_strings
 from tars_settings.cli.pushing import plan_changes, push_and_wait
 from tars_settings.cli.shared_options import (
     reason_option,
@@ -61,6 +62,7 @@ def edit(service: str, reason: str) -> Iterator[Result]:
                         return
                     plan = plan_changes(fleet, service, changes)
                     snapshot = fleet.snapshot(service)
+                    warn_of_boolean_strings(snapshot, service, changes.values)
                     results = push_and_wait(fleet, plan, seen_epoch=seen_epoch)
                     first = next(results)  # Raises on a conflict with another operator, before anything is pushed.
                     break

@@ -20,10 +20,13 @@ def warn_of_boolean_strings(snapshot: FleetSnapshot, scope: str, values: Mapping
         return
     for key, value in snapshot.mask(scope, values).items():
         for name, scalar, parts in _walk_scalars(key, value, schema.find(key)):
-            if not isinstance(scalar, str) or scalar.lower() not in _BOOLEANS or not _is_untyped(parts):
+            if not isinstance(scalar, str) or scalar.lower() not in _BOOLEANS or not _accepts_both(parts):
                 continue
             boolean = _BOOLEANS[scalar.lower()]
-            hint = f"use {key}:={boolean}, or {boolean} in a file" if name == key else f"write {boolean} without quotes"
+            if name == key:
+                hint = f"use {key}:={boolean} with push, or {boolean} in YAML"
+            else:
+                hint = f"write {boolean} without quotes"
             warn(f"{name} is set to the string '{scalar}'. For a boolean, {hint}")
 
 
@@ -39,8 +42,12 @@ def warn_of_leading_zeros(values: Mapping[str, Any]) -> None:
                 )
 
 
-def _is_untyped(parts: Sequence[Schema]) -> bool:
-    return bool(parts) and all(option.is_any for option in options_of(parts))
+def _accepts_both(parts: Sequence[Schema]) -> bool:
+    """Return whether a type accepts a string as well as a boolean, so that workers convert neither."""
+    options = options_of(parts)
+    if {"boolean", "string"} <= {option.type for option in options if not option.choices}:
+        return True
+    return bool(parts) and all(option.is_any for option in options)
 
 
 def _walk_scalars(name: str, value: Any, parts: Sequence[Schema]) -> Iterator[tuple[str, Any, Sequence[Schema]]]:

@@ -21,6 +21,7 @@ class AppSettings(Settings, service="app"):
     languages: list[str] = []
     pair: tuple[str, str] = ("en", "de")
     labels: dict[str, str] = {}
+    verify: bool | str = True
     pin: dict[str, Any] = {}
 
 
@@ -39,6 +40,19 @@ def test_typed_values_and_secrets_get_no_warning(change: Change, argument: str) 
     changes, output = change(AppSettings, "push", argument)
     assert changes
     assert "For a boolean" not in output
+
+
+def test_a_union_of_boolean_and_string_gets_the_warning(change: Change) -> None:
+    changes, output = change(AppSettings, "push", "verify=false")
+    assert changes == {"verify": "false"}
+    assert "verify is set to the string 'false'" in output
+
+
+def test_edit_warns_too(change: Change, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("VISUAL", """sh -c 'echo "verify = false" >> "$0"'""")
+    changes, output = change(AppSettings, "edit")
+    assert changes == {"verify": "false"}
+    assert "verify is set to the string 'false'" in output
 
 
 def test_values_that_yaml_versions_read_differently_get_a_warning(change: Change, tmp_path: Path) -> None:
