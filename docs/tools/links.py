@@ -4,6 +4,8 @@ In `conf.py`: `app.connect("doctree-resolved", resolve_links)`. With `sphinx-bui
 """
 
 import posixpath
+import re
+from pathlib import Path
 
 from docutils import nodes
 from sphinx.application import Sphinx
@@ -11,16 +13,21 @@ from sphinx.util import logging
 
 logger = logging.getLogger(__name__)
 
+ROOT_PAGES = {"overview": "../README.rst", "changelog": "../CHANGELOG.rst"}
+"""The pages whose text comes from a file outside `docs`."""
+
 
 def resolve_links(app: Sphinx, page: nodes.document, name: str) -> None:
     """Let links to .rst files lead to the pages that Sphinx makes of them."""
     extra_files = {posixpath.basename(path) for path in app.config.html_extra_path}
+    pages_by_file = {file: root_page for root_page, file in ROOT_PAGES.items()}
+    directory = posixpath.dirname(ROOT_PAGES.get(name, name))
     for link in page.findall(nodes.reference):
         path, hash_sign, section = link.get("refuri", "").partition("#")
         if "://" in path or not path or path.startswith("mailto:"):
             continue
-        target = posixpath.normpath(posixpath.join(posixpath.dirname(name), path))
-        document = target.removesuffix(".rst")
+        target = posixpath.normpath(posixpath.join(directory, path)).removeprefix("../docs/")
+        document = pages_by_file.get(target, target.removesuffix(".rst"))
         if posixpath.basename(target) in extra_files:
             link["refuri"] = posixpath.relpath(posixpath.basename(target), posixpath.dirname(name) or ".")
         elif document not in app.env.found_docs:
@@ -29,6 +36,19 @@ def resolve_links(app: Sphinx, page: nodes.document, name: str) -> None:
             logger.warning("%s has no section #%s", path, section, location=link)
         else:
             link["refuri"] = app.builder.get_relative_uri(name, document) + hash_sign + section
+
+
+def check_html_links(app: Sphinx, error: Exception | None) -> None:
+    """Warn about each local link in the finished HTML, including the theme's, that opens raw .rst or a missing file."""
+    if error or app.builder.name != "html":
+        return
+    for page in sorted(app.env.found_docs):
+        file = Path(app.outdir, f"{page}.html")
+        for path in re.findall(r'<a [^>]*href="([^"#:]+)["#]', file.read_text("utf-8")):
+            if path.endswith((".rst", ".rst.txt")):
+                logger.warning("the link to %s opens raw reStructuredText", path, location=page)
+            elif not (file.parent / path).exists():
+                logger.warning("the file %s is not part of the HTML manual", path, location=page)
 
 
 def _has_section(app: Sphinx, page: str, section: str) -> bool:
