@@ -25,7 +25,7 @@ PAGES = [
     for page in sorted(DOCS.rglob("*.rst"))
     if any(block.language == "console" for block in read_blocks(page))
     and page not in (FRAMEWORKS, TESTING)
-    and page.stem != "recipes"  # test_recipes.py runs this page, with a mock webhook server
+    and page.stem != "recipes"  # test_recipes.py and test_fleet_recipes.py run this page
 ]
 CELERY_QUEUE = """"filesystem://", changes={
     "broker_transport_options": {"data_folder_in": "/home/ann/queue", "data_folder_out": "/home/ann/queue"}

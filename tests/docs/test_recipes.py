@@ -153,7 +153,8 @@ def test_programs_announce_pushes_and_connect_home_assistant(broker: Mosquitto, 
             fleet = {name: str(value) for name, value in dotenv_values(tmp_path / ".env").items()}
             with Workers(fleet, broker, tmp_path) as workers:
                 live = workers.join("kitchen")
-                reader.follow(DOCS / "recipes.rst")
+                reader.follow(DOCS / "recipes.rst", section="Slack, Mattermost and Grafana")
+                reader.follow(DOCS / "recipes.rst", section="Home Assistant")
 
                 # What Home Assistant would do:
                 device = "tars-settings/stt-worker"
