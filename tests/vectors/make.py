@@ -1,6 +1,6 @@
 """Make the test vectors again: `python -m tests.vectors.make`. docs/reference/protocol.rst describes the files.
 
-The expected results are written by hand. Keys, times and nonces are fixed, and JSON, compression and encryption are
+Each case states its expected result. Keys, times and nonces are fixed, and JSON, compression and encryption are
 written out here, so the files do not change with a version of zlib and do not repeat a mistake of the library.
 """
 
@@ -15,6 +15,8 @@ from typing import Any
 from nacl.bindings import crypto_aead_chacha20poly1305_ietf_encrypt
 
 from tars_settings.protocol.crypto import FleetKey, Signer
+from tests.vectors import since
+from tests.vectors.compaction import compactions
 from tests.vectors.scopes import CASES, EPOCHS, KNOWN_SINCE, LATE_CLOCK, LATER_EPOCHS, NOW, Json, journal, one, push
 
 PREFIX = "system/config"
@@ -419,6 +421,8 @@ def make() -> dict[str, str]:
         "signed": signed,
         "scopes": whole_scopes(),
         "epochs": next_epochs(),
+        "compaction": compactions(),
+        "since": {"epochs": since.epochs(), "revisions": since.revisions()},
     }
     texts = {f"{name}.json": readable(data) + "\n" for name, data in files.items()}
     # JSON can name the characters that stand for single bytes, although UTF-8 has none of them.

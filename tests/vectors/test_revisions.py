@@ -1,13 +1,18 @@
-"""Push identity and revisions agree with vectors that were calculated from the text of J7 and W9."""
+"""Epochs, push identity and revisions agree with vectors that were calculated from the text of W1, J7 and W9."""
 
 import json
 from typing import Any
 
+import msgspec
+
 from tars_settings.protocol.journal import Delta, Journal, parse_delta
 from tars_settings.protocol.signed_lines import SignedLine
+from tars_settings.protocol.trust import TrustDocument
 from tars_settings.protocol.twins import Twins
+from tars_settings.protocol.writing.epochs import next_epoch
 from tars_settings.protocol.writing.scope_revision import current_revision, place_after, unseen_epochs
 from tests.vectors.files import cases
+from tests.vectors.make import TRUST_BODY
 
 
 def to_journal(writer: str, deltas: list[dict[str, Any]]) -> Journal:
@@ -31,6 +36,21 @@ def test_two_deltas_are_the_same_push_or_not(case: dict[str, Any]) -> None:
 
 @cases("revisions", "revisions")
 def test_the_revision_of_a_scope_and_its_next_push(case: dict[str, Any]) -> None:
+    assert_revisions(case)
+
+
+@cases("since", "revisions")
+def test_the_parent_is_after_unless_that_is_absent_or_0(case: dict[str, Any]) -> None:
+    assert_revisions(case)
+
+
+@cases("since", "epochs")
+def test_epochs_count_from_since_unless_that_is_absent_or_0(case: dict[str, Any]) -> None:
+    trust = msgspec.convert(TRUST_BODY | case["trust"], TrustDocument)
+    assert next_epoch([to_journal("ann", case["deltas"])], now_unix_s=case["now"], trust=trust) == case["epoch"]
+
+
+def assert_revisions(case: dict[str, Any]) -> None:
     journals = [to_journal(**journal) for journal in case["journals"]]
     assert current_revision(journals) == case["revision"]
     for reader in case["unseen"]:
