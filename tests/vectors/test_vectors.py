@@ -20,6 +20,7 @@ from tars_settings.protocol.journal import Delta, JournalBody
 from tars_settings.protocol.merge import merge
 from tars_settings.protocol.names import Topics, scopes_above
 from tars_settings.protocol.signed_lines import parse_lines, sign_line
+from tars_settings.protocol.status import Status
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.trust import Trust, TrustDocument, Writer
 from tars_settings.protocol.writing.epochs import next_epoch
@@ -153,6 +154,20 @@ def test_the_table_of_fields_is_that_of_the_code() -> None:
         name: {field.encode_name: field.required for field in msgspec.structs.fields(type_)}
         for name, type_ in objects.items()
     }
+
+
+def test_the_table_of_a_status_has_the_fields_of_the_code() -> None:
+    text = (DOCS / "reference" / "protocol.rst").read_text("utf-8")
+    names = re.findall(r"^   \* - ``(\w+)``$", text, re.MULTILINE)
+    assert sorted(names) == sorted(field.encode_name for field in msgspec.structs.fields(Status))
+
+
+def test_each_rule_that_the_specification_cites_is_defined_once() -> None:
+    text = (DOCS / "reference" / "protocol.rst").read_text("utf-8")
+    label = r"[A-Z][1-9][0-9]?[a-z]?"
+    defined = re.findall(rf"^- \*\*({label})\*\*", text, re.MULTILINE)
+    cited = re.findall(rf"[ (]({label})\b", text)
+    assert sorted(defined) == sorted({*defined, *cited})
 
 
 def test_the_example_in_the_specification_works() -> None:
