@@ -33,7 +33,7 @@ PER_SERVICE_NOTE = (
     "`tars-settings keys worker SERVICE` instead."
 )
 ROOT_STEPS = (
-    "Until then, an attacker with the old key can deceive new hosts. Version 0.1.0 ignores the variable.",
+    "Until then, an attacker with the old key can deceive new hosts.",
     "Then make a new backup: new hosts reject older backups.",
 )
 UNSIGNED_NOTE = "Without the root key on this host, workers and operators use the old key until you update them."
