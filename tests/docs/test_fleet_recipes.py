@@ -120,7 +120,7 @@ def test_a_moved_host_uses_its_new_group_after_a_restart(broker: Mosquitto, tmp_
     ann = Person("ann", tmp_path)
     fleet = ann.read("init", broker.url)["environment"]
     workers = Workers(fleet, broker, tmp_path)
-    variables = workers.environment("kitchen")
+    variables = workers.environment("kitchen") | {"TARS_SETTINGS_GROUPS": "canary"}
     ann.type("push", "gateway@berlin", "language=de", "--force")
     ann.type("push", "gateway@paris", "language=fr", "--force")
 
@@ -135,6 +135,7 @@ def test_a_moved_host_uses_its_new_group_after_a_restart(broker: Mosquitto, tmp_
     with application(program.text, variables, tmp_path) as read_values:
         assert read_values() == {"site": "paris", "language": "fr"}
         wait_until(lambda: read_status(fleet, broker, "gateway", "kitchen").state == "ready")
+        assert read_status(fleet, broker, "gateway", "kitchen").groups == ("paris", "canary")
         ann.type("push", "gateway@paris", "language=br")
         assert "restart" not in ann.type("status")
 
