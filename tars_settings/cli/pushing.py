@@ -14,7 +14,7 @@ from tars_settings.durations import format_duration
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.admin import load_operator_config
 from tars_settings.fleet.display import describe_notes
-from tars_settings.fleet.fleet import Fleet, make_plan, publish_plan, require_signable, require_snapshot
+from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.push import Changes, PlannedPush, PushResult, Validation, with_current_names
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.temporary import CANCEL_TTL_S
@@ -34,10 +34,10 @@ def plan_changes(fleet: Fleet, scope: str, changes: Changes, *, force: bool = Fa
     worker is queried, because the values are published regardless.
     """
     if force:
-        return make_plan(fleet, scope, changes, Validation.WARN)
+        return fleet.make_plan(scope, changes, Validation.WARN)
     require_scope(fleet, scope)
     try:
-        return make_plan(fleet, scope, changes, Validation.WORKERS if ask else Validation.SCHEMA)
+        return fleet.make_plan(scope, changes, Validation.WORKERS if ask else Validation.SCHEMA)
     except ObjectionError as error:
         suggest_force(error)
         raise
@@ -46,7 +46,7 @@ def plan_changes(fleet: Fleet, scope: str, changes: Changes, *, force: bool = Fa
 def require_scope(fleet: Fleet, scope: str) -> None:
     """Raise PushError if a scope is unknown or unreadable."""
     try:
-        require_snapshot(fleet, scope)
+        fleet.require_snapshot(scope)
     except ObjectionError as error:
         suggest_force(error)
         raise
@@ -62,7 +62,7 @@ def preview_signable(fleet: Fleet, plan: PlannedPush) -> Result:
     """Return the preview of a plan. Raises PushError if it could not be signed."""
     from tars_settings.cli.views.preview import preview  # A plain push does not need it, so imported lazily.
 
-    require_signable(fleet, plan)
+    fleet.require_signable(plan)
     return preview(fleet, plan)
 
 
@@ -86,7 +86,7 @@ def push_and_wait(fleet: Fleet, plan: PlannedPush, **options: Any) -> Iterator[R
         warn(conflict)
     try:
         with progress() as show_progress:
-            result = publish_plan(fleet, plan, on_progress=on_progress, **options)
+            result = fleet.publish_plan(plan, on_progress=on_progress, **options)
     except KeyboardInterrupt:
         if latest is None or fleet.last_epoch(scope) < latest.epoch:
             raise  # Nothing was published yet.

@@ -24,7 +24,7 @@ from tars_settings.cli.views.rollout import describe_rollout, format_stages
 from tars_settings.durations import format_duration
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.display import WorkerNames, format_user
-from tars_settings.fleet.fleet import Fleet, require_signable
+from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history import Rollout
 from tars_settings.fleet.push import Changes, PlannedPush, PushResult, describe_unvalidated
 from tars_settings.fleet.rollout import RolloutResult, find_rollout, plan_abort
@@ -245,7 +245,7 @@ def preview_abort(fleet: Fleet, scope: str, rollout: Rollout) -> Result:
     """Return the preview of each rollback that `abort_rollout` would push. Publishes nothing."""
     plans = [plan_changes(fleet, other, undo, force=True) for other, undo in plan_abort(fleet, rollout).items()]
     for plan in plans:
-        require_signable(fleet, plan)
+        fleet.require_signable(plan)
     previews = {plan.scope: preview(fleet, plan, plans) for plan in plans}
     summary = f"This would abort the rollout of {_describe_change(fleet, rollout)}. Nothing was pushed."
     text: list[str | bytes | Line | Table] = []

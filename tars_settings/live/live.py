@@ -132,14 +132,6 @@ class Live(Generic[S]):
             if self._worker:
                 leave_worker(self._worker, self._binding, error=error)
 
-    def _warn_if_dropped(self, caller: FrameType) -> None:
-        """Warn at the *caller*'s current line if this handle is garbage collected before `start` or `close`."""
-        module = caller.f_globals.get("__name__", "<unknown>")
-        self._drop_warning = weakref.finalize(
-            self, _warn_never_started, self._model.__name__, caller.f_code.co_filename, caller.f_lineno, module
-        )
-        self._drop_warning.atexit = False
-
     def _cancel_drop_warning(self) -> None:
         if self._drop_warning:
             self._drop_warning.detach()
@@ -175,11 +167,6 @@ class Live(Generic[S]):
         if self._binding:
             _reload_binding(self._binding, self._client)
         self._wake()  # The reload may have set or cleared a problem.
-
-    def _update(self) -> None:
-        """Rebuild the settings in this thread. `testing.override` calls this when its overrides change."""
-        if self._binding:
-            update_binding(self._binding, self._client)
 
     def watch(self, *keys: str) -> Watch[S]:
         """Return an iterator over future changes, for `for` or `async for`. Pass *keys* to watch only those settings.
@@ -279,6 +266,30 @@ class Live(Generic[S]):
         self.current = settings
         self._notifier.notify()
 
+    # For `join`, `check` and the test helpers. These members are not part of the public API.
+
+    @property
+    def binding(self) -> Binding[S] | None:
+        """The joined class and its latest snapshot. None before `start`."""
+        return self._binding
+
+    def update(self) -> None:
+        """Rebuild the settings in this thread. `testing.override` calls this when its overrides change."""
+        if self._binding:
+            update_binding(self._binding, self._client)
+
+    def load_without_joining(self) -> None:
+        """Set `current` without starting, so that `check` can go on importing a module whose `start` has failed."""
+        self.current = self._instance or self._model()
+
+    def warn_if_dropped(self, caller: FrameType) -> None:
+        """Warn at the *caller*'s current line if this handle is garbage collected before `start` or `close`."""
+        module = caller.f_globals.get("__name__", "<unknown>")
+        self._drop_warning = weakref.finalize(
+            self, _warn_never_started, self._model.__name__, caller.f_code.co_filename, caller.f_lineno, module
+        )
+        self._drop_warning.atexit = False
+
 
 def _reload_binding(binding: Binding[Any], client: Client | None) -> None:
     """Re-read a running class's local values. If they are invalid, keep the previous ones and report a problem."""
@@ -338,5 +349,5 @@ def join(model: type[S] | S) -> Live[S]:
     Raises TypeError if the instance is frozen.
     """
     live = Live(model)
-    live._warn_if_dropped(sys._getframe(1))
+    live.warn_if_dropped(sys._getframe(1))
     return live

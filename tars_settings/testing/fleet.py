@@ -206,7 +206,7 @@ class InMemoryFleet(Fleet):
     def _own_lives(self) -> list[Live[Any]]:
         """Return the settings that were started inside the block, except those of other in-memory fleets."""
         others = {fleet._url for fleet in _open_fleets} - {self._url}
-        return [live for live in lives - self._earlier_lives if live._binding.config.broker not in others]
+        return [live for live in lives - self._earlier_lives if live.binding.config.broker not in others]
 
     def _restore_environment(self) -> None:
         """Remove this fleet's variables, even if fleets that were opened later are still open."""

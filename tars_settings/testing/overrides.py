@@ -48,10 +48,10 @@ def override(model: type[Settings], values: Mapping[str, Any] | None = None, /, 
         for settings, before in existing:
             _apply_difference(settings, before)
         for live in _open_lives():
-            running = live._binding.snapshot.settings
+            running = live.binding.snapshot.settings
             if isinstance(running, model):
                 _rebuild(running)  # Raises the error that an update would only report to the fleet.
-            live._update()
+            live.update()
         yield
     finally:
         current = _rebuild_all(model)  # Instances created inside the block lose the overrides too.
@@ -62,7 +62,7 @@ def override(model: type[Settings], values: Mapping[str, Any] | None = None, /, 
         for settings, state in states:
             settings.__setstate__(state)
         for live in _open_lives():
-            live._update()
+            live.update()
 
 
 def _to_tree(model: type[Settings], values: Mapping[str, Any], fields: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -104,7 +104,7 @@ def _rebuild(settings: S) -> S:
 
 def _open_lives() -> list[Any]:
     """Return the `Live` handles of all classes that are currently joined."""
-    return [live for live in list(lives) if not live._binding.is_closed]
+    return [live for live in list(lives) if not live.binding.is_closed]
 
 
 def _rebuild_all(model: type[S]) -> list[tuple[S, S]]:
@@ -113,7 +113,7 @@ def _rebuild_all(model: type[S]) -> list[tuple[S, S]]:
     Joined instances are omitted, because they are updated together with `live.current`.
     """
     result = []
-    joined_ids = {id(live._binding.instance) for live in _open_lives()}
+    joined_ids = {id(live.binding.instance) for live in _open_lives()}
     for settings in list(objects.values()):
         if isinstance(settings, model) and id(settings) not in joined_ids:
             with suppress(Exception):  # For example, a setting refers to a file that no longer exists.

@@ -19,7 +19,6 @@ from tars_settings.fleet.snapshot import (
     Outliers,
     Setting,
     Worker,
-    classes_of,
     describe_problems,
     masked_settings,
 )
@@ -240,7 +239,7 @@ def group_notes(notes: Iterable[Note]) -> list[NoteGroup]:
 
 def list_settings(snapshot: FleetSnapshot, scope: str, in_use: Mapping[str, InUse]) -> list[SettingAnswer]:
     """Return all settings of a scope. *in_use* is the result of `ask_worker`."""
-    schema = classes_of(snapshot, scope).masked_schema
+    schema = snapshot.classes_of(scope).masked_schema
     settings = masked_settings(snapshot, scope, in_use=in_use)
     values = _find_inherited(snapshot, scope, settings)
     inherited = {s.info.key: s.info.default for s in settings} | snapshot.mask(scope, values)

@@ -10,6 +10,7 @@ import tars_settings
 from tars_settings import Fleet, testing
 from tars_settings.ui import create_app
 from tars_settings.version import VERSION
+from tests.compatibility.interface import NOT_PUBLIC
 
 REFERENCE = runpy.run_path(str(Path(__file__).parents[2] / "docs" / "tools" / "write_reference.py"))
 EXPORTED = {name: getattr(module, name) for module in (tars_settings, testing) for name in module.__all__}
@@ -49,4 +50,4 @@ def test_no_public_signature_names_an_unexported_type() -> None:
 
 def test_the_reference_lists_every_public_member_of_fleet() -> None:
     listed = {*REFERENCE["list_members"](Fleet), *REFERENCE["list_shortcuts"]()}
-    assert listed == {name for name in dir(Fleet) if not name.startswith("_")}
+    assert listed == {name for name in dir(Fleet) if not name.startswith("_")} - NOT_PUBLIC

@@ -11,13 +11,13 @@ import pytest
 from tars_settings import Fleet, Settings
 from tars_settings.connection.runtime import resolve_runtime
 from tars_settings.errors import BrokerError
-from tars_settings.fleet.fleet import departures
 from tars_settings.protocol.crypto import Cipher
 from tars_settings.protocol.events import Disconnected, Publish
 from tars_settings.protocol.status import Status, encode_status
 from tars_settings.testing import InMemoryFleet
 from tars_settings.testing.broker import InMemoryConnection
 from tests.support.command_line import TOPICS
+from tests.support.operators import departures
 from tests.support.waiting import wait_until
 
 MINUTE_S = 60

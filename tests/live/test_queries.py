@@ -5,7 +5,6 @@ from msgspec import UNSET
 from pydantic import Field, SecretStr
 
 from tars_settings import PushError, Settings, SettingsConfigDict
-from tars_settings.fleet.fleet import ask_for_release
 
 
 class App(Settings, service="app", env_prefix="APP_"):
@@ -23,7 +22,7 @@ def ask(fleet, *keys):
 
 
 def local_inputs(fleet, *variables):
-    local = ask_for_release(fleet, fleet.workers(), variables)["app@test"].local
+    local = fleet.ask_for_release(fleet.workers(), variables)["app@test"].local
     return {(it.source, it.key, it.variable): it.value for it in local}
 
 

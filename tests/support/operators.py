@@ -1,6 +1,7 @@
-"""Pushes that no operator with a complete view of the fleet would make."""
+"""What tests need from inside an operator's session."""
 
 from tars_settings import Fleet
+from tars_settings.fleet.observer import Departure
 from tars_settings.fleet.push.signing import write_journal
 from tars_settings.protocol.journal import Delta
 
@@ -11,3 +12,8 @@ def publish_deltas(fleet: Fleet, scope: str, *deltas: Delta) -> None:
     fleet.snapshot(scope)
     write_journal(fleet._session.observer, fleet.config.writer_key, scope, deltas)
     fleet.refresh()
+
+
+def departures(fleet: Fleet) -> list[Departure]:
+    """Return the workers that the operator has seen go offline or restart, oldest first."""
+    return fleet._session.observer.departures(0.0)

@@ -27,7 +27,7 @@ from tars_settings.cli.terminal.output import EXIT_DIFFERENT, Result
 from tars_settings.cli.views.common import notes_table
 from tars_settings.cli.views.preview import preview, with_differences
 from tars_settings.errors import PushError, StorageError
-from tars_settings.fleet.fleet import Fleet, require_signable
+from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.push import Changes, PlannedPush, Renames
 from tars_settings.fleet.snapshot import FleetSnapshot, Note, keys_to_prune, masked_keys
 from tars_settings.protocol.names import KeySet, is_scope, service_of
@@ -109,7 +109,7 @@ def _plan_scopes(
     for scope, changes in differences.items():
         try:
             plan = plan_changes(fleet, scope, changes, force=force, ask=ask)
-            require_signable(fleet, plan)
+            fleet.require_signable(plan)
         except PushError as error:
             suspects = _find_invalid_files(fleet, scope, changes, files[scope], force=force)
             error.add_note(f"Nothing was pushed. The error is under {scope} in {' or '.join(suspects)}.")

@@ -25,7 +25,6 @@ from tars_settings.cli.terminal.style import error_line
 from tars_settings.cli.views.common import format_type
 from tars_settings.cli.views.preview import with_differences
 from tars_settings.errors import PushError, TarsSettingsError
-from tars_settings.fleet.fleet import ask_worker, require_snapshot
 from tars_settings.fleet.push import Changes, Renames, parse_edits
 from tars_settings.fleet.snapshot import Setting, masked_settings
 from tars_settings.protocol.names import keys_above
@@ -46,9 +45,9 @@ HELP = """\
 def edit(service: str, reason: str) -> Iterator[Result]:
     """Open the settings in an editor and push the diff. A rejected edit can be retried."""
     with tars_settings.Fleet() as fleet:
-        snapshot = require_snapshot(fleet, service)
+        snapshot = fleet.require_snapshot(service)
         seen_epoch = snapshot.last_epoch(service)
-        settings = masked_settings(snapshot, service, in_use=ask_worker(fleet, service))
+        settings = masked_settings(snapshot, service, in_use=fleet.ask_worker(service))
         shown = {setting.info.key: setting.value for setting in settings}
         text = _render(settings, service)
         before = dict(_parse_lines(text))

@@ -32,18 +32,15 @@ from tars_settings.cli.views.settings import (
 )
 from tars_settings.durations import format_duration
 from tars_settings.fleet.display import WorkerNames, format_key, format_reason, format_user
-from tars_settings.fleet.fleet import focused, query_worker, require_snapshot
 from tars_settings.fleet.queries import format_source, parse_overridden
 from tars_settings.fleet.snapshot import (
     FleetSnapshot,
     Note,
     Setting,
-    application_of,
     format_value,
     local_notes,
     mask_secrets,
     masked_settings,
-    worker_views,
 )
 from tars_settings.protocol.merge import Assignment, effective, sets_value_at, without_removed
 from tars_settings.protocol.names import overlap
@@ -61,10 +58,10 @@ from tars_settings.protocol.temporary import CANCEL_TTL_S, ends_at
 @reveal_option
 def explain(service: str, key: str, reveal: bool) -> Result:
     """Return the provenance of a value, from the journals or from a live worker."""
-    with focused(tars_settings.Fleet(), service) as fleet:
+    with tars_settings.Fleet().focused(service) as fleet:
         keys = list(fleet.find_keys(service, [key] if key else []).values())
-        snapshot = require_snapshot(fleet, service, *keys)
-        response = query_worker(fleet, service, keys)
+        snapshot = fleet.require_snapshot(service, *keys)
+        response = fleet.query_worker(service, keys)
         in_use = response.in_use
         if not key and not in_use:
             if not fleet.config.writer_key:
@@ -156,7 +153,7 @@ def _list_warnings(
 
 def _list_layers(snapshot: FleetSnapshot, scope: str, key: str, *, reveal: bool) -> list[Assignment]:
     """Return the pushed values at a key in all scopes of a scope's workers, highest precedence first."""
-    application, layers = application_of(snapshot, scope), []
+    application, layers = snapshot.application_of(scope), []
     for other in snapshot.scopes(scope):
         for push in without_removed(effective(application.rename(snapshot.pushes.assignments([other])))):
             if sets_value_at(push, key):
@@ -177,7 +174,7 @@ def _find_notes_at(snapshot: FleetSnapshot, scope: str, key: str) -> list[Note]:
     """Return the notes of a scope's workers that concern one key."""
     notes = []
     for worker in snapshot.workers(scope):
-        view = worker_views(snapshot).of(worker)
+        view = snapshot.worker_views.of(worker)
         name = view.own_name(key)
         rejected = {(change.scope, change.epoch) for change in view.rejected_at(name)}
         for note in snapshot.notes(worker):

@@ -28,11 +28,9 @@ from tars_settings.cli.views.settings import (
     value_warnings,
 )
 from tars_settings.errors import ObjectionError
-from tars_settings.fleet.fleet import focused, query_worker, require_snapshot
 from tars_settings.fleet.snapshot import (
     FleetSnapshot,
     Setting,
-    classes_of,
     masked_settings,
 )
 from tars_settings.mask import MASK
@@ -48,11 +46,11 @@ from tars_settings.text import to_text
 @reveal_option
 def get(service: str, key: str, reveal: bool) -> Result:
     """Return one value or dict entry, or a table of the fields of a nested model."""
-    with focused(tars_settings.Fleet(), service, discovers_scopes=False) as fleet:
+    with tars_settings.Fleet().focused(service, discovers_scopes=False) as fleet:
         (key,) = fleet.find_keys(service, [key]).values()
-        snapshot = require_snapshot(fleet, service, key)
-        keys = [other for other in classes_of(snapshot, service).settings if overlap(other, key)]
-        response = query_worker(fleet, service, keys or [key])
+        snapshot = fleet.require_snapshot(service, key)
+        keys = [other for other in snapshot.classes_of(service).settings if overlap(other, key)]
+        response = fleet.query_worker(service, keys or [key])
         settings = masked_settings(snapshot, service, key, in_use=response.in_use, reveal=reveal)
     if not settings:
         raise unknown_value_error(service, key)

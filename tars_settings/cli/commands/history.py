@@ -22,7 +22,6 @@ from tars_settings.cli.usage import UsageError
 from tars_settings.cli.views.history import format_line, format_records
 from tars_settings.durations import parse_duration
 from tars_settings.fleet.display import Timeline, is_by, masked_history
-from tars_settings.fleet.fleet import focused, require_snapshot
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.names import ALL
 from tars_settings.text import plural
@@ -66,8 +65,8 @@ class _Filters(NamedTuple):
 def history(service: str, since: str, by: str, search: str, reveal: bool) -> Result:
     """Return the timeline as text, and the pushes to the scope itself as data. Both are filtered, latest first."""
     since_s = _parse_since(since) if since else None
-    with focused(tars_settings.Fleet(), service) as fleet:
-        snapshot = require_snapshot(fleet, service) if service else fleet.snapshot()
+    with tars_settings.Fleet().focused(service) as fleet:
+        snapshot = fleet.require_snapshot(service) if service else fleet.snapshot()
         problems = fleet.problems  # For example, an older push may have replaced a later one.
     timeline = Timeline(snapshot, service or ALL, reveal=reveal)
     filters = _Filters(since_s=since_s, by=by, search=search)

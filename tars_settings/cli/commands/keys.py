@@ -148,7 +148,7 @@ def revoke(name: str, since: date | None) -> Iterator[Result]:
 
 def _keep_values(fleet: Fleet, name: str, day: date | None) -> Generator[Result, None, bool]:
     """Show the values that revocation would drop, and offer to push them again. Return whether to proceed."""
-    plan, snapshot = fleet.keys._plan_revocation(name, day), fleet.snapshot()
+    plan, snapshot = fleet.keys.plan_revocation(name, day), fleet.snapshot()
     lost = [(a, find_replacement(snapshot, a, plan.remaining)) for a in plan.lost]
     if not lost:
         return True

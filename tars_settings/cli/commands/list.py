@@ -39,14 +39,11 @@ from tars_settings.cli.views.settings import (
     unreported_warnings,
 )
 from tars_settings.fleet.display import format_key
-from tars_settings.fleet.fleet import focused, query_worker, require_snapshot, snapshot_to_save
 from tars_settings.fleet.snapshot import (
     USAGE_FIELDS,
     FleetSnapshot,
     Override,
     Setting,
-    classes_of,
-    list_overrides,
     masked_settings,
 )
 from tars_settings.mask import MASK
@@ -70,15 +67,15 @@ from tars_settings.text import list_names, plural
 )
 def list_settings(service: str, terms: Sequence[str], show_all: bool, reveal: bool, save: str) -> Result:
     """List the settings of a service, or all services, or save the values to a file."""
-    with focused(tars_settings.Fleet(), ALL if save else service) as fleet:
-        snapshot = require_snapshot(fleet, service) if service else fleet.snapshot()
+    with tars_settings.Fleet().focused(ALL if save else service) as fleet:
+        snapshot = fleet.require_snapshot(service) if service else fleet.snapshot()
         if save:
             # Without --reveal, a value is saved only if a worker reports that it is not secret.
-            snapshot = snapshot_to_save(fleet, service, needs_reports=not reveal)
+            snapshot = fleet.snapshot_to_save(service, needs_reports=not reveal)
             return _save(snapshot, service, terms, save, reveal=reveal)
         if not service:
             return _list_services(snapshot)
-        response = query_worker(fleet, service)
+        response = fleet.query_worker(service)
         settings = masked_settings(snapshot, service, in_use=response.in_use, reveal=reveal)
 
     matches = _search(settings, terms)
@@ -138,7 +135,7 @@ def _list_notes(
     if hidden_count:
         notes.append(styled(f"Use --all to show {plural(hidden_count, 'advanced setting')}.", "dim"))
     has_masked_values = any(setting.value == MASK for setting in shown)
-    if has_masked_values and not reveal and not classes_of(snapshot, scope).schemas:
+    if has_masked_values and not reveal and not snapshot.classes_of(scope).schemas:
         notes.append(styled("Values are masked until a worker reports which are secret. Use --reveal.", "dim"))
     return notes
 
@@ -149,7 +146,7 @@ def _settings_table(
     """Return the table of `list`. A terminal shows types and descriptions if they fit, or for search results."""
     is_compact = is_terminal()
     overrides = defaultdict[str, list[Override]](list)
-    for override in list_overrides(snapshot, scope):
+    for override in snapshot.list_overrides(scope):
         overrides[top_level_field(override.assignment.key)].append(override)
     details: Overflow = "wrap" if is_search else "drop"
     kind, set_by, description = Column("TYPE", details), Column("SET BY"), Column("DESCRIPTION", details)

@@ -21,7 +21,6 @@ from tars_settings.cli.shared_options import (
 )
 from tars_settings.cli.terminal.output import Result, is_interactive, warn
 from tars_settings.cli.usage import UsageError
-from tars_settings.fleet.fleet import focused, require_signable
 from tars_settings.fleet.push import Changes, Renames, check_expected
 from tars_settings.fleet.rollout import would_change
 from tars_settings.fleet.snapshot import FleetSnapshot
@@ -96,7 +95,7 @@ def push(
     groups = _parse_groups(service, canary, has_bake_time=bake is not None)
     if groups and (for_s or expect_epoch is not None):
         raise UsageError("--canary cannot be combined with --for or --expect-revision")
-    with focused(retrying_fleet(timeout_s), service) as fleet:
+    with retrying_fleet(timeout_s).focused(service) as fleet:
         parts = [split_change(change) for change in changes]
         if is_interactive() and not force:  # Reject unknown keys before prompting for their values.
             _check_prompted_keys(fleet, service, parts)
@@ -184,4 +183,4 @@ def _check_prompted_keys(fleet: tars_settings.Fleet, service: str, parts: Sequen
             raise UsageError(f"expected KEY=VALUE. Did you mean {key}=VALUE, without a space?", hint="")
     if bare:
         keys = list(snapshot.find_keys(service, bare).values())
-        require_signable(fleet, plan_changes(fleet, service, Changes(unset=keys)))
+        fleet.require_signable(plan_changes(fleet, service, Changes(unset=keys)))

@@ -11,7 +11,6 @@ from tars_settings.cli.shared_options import (
 )
 from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, is_interactive, warn
 from tars_settings.cli.usage import UsageError
-from tars_settings.fleet.fleet import focused
 from tars_settings.fleet.history import PastPush
 from tars_settings.fleet.snapshot import FleetSnapshot
 
@@ -32,7 +31,7 @@ def rollback(service: str, epoch: int | None, to: int | None, dry_run: bool, yes
     """Roll back one push, or restore the values of an earlier revision."""
     if epoch is not None and to is not None:
         raise UsageError(f"{epoch} and --to {to} cannot be combined: pass only one")
-    with focused(tars_settings.Fleet(), service) as fleet:
+    with tars_settings.Fleet().focused(service) as fleet:
         snapshot = fleet.snapshot(service)
         undo = snapshot.plan_rollback(service, epoch, to)
         latest = snapshot.history(service)[0]

@@ -15,7 +15,6 @@ from tars_settings.cli.terminal.output import Result
 from tars_settings.cli.usage import UsageError
 from tars_settings.cli.views.common import format_type
 from tars_settings.errors import PushError
-from tars_settings.fleet.fleet import require_snapshot
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.mask import MASK
 from tars_settings.protocol.names import ALL
@@ -36,7 +35,7 @@ _LENIENT_FORMATS = ("duration", "time", "date-time")
 def schema(service: str, env: bool) -> Result:
     """Return a JSON Schema, or a `.env.example` with `--env`."""
     with tars_settings.Fleet() as fleet:
-        snapshot = require_snapshot(fleet, service or ALL)
+        snapshot = fleet.require_snapshot(service or ALL)
         if env and service == ALL:
             snapshot = fleet.snapshot(*snapshot.services())
     if env and not service:

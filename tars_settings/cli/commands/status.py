@@ -31,7 +31,7 @@ from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.servers import has_several_servers
 from tars_settings.fleet.admin import Verdict, load_operator_config
 from tars_settings.fleet.display import WorkerNames
-from tars_settings.fleet.fleet import Fleet, find_gone_workers, focused, require_snapshot
+from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.snapshot import (
     Advice,
     FleetSnapshot,
@@ -134,8 +134,8 @@ def _format_workers(
 
 def _read(service: str, focus: str, *, forget: bool = False) -> tuple[FleetSnapshot, list[str], Forgotten]:
     """Return a snapshot of the part of the fleet around *focus*, the problems of that part, and what was removed."""
-    with focused(tars_settings.Fleet(), focus) as fleet:
-        snapshot = require_snapshot(fleet, service)
+    with tars_settings.Fleet().focused(focus) as fleet:
+        snapshot = fleet.require_snapshot(service)
         if not forget:
             return snapshot, list(fleet.problems), Forgotten()
         removal = _forget(fleet, service)
@@ -160,7 +160,7 @@ def _suggest_doctor(advice: list[Advice]) -> list[Advice]:
 
 def _forget(fleet: Fleet, service: str) -> Forgotten:
     """Remove the workers that are gone, and describe the outcome as the broker shows it afterwards."""
-    verdicts = find_gone_workers(fleet, service)
+    verdicts = fleet.find_gone_workers(service)
     fleet.forget(worker for worker, verdict in verdicts.items() if verdict.is_removed)
     listed = {worker.name: worker for worker in fleet.snapshot().workers(service)}
     names = defaultdict[Verdict, list[str]](list)

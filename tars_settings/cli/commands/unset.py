@@ -17,9 +17,8 @@ from tars_settings.cli.shared_options import (
 )
 from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, is_interactive
 from tars_settings.cli.usage import UsageError
-from tars_settings.fleet.fleet import focused, require_signable
 from tars_settings.fleet.push import Changes, PlannedPush, with_current_names
-from tars_settings.fleet.snapshot import FleetSnapshot, application_of
+from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.names import KeySet
 
 
@@ -40,7 +39,7 @@ def unset(
     reject_values(service, keys)
     if bool(keys) == all_:
         raise UsageError("expected either KEY arguments or --all")
-    with focused(tars_settings.Fleet(), service) as fleet:
+    with tars_settings.Fleet().focused(service) as fleet:
         snapshot = fleet.snapshot(service)
         current = [assignment.key for assignment in snapshot.assignments(service) if not assignment.is_unset]
         keys = current if all_ else list(snapshot.find_keys(service, keys).values())
@@ -52,7 +51,7 @@ def unset(
             return
         plan = plan_changes(fleet, service, Changes({}, keys, reason, for_s), force=force)
         if not _removes_any(snapshot, plan, current):
-            require_signable(fleet, plan)
+            fleet.require_signable(plan)
             yield Result(None, [f"Nothing to do: {service} does not set {', '.join(keys)}."])
             return
         if dry_run:
@@ -68,6 +67,6 @@ def unset(
 
 def _removes_any(snapshot: FleetSnapshot, plan: PlannedPush, current: Sequence[str]) -> bool:
     """Return whether a plan unsets one of the *current* keys, under any name that the workers read it by."""
-    application, unset = application_of(snapshot, plan.scope), with_current_names(snapshot, plan).unset
+    application, unset = snapshot.application_of(plan.scope), with_current_names(snapshot, plan).unset
     present = KeySet([*current, *chain.from_iterable(map(application.own_names, current))])
     return any(map(present.overlaps, [*unset, *chain.from_iterable(map(application.own_names, unset))]))

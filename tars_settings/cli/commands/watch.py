@@ -17,7 +17,6 @@ from tars_settings.cli.views.common import describe_loss, format_loss
 from tars_settings.cli.views.history import format_line
 from tars_settings.fleet.admin import find_lost, find_replacement
 from tars_settings.fleet.display import Timeline, format_key, format_user, mask_push
-from tars_settings.fleet.fleet import require_current_key, require_snapshot
 from tars_settings.fleet.history import PastPush
 from tars_settings.fleet.snapshot import FleetSnapshot, Worker
 from tars_settings.protocol.merge import Assignment, Period, effective
@@ -41,14 +40,14 @@ class _Subject(NamedTuple):
 def watch(service: str) -> Iterator[Result]:
     """Yield pushes, expiries, revoked values and worker status changes as they happen, until interrupted."""
     with tars_settings.Fleet() as fleet:
-        snapshot = require_snapshot(fleet, service)
+        snapshot = fleet.require_snapshot(service)
         seen = {subject.identity: subject.state for subject in _list_subjects(snapshot, service)}
         yield Result({"workers": len(snapshot.workers(service))}, notes=["Waiting for changes. Press Ctrl-C to stop."])
         news = None
         was_connected = True
         while True:
             news = fleet.wait_for_news(news)
-            require_current_key(fleet)  # Otherwise it would keep running, but neither show nor repair anything.
+            fleet.require_current_key()  # Otherwise it would keep running, but neither show nor repair anything.
             is_connected = not fleet.disconnected_at
             if was_connected and not is_connected:
                 warn("Lost the connection to the broker. No changes are shown until it is back.")

@@ -153,7 +153,7 @@ class Child:
             try:
                 return start(live)
             except Exception:  # Validators can raise anything.
-                live.current = live._instance or live._model()
+                live.load_without_joining()
                 return live
 
         setattr(Settings, "__init__", initialise_settings)  # noqa: B010 - type checkers forbid assigning a method

@@ -7,9 +7,9 @@ from typing import NamedTuple
 from msgspec import UNSET
 
 from tars_settings.cli.compat_check.simulated_startup import UNKNOWN_SOURCE
-from tars_settings.fleet.fleet import Fleet, ask_for_release, require_snapshot
+from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.queries import Source, parse_source
-from tars_settings.fleet.snapshot import FleetSnapshot, Worker, worker_views
+from tars_settings.fleet.snapshot import FleetSnapshot, Worker
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import top_level_field
@@ -42,17 +42,17 @@ class Evidence(NamedTuple):
 def collect_evidence(fleet: Fleet, service: str, variables: Iterable[str]) -> dict[str, Evidence]:
     """Return the evidence by worker name. *variables* are the environment variables that the release reads."""
     scopes: set[str] = set()
-    for worker in require_snapshot(fleet, service).workers(service):
+    for worker in fleet.require_snapshot(service).workers(service):
         scopes.update(worker.scopes)
     snapshot = fleet.snapshot(*scopes)
     workers = snapshot.workers(service) or [Worker(service, "new", Status("offline"))]
-    answers = ask_for_release(fleet, workers, variables)
+    answers = fleet.ask_for_release(workers, variables)
     has_key = bool(fleet.config.writer_key)
     return {worker.name: _evidence(snapshot, worker, answers.get(worker.name), has_key) for worker in workers}
 
 
 def _evidence(snapshot: FleetSnapshot, worker: Worker, answer: Answer | None, has_key: bool) -> Evidence:
-    view = worker_views(snapshot).of(worker)
+    view = snapshot.worker_views.of(worker)
     # An offline status has no schemas, so the worker is assumed to run the same classes as the rest of its service.
     schemas = view.application.classes.schemas
     # Under the names that were pushed, because the release may have dropped an alias that its workers still read.

@@ -12,7 +12,7 @@ from tars_settings.cli.terminal.style import Line, Span
 from tars_settings.cli.views.common import describe_rollout_conflicts, impact_lines
 from tars_settings.cli.views.diff import diff_lines
 from tars_settings.fleet.display import Difference, format_key
-from tars_settings.fleet.fleet import Fleet, ask_worker
+from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.preview import describe_caveats, preview_plan, summarize_impact, with_plan
 from tars_settings.fleet.push import PlannedPush, with_current_names
 from tars_settings.fleet.snapshot import FleetSnapshot, format_value, masked_settings
@@ -54,7 +54,7 @@ def with_differences(result: Result, before: FleetSnapshot, plan: PlannedPush) -
 def _whole_values(fleet: Fleet, snapshot: FleetSnapshot, plan: PlannedPush) -> list[dict[str, Any]]:
     """Return the current and new value of each key, with secrets masked."""
     scope, changes = plan.scope, with_current_names(snapshot, plan)
-    settings = masked_settings(snapshot, scope, *changes.keys, in_use=ask_worker(fleet, scope, changes.keys))
+    settings = masked_settings(snapshot, scope, *changes.keys, in_use=fleet.ask_worker(scope, changes.keys))
     current = {setting.info.key: setting.value for setting in settings}
     new = with_plan(snapshot, plan).mask(scope, changes.values)
     described = []

@@ -19,12 +19,8 @@ from tars_settings.fleet.snapshot import (
     Override,
     Setting,
     Worker,
-    classes_of,
     is_same,
-    list_overrides,
     mask_secrets,
-    scope_usage,
-    workers_by_view,
 )
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import Assignment, sets_value_at
@@ -252,7 +248,7 @@ def _format_override(
 
 def _count_overridden(snapshot: FleetSnapshot, scope: str, setting: Setting) -> Counter[str]:
     """Return how many online workers hold the value of each overriding scope."""
-    usage, counts = scope_usage(snapshot, scope), Counter[str]()
+    usage, counts = snapshot.scope_usage(scope), Counter[str]()
     for share in usage.find_shares(setting.info.key):
         cause = usage.compare(share.holding, setting)
         if cause and cause.reason == "override" and share.views[0].is_synced:
@@ -331,7 +327,7 @@ def _unconfirmed_warnings(snapshot: FleetSnapshot, scope: str) -> Iterator[str]:
     frozen: list[Worker] = []
     lost: list[Worker] = []
     pending: list[Worker] = []
-    for view, workers in workers_by_view(snapshot, scope).items():
+    for view, workers in snapshot.workers_by_view(scope).items():
         if view.is_frozen:
             frozen += workers
         elif view.is_online and not view.is_synced:
@@ -353,7 +349,7 @@ def _is_stopped_worker(snapshot: FleetSnapshot, scope: str) -> bool:
     """Return whether a scope names one worker, and no process of that name may still be running."""
     if not _is_worker(snapshot, scope):
         return False
-    return not any(view.may_be_running for view in workers_by_view(snapshot, scope))
+    return not any(view.may_be_running for view in snapshot.workers_by_view(scope))
 
 
 def _other_process_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting]) -> Iterator[str]:
@@ -398,7 +394,7 @@ def _missing_model_warnings(snapshot: FleetSnapshot, scope: str, settings: Seque
     pushed = snapshot.values(scope) if keys else {}
     by_model: dict[str, list[str]] = {}
     for key in keys:
-        if model_key := classes_of(snapshot, scope).find_missing_model(key, pushed):
+        if model_key := snapshot.classes_of(scope).find_missing_model(key, pushed):
             by_model.setdefault(model_key, []).append(key)
     for model_key, fields in by_model.items():
         yield f"There is no value for {list_names(fields, MAX_NAMES)}, because {model_key} is null or of another type."
@@ -451,7 +447,7 @@ def override_warnings(snapshot: FleetSnapshot, scope: str, settings: Sequence[Se
     printed = [setting for setting in settings if not setting.source]
     if not printed:
         return
-    overrides = list_overrides(snapshot, scope, [setting.info.key for setting in printed])
+    overrides = snapshot.list_overrides(scope, [setting.info.key for setting in printed])
     defaults = [setting for setting in printed if not setting.assignment]
     pushed = [setting for setting in printed if setting.assignment]
     if scopes := _list_overriding_scopes(defaults, overrides):
@@ -504,7 +500,7 @@ def _is_default_unknown(snapshot: FleetSnapshot, scope: str, setting: Setting) -
     if setting.info.default is not None:
         return False
     pushed = snapshot.values(scope) if "." in setting.info.key else {}
-    return classes_of(snapshot, scope).omits_default(setting.info.key, pushed)
+    return snapshot.classes_of(scope).omits_default(setting.info.key, pushed)
 
 
 def _is_worker(snapshot: FleetSnapshot, scope: str) -> bool:

@@ -132,7 +132,7 @@ class Keys:
 
     def find_lost(self, name: str, since: date | None = None) -> list[Assignment]:
         """Return what `revoke` would return, without changing anything."""
-        return self._plan_revocation(name, since).lost
+        return self.plan_revocation(name, since).lost
 
     def revoke(self, name: str, since: date | None = None) -> list[Assignment]:
         """Remove a compromised writer immediately, and return the values that no longer apply (X2).
@@ -146,7 +146,7 @@ class Keys:
         cancels it again, provided that this operator's writer key has permission.
         """
         self._require_fresh_server()
-        writer, plan = self._get_other_writer(name), self._plan_revocation(name, since)
+        writer, plan = self._get_other_writer(name), self.plan_revocation(name, since)
         if plan.stages:
             self._observer.require_open()
             self._load_root_key()  # Fail before changing any journal.
@@ -325,7 +325,8 @@ class Keys:
         if not self._client.signal.wait(lambda: all(map(self._client.peer.is_stored, topics)), TIMEOUT_S):
             raise BrokerError(f"nothing was changed, because the broker did not store the values of {writer.name}")
 
-    def _plan_revocation(self, name: str, since: date | None) -> Revocation:
+    def plan_revocation(self, name: str, since: date | None) -> Revocation:
+        """Return what `revoke` would keep, lose and cancel. Not part of the public API."""
         writer, snapshot = self._get_other_writer(name), self._observer.snapshot()
         kept = {scope: self._deltas_before(writer, scope, since) for scope in snapshot.pushes.store.scopes}
         return plan_revocation(snapshot, writer, kept, self._may_cancel)

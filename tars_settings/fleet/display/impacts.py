@@ -18,7 +18,7 @@ from tars_settings.fleet.display.setting_keys import format_key
 from tars_settings.fleet.display.worker_names import WorkerNames
 from tars_settings.fleet.snapshot.formatting import format_value, mask_secrets
 from tars_settings.fleet.snapshot.notes import PROBLEMS, Note
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, worker_views
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.merge import look_up, merge
 from tars_settings.text import plural
@@ -281,7 +281,7 @@ def _to_entry_effects(snapshot: FleetSnapshot, scope: str, note: Note, worker: W
     """Return one effect for each entry that overrides an unset. Empty for other notes, and if there is a secret."""
     if note.kind != "stronger" or worker is None:
         return []
-    view = worker_views(snapshot).of(worker)
+    view = snapshot.worker_views.of(worker)
     entries = view.find_kept_entries(scope, note.key)
     whole = look_up(merge(entries), note.key)
     if not entries or mask_secrets(snapshot, scope, note.key, whole) != whole:
@@ -300,7 +300,7 @@ def _to_entry_effects(snapshot: FleetSnapshot, scope: str, note: Note, worker: W
 def _to_effect(snapshot: FleetSnapshot, scope: str, note: Note, worker: Worker | None) -> WorkerEffect:
     """Return a note with the source that the worker's view gives. A note has its source only as text."""
     effect = WorkerEffect(note.kind, (note.worker,), format_key(snapshot, scope, note.key))
-    view = worker_views(snapshot).of(worker) if worker else None
+    view = snapshot.worker_views.of(worker) if worker else None
     if note.kind in ("refused", "failed"):
         return effect._replace(message=note.message)
     if note.kind == "hidden":

@@ -22,7 +22,7 @@ from tars_settings.fleet.history.past_values import PastValues, Position, assign
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.snapshot.formatting import mask_secrets
 from tars_settings.fleet.snapshot.pushes_by_class import Application
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, application_of
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.legacy.markers import without_marker
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, keys_above, overlap, service_of, top_level_field
@@ -163,7 +163,7 @@ class Timeline:
     def _actions(self) -> list[_Action]:
         """The user actions, newest first."""
         rollouts: dict[tuple[str, int], Rollout] = {}
-        for found in self._snapshot._rollouts(service_of(self._scope), count_ended=self._count_ended):
+        for found in self._snapshot.read_rollouts(service_of(self._scope), count_ended=self._count_ended):
             for scope, epoch in found.pushes:
                 rollouts[scope, epoch] = found
 
@@ -340,7 +340,7 @@ class Timeline:
         """Return *key*, and the other names under which pushes reach that setting of the scope's workers."""
         if (scope, key) not in self._names:
             if scope not in self._applications:
-                self._applications[scope] = application_of(self._snapshot, scope)
+                self._applications[scope] = self._snapshot.application_of(scope)
             application = self._applications[scope]
             own_name = application.own_name(key)
             names = [key]

@@ -12,7 +12,7 @@ from tars_settings.fleet.preview.prediction import KEEPING_KINDS, Cause, Kind, P
 from tars_settings.fleet.preview.values import Outcome
 from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.snapshot.holdings import WorkerView
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, application_of, worker_views, workers_by_view
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL
 
@@ -66,7 +66,7 @@ class Impact(Struct, frozen=True):
 
 def find_impact(outcome: Outcome, push: Sequence[Assignment]) -> Impact:
     """Return the impact of *push*, whose assignments are in `outcome.after` but not in `outcome.before`."""
-    groups = workers_by_view(outcome.after, outcome.scope)
+    groups = outcome.after.workers_by_view(outcome.scope)
     causes = _predict(outcome, push)
     affected = defaultdict[Cause, list[str]](list)
     online = offline = 0
@@ -92,8 +92,8 @@ def _predict(outcome: Outcome, push: Sequence[Assignment]) -> dict[WorkerView, l
     changes = {it.key: UNSET if it.is_unset else it.value for it in push}
     copies = {key: renames.find_copies(key, changes) for key in changes}
     causes = {}
-    for view, (worker, *_) in workers_by_view(after, outcome.scope).items():
-        views = Views(worker_views(before).of(worker), view, worker_views(contested).of(worker))
+    for view, (worker, *_) in after.workers_by_view(outcome.scope).items():
+        views = Views(before.worker_views.of(worker), view, contested.worker_views.of(worker))
         causes[view] = _without_copies(Prediction(outcome, push, views).find_causes(), view, copies)
     if outcome.scope == ALL:
         keys = {it.key for it in push}
@@ -111,7 +111,7 @@ def _without_foreign_keys(causes: list[Cause], view: WorkerView, keys: set[str],
     """Judge a worker that defines some keys of a push to `_all` without the keys that only other services define."""
     if not any(map(view.application.own_names, keys)):
         return causes
-    service = application_of(outcome.before, view.service)
+    service = outcome.before.application_of(view.service)
     foreign = {key for key in keys if outcome.before.report(ALL).find(key) and not service.own_names(key)}
     return [cause for cause in causes if not (cause.kind == "unknown" and cause.key in foreign)]
 

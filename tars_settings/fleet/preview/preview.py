@@ -12,7 +12,7 @@ from tars_settings.fleet.display.setting_keys import with_typed_labels
 from tars_settings.fleet.preview.impact import Impact, find_impact
 from tars_settings.fleet.preview.values import Outcome
 from tars_settings.fleet.push.plan import PlannedPush, draft_push
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, application_of
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL, KeySet, keys_above, service_of
 from tars_settings.protocol.temporary import CANCEL_TTL_S
@@ -47,7 +47,7 @@ def preview_plan(snapshot: FleetSnapshot, plan: PlannedPush, together_with: Iter
         if is_related and other.scope != scope:
             planned += _list_assignments(snapshot, other)
     after = FleetSnapshot(snapshot.pushes.with_planned(planned), snapshot.reports)
-    keys = dict.fromkeys(map(application_of(snapshot, scope).own_name, plan.changes.keys))
+    keys = dict.fromkeys(map(snapshot.application_of(scope).own_name, plan.changes.keys))
     roots = [key for key in keys if keys.keys().isdisjoint(keys_above(key)[1:])]
     outcome = Outcome(snapshot, after, scope, roots)
     differences = {key: [*found, *_pinned_defaults(outcome, key)] for key, found in outcome.differences.items()}

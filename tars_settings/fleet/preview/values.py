@@ -13,7 +13,7 @@ from tars_settings.fleet.snapshot.formatting import mask_secrets
 from tars_settings.fleet.snapshot.holdings import WorkerView
 from tars_settings.fleet.snapshot.pushes_by_class import Application
 from tars_settings.fleet.snapshot.settings import Setting, build_settings
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, application_of
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.merge import Assignment, build_origins, effective, look_up, merge, origins_at, overlay, put
 from tars_settings.protocol.names import ALL, KeySet, keys_above, quote_name, service_of
 from tars_settings.schema.model import SettingInfo
@@ -120,7 +120,7 @@ class Outcome:
     def __init__(self, before: FleetSnapshot, after: FleetSnapshot, scope: str, keys: Sequence[str]) -> None:
         self.before, self.after, self.scope = before, after, scope
         self.inherited = before.scopes_above(scope)
-        self.application = application_of(before, scope)
+        self.application = before.application_of(scope)
         self.old, self.new = self._scope_values(before, keys), self._scope_values(after, keys)
         self.differences = {key: list(self._compare(key, self.old, self.new)) for key in keys}
 

@@ -14,7 +14,7 @@ from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.push.result import PushResult, WorkerKey
 from tars_settings.fleet.snapshot.formatting import format_value, mask_secrets
 from tars_settings.fleet.snapshot.holdings import PushObstacle, WorkerView
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, application_of, worker_views
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker, has_received
 from tars_settings.protocol.journal import Delta, Journal
 from tars_settings.protocol.names import ALL
@@ -188,7 +188,7 @@ def _find_obstacles(
     snapshot: FleetSnapshot, push: SentPush, workers: Iterable[Worker]
 ) -> dict[str, Sequence[PushObstacle]]:
     """Return why each worker that the push concerns does not use it, by name and in order."""
-    delta, views = push.delta, worker_views(snapshot)
+    delta, views = push.delta, snapshot.worker_views
     uncovering = delta.keys if delta.for_s == CANCEL_TTL_S else delta.removed
     members = [(worker, views.of(worker)) for worker in sorted(workers)]
     by_view = {}
@@ -236,7 +236,7 @@ def _without_foreign_keys(
     undefined = {view: _undefined_keys(obstacles) for view, obstacles in by_view.items()}
     defined_nowhere = keys.intersection(*undefined.values())
     services = {view.service for view in by_view}
-    applications = {service: application_of(snapshot, service) for service in services}
+    applications = {service: snapshot.application_of(service) for service in services}
     result = {}
     for view, obstacles in by_view.items():
         defined_elsewhere = undefined[view] - defined_nowhere

@@ -13,7 +13,7 @@ from tars_settings.fleet.observer import Observer
 from tars_settings.fleet.push.result import WorkerKey
 from tars_settings.fleet.queries import MAX_ASKED, can_receive_responses, exchange, select_workers
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, worker_views
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.mask import MASK
 from tars_settings.protocol.crypto import Signer
@@ -153,7 +153,7 @@ class _Preflight:
         return {key for key in self._values if not hidden.overlaps(key)}
 
     def _shadowed(self, worker: Worker) -> set[str]:
-        view = worker_views(self._snapshot).of(worker)
+        view = self._snapshot.worker_views.of(worker)
         return {key for key, value in self._values.items() if view.would_override(self._scope, key, value)}
 
     def _missing(self, worker: Worker) -> set[str]:
@@ -200,7 +200,7 @@ class _Preflight:
         """Return the pushed keys that a worker probably overrides. A status omits dict entries, unlike a response."""
         if not worker.status.local:
             return set()
-        return set(filter(worker_views(self._snapshot).of(worker).overriding_source, self._values))
+        return set(filter(self._snapshot.worker_views.of(worker).overriding_source, self._values))
 
 
 def _explain_no_candidate(kind: list[Worker]) -> WorkerKey:

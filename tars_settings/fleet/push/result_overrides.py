@@ -9,7 +9,7 @@ from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.push.result import PushResult, WorkerKey
 from tars_settings.fleet.snapshot.formatting import format_value
 from tars_settings.fleet.snapshot.holdings import WorkerView
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, worker_views, workers_by_view
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import is_at_or_above
@@ -57,7 +57,7 @@ def _find_unreported(result: PushResult, snapshot: FleetSnapshot, keys: Collecti
     found = set[WorkerKey]()
     reported = set[WorkerKey]()
     joined_scopes = set[str]()
-    for view, workers in workers_by_view(snapshot, scope).items():
+    for view, workers in snapshot.workers_by_view(scope).items():
         joined_scopes.update(view.scopes)
         if not view.is_online:
             found |= _find_overrides(view, scope, keys)
@@ -106,7 +106,7 @@ def _with_values(result: PushResult, snapshot: FleetSnapshot, ask: Ask) -> tuple
     own_keys = {}
     for it in result.hidden:
         worker = workers.get(it.worker)
-        own_keys[it] = worker_views(snapshot).of(worker).own_name(it.key) if worker else it.key
+        own_keys[it] = snapshot.worker_views.of(worker).own_name(it.key) if worker else it.key
     try:
         answers = ask(workers.values(), set(own_keys.values()))
     except TarsSettingsError:  # The push is already published, so its result must reach the caller.

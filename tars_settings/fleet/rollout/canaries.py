@@ -100,7 +100,7 @@ class Canaries:
         snapshot = self._fleet.snapshot(*self._plan.scopes)
         workers = _workers_of(snapshot, self._plan.scopes)
         require_responses(self._fleet._session.observer, workers)
-        rollouts = snapshot._rollouts(self._service, count_ended=False)
+        rollouts = snapshot.read_rollouts(self._service, count_ended=False)
         for other in find_open(snapshot.pushes, rollouts):
             self.warnings.append(other.warning)
         self.warnings += map(str, self._exemptions.grant(workers))
@@ -129,7 +129,7 @@ class Canaries:
 
     def _require_no_stage(self, snapshot: FleetSnapshot, value: Assignment) -> None:
         """Raise PushError if a value belongs to another rollout."""
-        for other in find_open(snapshot.pushes, snapshot._rollouts(self._service, count_ended=False)):
+        for other in find_open(snapshot.pushes, snapshot.read_rollouts(self._service, count_ended=False)):
             if (value.scope, value.epoch) in other.rollout.pushes:
                 raise other.as_error()
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from tars_settings.errors import PushError
 from tars_settings.fleet.observer import Observer
 from tars_settings.fleet.queries import MAX_ASKED, can_receive_responses
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, find_users
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.reasons import is_canary
 from tars_settings.text import list_names
@@ -29,7 +29,7 @@ def find_holders(snapshot: FleetSnapshot, scope: str, epoch: int) -> Holders:
     push = max(concurrent, key=is_canary)
     holders = {}
     for key, value in push.values.items():
-        holders[key] = find_users(snapshot, replace(push, values={key: value})) or []
+        holders[key] = snapshot.find_users(replace(push, values={key: value})) or []
     return holders
 
 

@@ -17,16 +17,7 @@ from tars_settings.fleet.snapshot.notes import (
 )
 from tars_settings.fleet.snapshot.outliers import Override
 from tars_settings.fleet.snapshot.settings import USAGE_FIELDS, OutlierReason, Outliers, Setting
-from tars_settings.fleet.snapshot.snapshot import (
-    FleetSnapshot,
-    application_of,
-    classes_of,
-    list_overrides,
-    scope_usage,
-    select_settings,
-    worker_views,
-    workers_by_view,
-)
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker, has_reported_exit
 
 __all__ = [
@@ -44,8 +35,6 @@ __all__ = [
     "Worker",
     "WorkerView",
     "advise",
-    "application_of",
-    "classes_of",
     "describe_problems",
     "format_example",
     "format_line",
@@ -54,14 +43,9 @@ __all__ = [
     "identify_problems",
     "is_same",
     "keys_to_prune",
-    "list_overrides",
     "local_notes",
     "mask_secrets",
     "masked_keys",
     "masked_settings",
-    "scope_usage",
-    "select_settings",
     "values_to_save",
-    "worker_views",
-    "workers_by_view",
 ]

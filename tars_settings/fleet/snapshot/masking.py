@@ -6,7 +6,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from tars_settings.fleet.snapshot.settings import Setting
-from tars_settings.fleet.snapshot.snapshot import FleetSnapshot, select_settings
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.mask import MASK
 from tars_settings.protocol.query import InUse
 from tars_settings.schema.model import holds_strings
@@ -25,7 +25,7 @@ def masked_settings(
 
     *in_use* is the result of `ask_worker`: a worker's effective values, including those from its own environment.
     """
-    settings = select_settings(snapshot, scope, keys)
+    settings = snapshot.select_settings(scope, keys)
     values = {setting.info.key: setting.value for setting in settings}
     defaults = {setting.info.key: setting.info.default for setting in settings}
     # A setting counts as secret even without a value, so that the web UI hides the input.

@@ -48,7 +48,7 @@ class FleetSnapshot:
         self.reports = reports
         self._scope_schemas: dict[str, ScopeSchema] = {}
         self._secrets: dict[str, set[str]] = {}
-        self._views = WorkerViews(pushes, self._find_own_classes, self.report)
+        self.worker_views = WorkerViews(pushes, self._find_own_classes, self.report)
         self._workers_by_view: dict[str, WorkersByView] = {}
         self._usage: dict[str, ScopeUsage] = {}
 
@@ -137,12 +137,12 @@ class FleetSnapshot:
 
         Where their defaults differ, that of most workers is given. `Setting.outliers` has the exceptions.
         """
-        return self._settings(scope)
+        return self.select_settings(scope)
 
-    def _settings(self, scope: str, keys: Collection[str] = ()) -> list[Setting]:
+    def select_settings(self, scope: str, keys: Collection[str] = ()) -> list[Setting]:
         """Return all settings of a scope, or those that overlap *keys*."""
         service = service_of(scope)
-        classes = classes_of(self, scope)
+        classes = self.classes_of(scope)
         if service == ALL:
             schemas = {name: self.report(name).ranked_schemas for name in self.services()}
         else:
@@ -153,13 +153,13 @@ class FleetSnapshot:
             wanted = KeySet(keys)
             if not any(wanted.overlaps(setting.info.key) for setting in settings):
                 # A name that several classes share stands for their own settings.
-                application = application_of(self, scope)
+                application = self.application_of(scope)
                 own_keys: list[str] = []
                 for key in keys:
                     own_keys += application.find_settings(key)
                 wanted = KeySet(own_keys)
             settings = [setting for setting in settings if wanted.overlaps(setting.info.key)]
-        usage = scope_usage(self, scope)
+        usage = self.scope_usage(scope)
         return [usage.add_to(setting) for setting in settings]
 
     def _read_by(self, classes: ScopeSchema, scope: str) -> list[Assignment]:
@@ -236,7 +236,7 @@ class FleetSnapshot:
         """Return the changes that `Fleet.roll_back` would push. Raises PushError as that method does."""
         is_service = scope != ALL and scope == service_of(scope)
         if is_service and epoch is None and to is None:
-            require_no_rollout_to_undo(self.pushes, scope, self._rollouts(scope, count_ended=False))
+            require_no_rollout_to_undo(self.pushes, scope, self.read_rollouts(scope, count_ended=False))
         store = self.pushes.store
         past = self.pushes.past_journals(scope, store)
         assignments = self.pushes.past_assignments(scope)
@@ -264,9 +264,10 @@ class FleetSnapshot:
 
         Their values include secrets in plain text.
         """
-        return self._rollouts(service, count_ended=True)
+        return self.read_rollouts(service, count_ended=True)
 
-    def _rollouts(self, service: str, *, count_ended: bool) -> list[Rollout]:
+    def read_rollouts(self, service: str, *, count_ended: bool) -> list[Rollout]:
+        """Return `rollouts`. Without *count_ended*, this skips counting the workers of those that have ended."""
         store = self.pushes.store
         services = {service_of(service)}
         if service == ALL:
@@ -286,8 +287,8 @@ class FleetSnapshot:
 
     def _count_workers(self, scope: str, push: PastPush | None) -> tuple[int | None, int]:
         """Return how many online workers of a scope use the values of a push, and how many are online."""
-        online = sum(len(workers) for view, workers in workers_by_view(self, scope).items() if view.is_online)
-        users = find_users(self, push) if push else None
+        online = sum(len(workers) for view, workers in self.workers_by_view(scope).items() if view.is_online)
+        users = self.find_users(push) if push else None
         if users is None:
             return None, online
         return len(users), online
@@ -317,7 +318,7 @@ class FleetSnapshot:
         """
         notes = find_notes(worker, self.pushes.store, self.pushes.now())
         if may_differ(worker.status) or any(note.key for note in notes):
-            return in_own_terms(notes, worker, self._views.of(worker))
+            return in_own_terms(notes, worker, self.worker_views.of(worker))
         return notes
 
     def find_problems(self, worker: Worker) -> list[str]:
@@ -350,7 +351,77 @@ class FleetSnapshot:
             return True
         if any(epoch == push.epoch for epoch, _ in self.refusals(scope)):
             return True
-        return any(view.has_assigned(push.keys) for view in workers_by_view(self, scope))
+        return any(view.has_assigned(push.keys) for view in self.workers_by_view(scope))
+
+    # What workers hold. These methods are not part of the public API.
+
+    def workers_by_view(self, scope: str) -> WorkersByView:
+        """Return the workers of a scope, grouped by what they hold."""
+        if scope not in self._workers_by_view:
+            self._workers_by_view[scope] = self.worker_views.group(self.reports.workers(scope))
+        return self._workers_by_view[scope]
+
+    def scope_usage(self, scope: str) -> ScopeUsage:
+        """Return the comparison of a scope's settings with what its workers hold."""
+        if scope not in self._usage:
+            views = self.workers_by_view(scope)
+            inherited = self.scopes_above(scope)
+            self._usage[scope] = ScopeUsage(views, inherited, self.classes_of(scope))
+        return self._usage[scope]
+
+    def classes_of(self, scope: str) -> ScopeSchema:
+        """Return the classes that describe a scope's settings: those of its online workers, or else of its service."""
+        if "@" in scope and any(worker.is_online and worker.status.schemas for worker in self.reports.workers(scope)):
+            return self.report(scope)
+        return self.report(service_of(scope))
+
+    def application_of(self, scope: str) -> Application:
+        """Return the names under which `classes_of` a scope read the pushes."""
+        return Application(self.classes_of(scope), self.pushes)
+
+    def list_overrides(self, scope: str, keys: Collection[str] = ()) -> list[Override]:
+        """Return the values that a scope's workers get from scopes that it does not inherit from.
+
+        They are in ascending precedence. A group or worker scope without known workers counts too, because its workers
+        may be about to start. With *keys*, values of other fields may be omitted.
+        """
+        views = self.workers_by_view(scope)
+        found = find_overrides(views, self.scopes_above(scope), keys)
+        without_workers = self.scopes_over(scope).difference(*(view.scopes for view in views))
+        for other in without_workers:
+            found += [Override(it) for it in without_removed(self.assignments(other))]
+        scopes = self.sort_scopes({override.assignment.scope for override in found}, scope)
+        ranks = {other: rank for rank, other in enumerate(scopes)}
+        return sorted(found, key=lambda override: (ranks[override.assignment.scope], override.assignment.epoch))
+
+    def find_users(self, push: PastPush) -> list[Worker] | None:
+        """Return the online workers that use all values of a past push, or None unless those are all in effect."""
+        if not self._is_in_effect(push):
+            return None
+        # Workers report on the keys as they were pushed, and the history has their current names.
+        pushed = [it for it in self.pushes.assignments([push.scope]) if it.epoch == push.epoch]
+        named = self.with_current_names(pushed, push.scope)
+        values = [original for original, renamed in zip(pushed, named, strict=True) if renamed.key in push.values]
+        if not values:
+            return []
+        users: list[Worker] = []
+        for view, workers in self.workers_by_view(push.scope).items():
+            if view.uses(values):
+                users += workers
+        return sorted(users)
+
+    def _is_in_effect(self, push: PastPush) -> bool:
+        """Return whether all values of a push are in effect in its scope, with no part changed by a later push."""
+        keys = KeySet(push.values)
+        keys_in_effect = set()
+        for assignment in self.assignments(push.scope):
+            if not keys.overlaps(assignment.key):
+                continue
+            if assignment.epoch > push.epoch:
+                return False
+            if assignment.epoch == push.epoch:
+                keys_in_effect.add(assignment.key)
+        return keys_in_effect.issuperset(push.values)
 
     # Schemas
 
@@ -448,94 +519,6 @@ class FleetSnapshot:
         A string is interpreted as it would be in a worker's environment. Other values are returned unchanged.
         """
         return parse_texts(self.report(scope).schemas, texts)
-
-
-# These helpers serve the rest of the package. They are functions so that they do not become public methods.
-
-
-def worker_views(snapshot: FleetSnapshot) -> WorkerViews:
-    """Return the views that tell what each worker holds."""
-    return snapshot._views
-
-
-def workers_by_view(snapshot: FleetSnapshot, scope: str) -> WorkersByView:
-    """Return the workers of a scope, grouped by what they hold."""
-    if scope not in snapshot._workers_by_view:
-        snapshot._workers_by_view[scope] = snapshot._views.group(snapshot.reports.workers(scope))
-    return snapshot._workers_by_view[scope]
-
-
-def scope_usage(snapshot: FleetSnapshot, scope: str) -> ScopeUsage:
-    """Return the comparison of a scope's settings with what its workers hold."""
-    if scope not in snapshot._usage:
-        views = workers_by_view(snapshot, scope)
-        inherited = snapshot.scopes_above(scope)
-        snapshot._usage[scope] = ScopeUsage(views, inherited, classes_of(snapshot, scope))
-    return snapshot._usage[scope]
-
-
-def classes_of(snapshot: FleetSnapshot, scope: str) -> ScopeSchema:
-    """Return the classes that describe a scope's settings: those of its online workers, or else of its service."""
-    if "@" in scope and any(worker.is_online and worker.status.schemas for worker in snapshot.reports.workers(scope)):
-        return snapshot.report(scope)
-    return snapshot.report(service_of(scope))
-
-
-def application_of(snapshot: FleetSnapshot, scope: str) -> Application:
-    """Return the names under which `classes_of` a scope read the pushes."""
-    return Application(classes_of(snapshot, scope), snapshot.pushes)
-
-
-def select_settings(snapshot: FleetSnapshot, scope: str, keys: Collection[str]) -> list[Setting]:
-    """Return the settings of a scope that overlap *keys*, or all of them if there are no keys."""
-    return snapshot._settings(scope, keys)
-
-
-def list_overrides(snapshot: FleetSnapshot, scope: str, keys: Collection[str] = ()) -> list[Override]:
-    """Return the values that a scope's workers get from scopes that it does not inherit from, lowest precedence first.
-
-    A group or worker scope without known workers counts too, because its workers may be about to start. With *keys*,
-    values of other fields may be omitted.
-    """
-    views = workers_by_view(snapshot, scope)
-    found = find_overrides(views, snapshot.scopes_above(scope), keys)
-    without_workers = snapshot.scopes_over(scope).difference(*(view.scopes for view in views))
-    for other in without_workers:
-        found += [Override(it) for it in without_removed(snapshot.assignments(other))]
-    scopes = snapshot.sort_scopes({override.assignment.scope for override in found}, scope)
-    ranks = {other: rank for rank, other in enumerate(scopes)}
-    return sorted(found, key=lambda override: (ranks[override.assignment.scope], override.assignment.epoch))
-
-
-def find_users(snapshot: FleetSnapshot, push: PastPush) -> list[Worker] | None:
-    """Return the online workers that use all values of a past push, or None unless those are all in effect."""
-    if not _is_in_effect(snapshot, push):
-        return None
-    # Workers report on the keys as they were pushed, and the history has their current names.
-    pushed = [it for it in snapshot.pushes.assignments([push.scope]) if it.epoch == push.epoch]
-    named = snapshot.with_current_names(pushed, push.scope)
-    values = [original for original, renamed in zip(pushed, named, strict=True) if renamed.key in push.values]
-    if not values:
-        return []
-    users: list[Worker] = []
-    for view, workers in workers_by_view(snapshot, push.scope).items():
-        if view.uses(values):
-            users += workers
-    return sorted(users)
-
-
-def _is_in_effect(snapshot: FleetSnapshot, push: PastPush) -> bool:
-    """Return whether every value of a push is in effect in its scope, and no later push has changed a part of one."""
-    keys = KeySet(push.values)
-    keys_in_effect = set()
-    for assignment in snapshot.assignments(push.scope):
-        if not keys.overlaps(assignment.key):
-            continue
-        if assignment.epoch > push.epoch:
-            return False
-        if assignment.epoch == push.epoch:
-            keys_in_effect.add(assignment.key)
-    return keys_in_effect.issuperset(push.values)
 
 
 def _under_own_names(schema: Schema, keys: Collection[str]) -> list[str]:

@@ -16,7 +16,7 @@ from starlette.responses import StreamingResponse
 
 from tars_settings.errors import ConfigurationError, PushError
 from tars_settings.fleet.display import mask_rollout, masked_history
-from tars_settings.fleet.fleet import Fleet, ask_worker, require_snapshot
+from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history import PastPush, Rollout
 from tars_settings.fleet.push import draft_push
 from tars_settings.fleet.rollout import DEFAULT_BAKE_S
@@ -86,9 +86,9 @@ class Routes:
 
     def settings(self, scope: ScopeName = ALL) -> SettingsAnswer:
         """List the settings of a scope, with secrets masked."""
-        snapshot = require_snapshot(self._fleet, scope)
+        snapshot = self._fleet.require_snapshot(scope)
         return SettingsAnswer(
-            scope, snapshot.last_epoch(scope), list_settings(snapshot, scope, ask_worker(self._fleet, scope))
+            scope, snapshot.last_epoch(scope), list_settings(snapshot, scope, self._fleet.ask_worker(scope))
         )
 
     def explain(
@@ -98,8 +98,8 @@ class Routes:
     ) -> list[InUse]:
         """List a worker's effective values and their sources. Empty if the worker does not respond."""
         keys = [key] if key else []
-        require_snapshot(self._fleet, scope, *keys)
-        return list(ask_worker(self._fleet, scope, keys).values())
+        self._fleet.require_snapshot(scope, *keys)
+        return list(self._fleet.ask_worker(scope, keys).values())
 
     def workers(
         self,
@@ -108,15 +108,15 @@ class Routes:
         limit: Annotated[Count, Meta(description="The maximum number of workers to return")] = MAX_WORKERS,
     ) -> WorkersAnswer:
         """List workers and their problems, unhealthy workers first."""
-        return search_workers(list_workers(require_snapshot(self._fleet, scope), scope), search, limit)
+        return search_workers(list_workers(self._fleet.require_snapshot(scope), scope), search, limit)
 
     def history(self, scope: ScopeName = ALL) -> list[PastPush]:
         """List the pushes to a scope, newest first, with secrets masked."""
-        return masked_history(require_snapshot(self._fleet, scope), scope)
+        return masked_history(self._fleet.require_snapshot(scope), scope)
 
     def events(self, scope: ScopeName = ALL) -> StreamingResponse:
         """Stream a server-sent event for each new push and for each change in a worker's state or problems."""
-        require_snapshot(self._fleet, scope)
+        self._fleet.require_snapshot(scope)
         return stream_events(self._fleet, scope)
 
     def state(

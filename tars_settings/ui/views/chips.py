@@ -17,10 +17,7 @@ from tars_settings.fleet.snapshot import (
     Setting,
     Worker,
     format_line,
-    list_overrides,
     mask_secrets,
-    scope_usage,
-    select_settings,
 )
 from tars_settings.protocol.merge import Assignment, look_up
 from tars_settings.protocol.names import keys_above, overlap, service_of
@@ -135,14 +132,14 @@ def _select_with_outliers(
             keys.append(setting.info.key)
     if not keys:
         return []
-    return select_settings(snapshot, scope, keys)
+    return snapshot.select_settings(scope, keys)
 
 
 def _find_holders(
     snapshot: FleetSnapshot, scope: str, settings: Sequence[SettingAnswer]
 ) -> dict[tuple[str, str], set[str]]:
     """Return the workers that use each override, by its scope and the key of the setting or entry."""
-    usage = scope_usage(snapshot, scope)
+    usage = snapshot.scope_usage(scope)
     holders = defaultdict[tuple[str, str], set[str]](set)
     for shown in _select_with_outliers(snapshot, scope, settings, ["override"]):
         for share in usage.find_shares(shown.info.key):
@@ -176,7 +173,7 @@ def _reported_facts(notes: Iterable[Note], keys: Sequence[str], overriding_scope
 
 def _local_facts(snapshot: FleetSnapshot, scope: str, settings: Sequence[SettingAnswer]) -> dict[Chip, set[str]]:
     """Return the workers that set a value themselves. On a worker's own page, the field already shows that value."""
-    usage = scope_usage(snapshot, scope)
+    usage = snapshot.scope_usage(scope)
     facts = defaultdict[Chip, set[str]](set)
     for setting in settings:
         if not setting.set_locally or setting.source:
@@ -192,7 +189,7 @@ def _local_facts(snapshot: FleetSnapshot, scope: str, settings: Sequence[Setting
 
 def _class_facts(snapshot: FleetSnapshot, scope: str, settings: Sequence[SettingAnswer]) -> dict[Chip, set[str]]:
     """Return the workers whose version of the class has another default for a setting, or lacks the setting."""
-    usage = scope_usage(snapshot, scope)
+    usage = snapshot.scope_usage(scope)
     facts = defaultdict[Chip, set[str]](set)
     for shown in _select_with_outliers(snapshot, scope, settings, ["default", "undefined"]):
         key = shown.info.key
@@ -267,7 +264,7 @@ def _ask_for_values(
 def _override_facts(snapshot: FleetSnapshot, scope: str, keys: Sequence[str]) -> dict[Chip, set[str]]:
     """Return the values that the scope's workers get from other scopes."""
     parts = {}  # By scope and key, because a later assignment can replace one field of a nested model.
-    for override in list_overrides(snapshot, scope):
+    for override in snapshot.list_overrides(scope):
         if override.is_rejected and not override.is_in_effect:
             continue
         for part in _split_by_setting(override.assignment, keys):

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from tars_settings.errors import ConfigurationError, ObjectionError, PushError
 from tars_settings.fleet.admin import without_credentials
 from tars_settings.fleet.display import Timeline, format_user
-from tars_settings.fleet.fleet import Fleet, ask_worker
+from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history import ACTIVE_STATES
 from tars_settings.fleet.push import parse_edits
 from tars_settings.fleet.snapshot import FleetSnapshot, Note, Worker, mask_secrets, masked_settings
@@ -128,7 +128,7 @@ def describe_page(
     scope = scope or next(iter(fleet.services()), ALL)
     # Taken first, so that an edit based on this state conflicts with any newer push.
     snapshot = fleet.snapshot(scope)
-    in_use = ask_worker(fleet, scope)
+    in_use = fleet.ask_worker(scope)
     settings = list_settings(snapshot, scope, in_use)
     result = fleet.follow_push(scope, push) if push else None
 
@@ -252,7 +252,7 @@ def check_text(fleet: Fleet, scope: str, key: str, text: str | None) -> dict[str
     """
     snapshot = fleet.snapshot(scope)
     values = snapshot.parse(scope, {key: text})
-    in_use = ask_worker(fleet, scope, [key]) if MASK in (text or "") else {}  # A masked entry may be the worker's own.
+    in_use = fleet.ask_worker(scope, [key]) if MASK in (text or "") else {}  # A masked entry may be the worker's own.
     shown = {setting.info.key: setting.value for setting in masked_settings(snapshot, scope, key, in_use=in_use)}
     try:
         changed, removed = parse_edits(snapshot, scope, {key: text}, shown)

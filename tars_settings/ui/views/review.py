@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from tars_settings.errors import PushError, TarsSettingsError
 from tars_settings.fleet.display import WorkerNames, format_key
-from tars_settings.fleet.fleet import Fleet, ask_worker, make_plan
+from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.preview import describe_caveats, preview_plan, summarize_impact, with_plan
 from tars_settings.fleet.push import Changes, PlannedPush, Validation, parse_edits
 from tars_settings.fleet.rollout import Exemptions, parse_groups
@@ -67,7 +67,7 @@ def parse_changes(
     unset: Sequence[str] = (),
 ) -> Changes:
     """Return the values to push and the keys to unset for the body of a request."""
-    settings = masked_settings(snapshot, scope, *texts, in_use=ask_worker(fleet, scope, texts)) if texts else []
+    settings = masked_settings(snapshot, scope, *texts, in_use=fleet.ask_worker(scope, texts)) if texts else []
     edited, removed = parse_edits(snapshot, scope, texts, {setting.info.key: setting.value for setting in settings})
     return Changes({**values, **edited}, [*unset, *removed])
 
@@ -124,7 +124,7 @@ def describe_rollback(fleet: Fleet, scope: str, epoch: int) -> RollbackPlan:
     snapshot = fleet.snapshot(scope)
     changes = snapshot.plan_rollback(scope, epoch)
     schema = snapshot.schema(service_of(scope))
-    plan = make_plan(fleet, scope, changes, Validation.WARN)
+    plan = fleet.make_plan(scope, changes, Validation.WARN)
     masked = with_plan(snapshot, plan).mask(scope, changes.values)
     texts = {key: write_text(schema, key, value) for key, value in masked.items()}
     preview = describe_preview(snapshot, plan)

@@ -1,7 +1,6 @@
 """Which workers count as gone, and what forgetting them removes."""
 
 from tars_settings import Settings
-from tars_settings.fleet.fleet import find_gone_workers
 from tars_settings.testing import InMemoryFleet
 from tests.fleet.members import ApiSettings, get_worker, other_host, report
 from tests.support.virtual_time import VirtualTime
@@ -32,7 +31,7 @@ def test_an_online_worker_is_gone_only_if_it_has_missed_a_push_and_ignores_queri
         virtual_time = VirtualTime(fleet.broker)
         virtual_time.skip_timeouts_of(fleet)
         with virtual_time.installed():
-            verdicts = find_gone_workers(fleet, "api")
+            verdicts = fleet.find_gone_workers("api")
         assert {worker.process: (it.name, it.is_removed) for worker, it in verdicts.items()} == {
             "dead": ("UNRESPONSIVE", True),
             "old": ("UNKNOWN", False),
@@ -40,7 +39,7 @@ def test_an_online_worker_is_gone_only_if_it_has_missed_a_push_and_ignores_queri
             **dict.fromkeys(("stopped", "silent", "silent-old"), ("OFFLINE", True)),
         }
         with other_host(fleet, "reader", writer_key=None) as reader:
-            assert find_gone_workers(reader, "api")[get_worker(reader, "dead")].name == "UNKNOWN"
+            assert reader.find_gone_workers("api")[get_worker(reader, "dead")].name == "UNKNOWN"
 
 
 def test_forgetting_removes_unused_schemas_unless_their_whole_service_is_offline(tars_fleet: InMemoryFleet) -> None:

@@ -12,11 +12,11 @@ import pytest
 
 from tars_settings import Fleet, Live, PushResult, Settings, Status, join
 from tars_settings.config import resolve_config
-from tars_settings.fleet.fleet import departures
 from tars_settings.fleet.push.result import WorkerKey
 from tests.support.fleets import BrokerFleet
 from tests.support.interleaving import once_the_push_is_stored
 from tests.support.invented_reports import report_as
+from tests.support.operators import departures
 from tests.support.runtimes import SetRuntime, change_runtime
 from tests.support.waiting import wait_until
 from tests.support.worker_internals import reconnect

@@ -14,7 +14,6 @@ from tars_settings.fleet.snapshot import (
     advise,
     has_reported_exit,
     identify_problems,
-    workers_by_view,
 )
 from tars_settings.protocol.names import ALL
 from tars_settings.protocol.status import is_frozen
@@ -72,7 +71,7 @@ class Cohort:
 def find_cohorts(snapshot: FleetSnapshot) -> list[Cohort]:
     """Partition all workers of the fleet into cohorts."""
     alike = defaultdict[tuple[WorkerView, object], list[Worker]](list)
-    for view, workers in workers_by_view(snapshot, ALL).items():
+    for view, workers in snapshot.workers_by_view(ALL).items():
         for worker in workers:
             alike[view, (worker.status.problems, worker.status.forged, worker.is_silent)].append(worker)
     by_worker = defaultdict[str, list[Advice]](list)
