@@ -54,7 +54,7 @@ def run_rollout(
     except KeyboardInterrupt:
         rollout = None
         if display.latest:
-            rollout = find_rollout(fleet, service, display.latest.rollout.id)
+            rollout = find_rollout(fleet.snapshot(service), service, display.latest.rollout.id)
         push = _follow_promotion(fleet, rollout) if rollout else None
         display.finish(rollout, push)
         if rollout is None or push is None:
@@ -243,7 +243,8 @@ def find_rollout_to_abort(snapshot: FleetSnapshot, scope: str, undo: Changes) ->
 
 def preview_abort(fleet: Fleet, scope: str, rollout: Rollout) -> Result:
     """Return the preview of each rollback that `abort_rollout` would push. Publishes nothing."""
-    plans = [plan_changes(fleet, other, undo, force=True) for other, undo in plan_abort(fleet, rollout).items()]
+    rollbacks = plan_abort(fleet.snapshot(rollout.service), rollout)
+    plans = [plan_changes(fleet, other, undo, force=True) for other, undo in rollbacks.items()]
     for plan in plans:
         fleet.require_signable(plan)
     previews = {plan.scope: preview(fleet, plan, plans) for plan in plans}

@@ -159,12 +159,28 @@ class Session:
             self.observer.require_open()
         return False
 
+    def wait_for_news(self, seen: object, timeout_s: float | None) -> object:
+        """Block until anything has changed since *seen*, and return the new `change_token`."""
+        self.client.signal.wait(lambda: self.has_news(seen, timeout_s), timeout_s)
+        return self.change_token()
+
+    def refresh(self) -> None:
+        """Block until everything that is on the broker has been read. Raises BrokerError if it does not respond."""
+        self.require_fresh_server()
+        self.client.catch_up(TIMEOUT_S)
+
     def snapshot(self, *scopes: str) -> FleetSnapshot:
         """Return the current snapshot, after subscribing to *scopes* and the scopes that they inherit from."""
         if scopes:
             known = self.observer.snapshot()
             self.subscribe({above for scope in scopes for above in known.scopes_above(scope)})
         return self.observer.snapshot()
+
+    def require_snapshot(self, scope: str, *keys: str) -> FleetSnapshot:
+        """Return a snapshot that includes *scope*. Raises PushError if the scope or one of *keys* is unknown."""
+        self.require_readable(scope)
+        self.snapshot().require(scope, *keys)
+        return self.snapshot(scope)
 
     def snapshot_to_save(self, scope: str = "", *, needs_reports: bool = False) -> FleetSnapshot:
         """Return a snapshot that has every push to *scope* (default: all scopes) and the scopes that it inherits from.

@@ -4,7 +4,7 @@ import math
 import os
 import secrets
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import ExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -17,9 +17,11 @@ from tars_settings.connection.fork import clients, process_lock
 from tars_settings.connection.runtime import Runtime, use_runtime
 from tars_settings.fleet.admin.create import create_keys
 from tars_settings.fleet.fleet import Fleet
+from tars_settings.fleet.pipeline import PushPipeline
 from tars_settings.fleet.push.plan import PlannedPush
 from tars_settings.fleet.push.publisher import TIMEOUT_S
 from tars_settings.fleet.push.result import PushResult
+from tars_settings.fleet.push.result_overrides import Ask
 from tars_settings.fleet.session import Session
 from tars_settings.live.live import Live
 from tars_settings.protocol.names import Topics
@@ -146,11 +148,9 @@ class InMemoryFleet(Fleet):
         self._wait_for_workers()
         return super().push(scope, values, **{"force": not self.workers(scope), **options})
 
-    def _publish(self, plan: PlannedPush, **options: Any) -> PushResult:
-        self._wait_for_workers()  # The stages of a rollout do not go through `push`.
-        result = super()._publish(plan, **options)
-        self._wait_until_settled()  # A stuck worker is no error here: the result lists it as waiting.
-        return result
+    @property
+    def _pipeline(self) -> PushPipeline:
+        return _SettlingPipeline(self._session, self.ask, before=self._wait_for_workers, after=self._wait_until_settled)
 
     def _wait_for_workers(self) -> None:
         _require_running_clock()
@@ -218,6 +218,23 @@ class InMemoryFleet(Fleet):
         _open_fleets.remove(self)
         for fleet in later:
             fleet._variables.start()
+
+
+class _SettlingPipeline(PushPipeline):
+    """Waits for the workers before and after every push, including the stages of a rollout."""
+
+    def __init__(
+        self, session: Session, ask: Ask, *, before: Callable[[], object], after: Callable[[], object]
+    ) -> None:
+        super().__init__(session, ask)
+        self._wait_before = before
+        self._wait_after = after
+
+    def publish(self, plan: PlannedPush, **options: Any) -> PushResult:
+        self._wait_before()
+        result = super().publish(plan, **options)
+        self._wait_after()  # A stuck worker is no error here: the result lists it as waiting.
+        return result
 
 
 def _require_running_clock() -> None:

@@ -16,7 +16,7 @@ from pydantic import field_validator
 
 from tars_settings import Fleet, Live, PastPush, PushError, PushResult, join
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.rollout.canaries import Canaries
+from tars_settings.fleet.pipeline import PushPipeline
 from tars_settings.fleet.rollout.plan import Plan
 from tars_settings.protocol.reasons import is_canary
 from tars_settings.protocol.status import Status
@@ -24,6 +24,7 @@ from tars_settings.testing import InMemoryFleet
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import OldSttSettings, Person, SttSettings, invent_worker, read_status
 from tests.support.interleaving import during_the_bake_time
+from tests.support.rollouts import make_canaries
 from tests.support.runtimes import SkewedClock, change_runtime
 from tests.support.waiting import wait_until
 
@@ -168,7 +169,7 @@ def test_it_accuses_nobody_if_the_values_have_ended_while_the_computer_slept(
     monkeypatch.setenv("TARS_SETTINGS_GROUPS", "canary")
     with (
         join(OldSttSettings),
-        Canaries(tars_fleet, Plan("stt-worker", Changes({"vad_threshold": 0.6}), ("canary",), 1)) as trial,
+        make_canaries(tars_fleet, Plan("stt-worker", Changes({"vad_threshold": 0.6}), ("canary",), 1)) as trial,
     ):
         trial.push(0)
         tars_fleet.push("stt-worker@canary", {"silence_s": 2})
@@ -259,7 +260,7 @@ def test_a_problem_that_clears_and_returns_during_the_bake_time_is_new(tars_flee
         wait_until(lambda: bool(tars_fleet.workers("stt-worker")[0].status.problems) == bool(text))
 
     report("too quiet")
-    with Canaries(tars_fleet, Plan("stt-worker", Changes({"vad_threshold": 0.9}), ("canary",), 1)) as rollout:
+    with make_canaries(tars_fleet, Plan("stt-worker", Changes({"vad_threshold": 0.9}), ("canary",), 1)) as rollout:
         rollout.push(0)
         problems = rollout.watch(30, lambda _: report(next(texts, "too quiet")))
     assert [str(problem) for problem in problems] == ["microphone: too quiet"]
@@ -283,7 +284,7 @@ def test_a_worker_whose_clock_says_that_the_values_are_over_stops_it(
     monkeypatch.setenv("TARS_SETTINGS_GROUPS", "canary")
     with join(OldSttSettings):
         change_runtime(tars_fleet, clock=SkewedClock(-3600))
-        with Canaries(tars_fleet, Plan("stt-worker", Changes({"vad_threshold": 0.6}), ("canary",), 1)) as trial:
+        with make_canaries(tars_fleet, Plan("stt-worker", Changes({"vad_threshold": 0.6}), ("canary",), 1)) as trial:
             trial.push(0)
             assert ["its clock" in note.message for note in trial.watch(0.1, print)] == [True]
 
@@ -299,10 +300,10 @@ def test_a_trial_that_could_not_begin_takes_no_push_of_a_colleague_back(
         on_progress(PushResult(scope, number, is_stored=False))
         raise PushError("taken back")
 
-    monkeypatch.setattr(tars_fleet, "_publish", push)
+    monkeypatch.setattr(PushPipeline, "publish", push)
     with (
         pytest.raises(PushError, match="taken back"),
-        Canaries(tars_fleet, Plan("stt-worker", Changes({"vad_threshold": 0.7}), ("canary",), 1)) as trial,
+        make_canaries(tars_fleet, Plan("stt-worker", Changes({"vad_threshold": 0.7}), ("canary",), 1)) as trial,
     ):
         trial.push(0)
     assert [push.epoch for push in tars_fleet.history(scope)] == [number]
@@ -383,7 +384,7 @@ def test_the_rollback_of_one_stage_aborts_a_rollout_whose_process_has_died(
     ann: Person, canary: Live[Any], hall: Live[Any]
 ) -> None:
     with patch.dict(os.environ, ann.environment), Fleet() as fleet:
-        stages = Canaries(fleet, Plan("stt-worker", Changes({"api_key": "hunter2"}), ("canary", "berlin")))
+        stages = make_canaries(fleet, Plan("stt-worker", Changes({"api_key": "hunter2"}), ("canary", "berlin")))
         stages.push(0)
         stages.push(1)
     (rollout,) = ann.read("status")["rollouts"]

@@ -7,8 +7,10 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
-from tars_settings import Fleet, PushResult
+from tars_settings import PushResult
+from tars_settings.fleet.pipeline import PushPipeline
 from tars_settings.fleet.rollout import canaries
+from tars_settings.fleet.session import Session
 
 Step = Callable[[], object]
 
@@ -22,16 +24,16 @@ def during_the_bake_time(*steps: Step) -> Iterator[None]:
     remaining = list(steps)
     skipped_s = 0.0
 
-    def wait_for_news(fleet: Fleet, _news: object, _timeout_s: float) -> None:
+    def wait_for_news(session: Session, _news: object, _timeout_s: float) -> None:
         nonlocal skipped_s
         if remaining:
             remaining.pop(0)()
-            fleet.refresh()
+            session.refresh()
         else:
             skipped_s += 3600
 
     clock = SimpleNamespace(monotonic=lambda: time.monotonic() + skipped_s)
-    with patch.object(Fleet, "wait_for_news", wait_for_news), patch.object(canaries, "time", clock):
+    with patch.object(Session, "wait_for_news", wait_for_news), patch.object(canaries, "time", clock):
         yield
     assert not remaining, "the bake time ended before the last step"
 
@@ -39,20 +41,20 @@ def during_the_bake_time(*steps: Step) -> Iterator[None]:
 @contextmanager
 def once_the_push_is_stored(step: Step) -> Iterator[None]:
     """Run a step while the next push waits for acknowledgements. The push sees the effects before it times out."""
-    real_publish = Fleet._publish
+    real_publish = PushPipeline.publish
     remaining = [step]
 
     def publish(
-        fleet: Fleet, *arguments: Any, on_progress: Callable[[PushResult], object], **options: Any
+        pipeline: PushPipeline, *arguments: Any, on_progress: Callable[[PushResult], object], **options: Any
     ) -> PushResult:
         def follow(result: PushResult) -> None:
             on_progress(result)
             if result.is_stored and remaining:
                 remaining.pop()()
-                fleet.refresh()
+                pipeline.session.refresh()
 
-        return real_publish(fleet, *arguments, on_progress=follow, **options)
+        return real_publish(pipeline, *arguments, on_progress=follow, **options)
 
-    with patch.object(Fleet, "_publish", publish):
+    with patch.object(PushPipeline, "publish", publish):
         yield
     assert not remaining, "no push was stored"

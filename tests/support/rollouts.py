@@ -1,4 +1,4 @@
-"""Rollouts whose operator has died."""
+"""Rollouts that a test takes through their stages itself."""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
@@ -9,6 +9,11 @@ from tars_settings.fleet.rollout.canaries import Canaries
 from tars_settings.fleet.rollout.plan import Plan
 
 
+def make_canaries(fleet: Fleet, plan: Plan) -> Canaries:
+    """Return the stages of a rollout, none of which has started."""
+    return Canaries(fleet._pipeline, plan)
+
+
 def abandon_rollout(
     fleet: Fleet, service: str, values: Mapping[str, Any], groups: Sequence[str], *, stages: int = 1, **options: Any
 ) -> Callable[[], object]:
@@ -17,7 +22,7 @@ def abandon_rollout(
     The stage after the last group is the promotion. *options* are `bake_s`, `timeout_s` and `by`.
     Returns a function that starts the next stage, like an operator that was only suspended.
     """
-    canaries = Canaries(fleet, Plan(service, Changes(values), tuple(groups), **options))
+    canaries = make_canaries(fleet, Plan(service, Changes(values), tuple(groups), **options))
     canaries.check()
     for stage in range(stages):
         canaries.push(stage)

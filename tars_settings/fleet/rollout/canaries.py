@@ -6,11 +6,12 @@ Each stage is a push with a TTL to a group's scope, so it expires even if the op
 import time
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Literal, NoReturn, Self
+from typing import Literal, NoReturn, Self
 
 from tars_settings.errors import BrokerError, ObjectionError, PushError, TarsSettingsError
 from tars_settings.fleet.credentials import require_writer_key
 from tars_settings.fleet.history.unfinished import find_open, find_retried_keys
+from tars_settings.fleet.pipeline import PushPipeline
 from tars_settings.fleet.push.plan import Validation
 from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.push.result import PushResult
@@ -35,9 +36,6 @@ from tars_settings.protocol.names import KeySet
 from tars_settings.schema.shared_names import SharedNames
 from tars_settings.text import author
 
-if TYPE_CHECKING:
-    from tars_settings.fleet.fleet import Fleet
-
 PROGRESS_INTERVAL_S = 1.0
 REPLACEMENT_TIMEOUT_S = 20.0
 """How long a stage waits after its bake time for a pool to replace a process. Less than it takes to look stalled."""
@@ -46,8 +44,9 @@ REPLACEMENT_TIMEOUT_S = 20.0
 class Canaries:
     """The stages of one rollout. Leaving the `with` block rolls back the canary stages."""
 
-    def __init__(self, fleet: "Fleet", plan: Plan) -> None:
-        self._fleet = fleet
+    def __init__(self, pipeline: PushPipeline, plan: Plan) -> None:
+        self._pipeline = pipeline
+        self._session = pipeline.session
         self._plan = plan
         self._service = plan.service
         self._keys = KeySet(plan.changes.values)
@@ -75,10 +74,10 @@ class Canaries:
         if not self._stages:
             return
         try:
-            self._fleet.refresh()  # After Ctrl-C, a push may still be in flight.
+            self._session.refresh()  # After Ctrl-C, a push may still be in flight.
         except BrokerError as error:
             raise BrokerError(describe_failures([(scope, error) for scope in self._stages])) from None
-        rollout = find_rollout(self._fleet, self._service, self._plan.id)
+        rollout = find_rollout(self._session.snapshot(self._service), self._service, self._plan.id)
         is_completed = rollout is not None and rollout.state == "completed"
         if is_completed:
             outcome = self._outcome or promotion_note(self._service)
@@ -87,19 +86,19 @@ class Canaries:
         else:
             outcome = self._outcome or _describe_cause(cause)
         result: Literal["completed", "aborted"] = "completed" if is_completed else "aborted"
-        if failures := end_stages(self._fleet, self._stages, result, outcome, self._plan.by, self._plan.timeout_s):
+        if failures := end_stages(self._pipeline, self._stages, result, outcome, self._plan.by, self._plan.timeout_s):
             raise BrokerError(describe_failures(failures))
 
     def check(self) -> None:
         """Raise PushError if a group cannot be a canary: it is unknown, offline or unrecovered, or overrides a key."""
-        snapshot = self._fleet.snapshot()
+        snapshot = self._session.snapshot()
         names = Renames(snapshot, self._service).with_all_names(self._plan.changes.values)
         self._keys = KeySet(SharedNames(snapshot.report(self._service).schemas).with_competing_keys(names))
         for scope in self._plan.scopes:
             self._check_group(scope)
-        snapshot = self._fleet.snapshot(*self._plan.scopes)
+        snapshot = self._session.snapshot(*self._plan.scopes)
         workers = _workers_of(snapshot, self._plan.scopes)
-        require_responses(self._fleet._session.observer, workers)
+        require_responses(self._session.observer, workers)
         rollouts = snapshot.read_rollouts(self._service, count_ended=False)
         for other in find_open(snapshot.pushes, rollouts):
             self.warnings.append(other.warning)
@@ -109,9 +108,7 @@ class Canaries:
             require_recovery(snapshot, workers, retried)
 
     def _check_group(self, scope: str) -> None:
-        self._fleet._session.require_readable(scope)
-        self._fleet.snapshot().require(scope)
-        snapshot = self._fleet.snapshot(scope)
+        snapshot = self._session.require_snapshot(scope)
         workers = snapshot.workers(scope)
         if not any(worker.is_online or worker.is_silent for worker in workers):
             raise PushError(f"no worker of {scope} is online: choose another canary group")
@@ -157,8 +154,8 @@ class Canaries:
             on_progress(result)
 
         changes = plan.changes if is_final else plan.canary_changes(stage)
-        planned = self._fleet._plan(scope, changes, validation, by=plan.by, step=step)
-        publish = partial(self._fleet._publish, planned, timeout_s=plan.timeout_s, on_progress=follow)
+        planned = self._pipeline.plan(scope, changes, validation, by=plan.by, step=step)
+        publish = partial(self._pipeline.publish, planned, timeout_s=plan.timeout_s, on_progress=follow)
         if not is_final:
             return self._push_canary(scope, publish, on_progress)
         result = publish(seen_epoch=self.require_stages_active().last_epoch(scope))
@@ -169,7 +166,7 @@ class Canaries:
     def _push_canary(
         self, scope: str, push: Callable[[], PushResult], on_progress: Callable[[PushResult], object]
     ) -> PushResult:
-        workers = self._fleet.snapshot().workers(scope)
+        workers = self._session.snapshot().workers(scope)
         added = self._monitor.begin_stage(scope, workers, time.monotonic())
         self.warnings += map(str, self._exemptions.grant(added))
         previous = self._stages.copy()
@@ -193,11 +190,12 @@ class Canaries:
 
     def _is_own(self, scope: str) -> bool:
         """Return whether a scope has values of this rollout."""
-        return any(a.rollout and a.rollout.id == self._plan.id for a in self._fleet.snapshot(scope).assignments(scope))
+        values = self._session.snapshot(scope).assignments(scope)
+        return any(value.rollout and value.rollout.id == self._plan.id for value in values)
 
     def require_stages_active(self) -> FleetSnapshot:
         """Return the current snapshot. Raises PushError if a stage has expired or another push has changed its keys."""
-        snapshot = self._fleet.snapshot(*self._stages)
+        snapshot = self._session.snapshot(*self._stages)
         values = []
         for scope in self._stages:
             values += self._assignments(snapshot, scope)
@@ -250,12 +248,12 @@ class Canaries:
             if problems := self._find_new_problems(self.require_stages_active()):
                 return problems
             on_progress(remaining_s)
-            news = self._fleet.wait_for_news(news, min(remaining_s, PROGRESS_INTERVAL_S))
+            news = self._session.wait_for_news(news, min(remaining_s, PROGRESS_INTERVAL_S))
         return []
 
     def _judge_stages(self) -> list[Note]:
         """Return the problems that keep the stages so far from passing. Blocks while it queries their workers."""
-        self._fleet.refresh()  # The connection may have dropped during the bake time.
+        self._session.refresh()  # The connection may have dropped during the bake time.
         ended_s = time.monotonic()
         if problems := self._wait_for_replacements(ended_s):
             return problems
@@ -282,7 +280,7 @@ class Canaries:
             remaining_s = ended_s + REPLACEMENT_TIMEOUT_S - time.monotonic()
             if remaining_s <= 0 or not self._monitor.awaits_replacement(ended_s):
                 break
-            news = self._fleet.wait_for_news(news, remaining_s)
+            news = self._session.wait_for_news(news, remaining_s)
         return problems
 
     def _find_failures(self, snapshot: FleetSnapshot, ended_s: float) -> list[Note]:
@@ -307,7 +305,7 @@ class Canaries:
     def _find_new_problems(self, snapshot: FleetSnapshot) -> list[Note]:
         """Return the workers' restarts, new problems, and rejections of the stages."""
         workers = _workers_of(snapshot, self._stages)
-        problems = self._monitor.find_problems(workers, self._fleet._session.observer.departures(0.0))
+        problems = self._monitor.find_problems(workers, self._session.observer.departures(0.0))
         for worker in workers:
             if worker.is_online:
                 rejections = [note for note in status_notes(worker) if note.kind == "refused"]
@@ -316,8 +314,8 @@ class Canaries:
 
     def _query(self, workers: list[Worker]) -> list[Worker]:
         """Return the workers that do not respond."""
-        signer = require_writer_key(self._fleet.config)
-        return find_unresponsive(self._fleet._session.observer, signer, workers, self._plan.timeout_s)
+        signer = require_writer_key(self._session.config)
+        return find_unresponsive(self._session.observer, signer, workers, self._plan.timeout_s)
 
 
 def _workers_of(snapshot: FleetSnapshot, scopes: Iterable[str]) -> list[Worker]:

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from msgspec.structs import replace
 
@@ -11,24 +11,24 @@ from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.credentials import login_name
 from tars_settings.fleet.history.rollouts import Rollout
 from tars_settings.fleet.history.unfinished import find_open
+from tars_settings.fleet.pipeline import PushPipeline
 from tars_settings.fleet.push.plan import Validation
 from tars_settings.fleet.push.publisher import TIMEOUT_S
+from tars_settings.fleet.session import Session
+from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.legacy.markers import with_note
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.reasons import MAX_OUTCOME_LENGTH
 from tars_settings.text import author
 
-if TYPE_CHECKING:
-    from tars_settings.fleet.fleet import Fleet
 
-
-def find_rollout(fleet: "Fleet", service: str, rollout_id: str) -> Rollout | None:
-    """Return the current state of a rollout, or None if the history has none of its pushes."""
-    return next((it for it in fleet.snapshot(service).rollouts(service) if it.id == rollout_id), None)
+def find_rollout(snapshot: FleetSnapshot, service: str, rollout_id: str) -> Rollout | None:
+    """Return a rollout by its ID, or None if the history has none of its pushes."""
+    return next((it for it in snapshot.rollouts(service) if it.id == rollout_id), None)
 
 
 def end_stages(
-    fleet: "Fleet",
+    pipeline: PushPipeline,
     stages: Mapping[str, int],
     result: Literal["completed", "aborted"],
     outcome: str,
@@ -39,19 +39,22 @@ def end_stages(
 
     Returns the scopes that keep the values, each with the error.
     """
+    session = pipeline.session
     failures: list[tuple[str, BrokerError | PushError]] = []
     for scope, epoch in stages.items():
         try:
-            fleet.refresh()  # After Ctrl-C, the push may still be in flight.
-            if value := _in_effect(fleet, scope, epoch):
+            session.refresh()  # After Ctrl-C, the push may still be in flight.
+            if value := _in_effect(session.snapshot(scope), scope, epoch):
                 step = value.rollout and replace(value.rollout, result=result, outcome=outcome[:MAX_OUTCOME_LENGTH])
-                undo = fleet.plan_rollback(scope, epoch)
+                undo = session.snapshot(scope).plan_rollback(scope, epoch)
                 undo = replace(undo, reason=with_note(undo.reason, outcome))
-                fleet._publish(fleet._plan(scope, undo, Validation.SKIP, by=by, step=step), timeout_s=timeout_s)
+                pipeline.publish(pipeline.plan(scope, undo, Validation.SKIP, by=by, step=step), timeout_s=timeout_s)
         except BrokerError as error:
             failures.append((scope, error))
         except PushError as error:
-            if _in_effect(fleet, scope, epoch):  # Otherwise another operator has ended the stage concurrently.
+            if _in_effect(
+                session.snapshot(scope), scope, epoch
+            ):  # Otherwise another operator has ended the stage concurrently.
                 failures.append((scope, error))
     return failures
 
@@ -61,50 +64,51 @@ def describe_failures(failures: list[tuple[str, BrokerError | PushError]]) -> st
     return "; ".join(f"{scope} keeps the new values until they expire: {error}" for scope, error in failures)
 
 
-def _in_effect(fleet: "Fleet", scope: str, epoch: int) -> Assignment | None:
+def _in_effect(snapshot: FleetSnapshot, scope: str, epoch: int) -> Assignment | None:
     """Return a value of a stage, unless the stage has expired or another push has superseded it."""
-    return next((value for value in fleet.snapshot(scope).assignments(scope) if value.epoch == epoch), None)
+    return next((value for value in snapshot.assignments(scope) if value.epoch == epoch), None)
 
 
-def plan_abort(fleet: "Fleet", rollout: Rollout) -> dict[str, Changes]:
+def plan_abort(snapshot: FleetSnapshot, rollout: Rollout) -> dict[str, Changes]:
     """Return the rollbacks that `abort` would push now, by scope."""
-    stages = [stage for stage in rollout.stages[:-1] if stage.epoch and _in_effect(fleet, stage.scope, stage.epoch)]
-    return {stage.scope: fleet.snapshot(stage.scope).plan_rollback(stage.scope, stage.epoch) for stage in stages}
+    stages = [stage for stage in rollout.stages[:-1] if stage.epoch and _in_effect(snapshot, stage.scope, stage.epoch)]
+    return {stage.scope: snapshot.plan_rollback(stage.scope, stage.epoch) for stage in stages}
 
 
-def abort(fleet: "Fleet", service: str, rollout_id: str, reason: str, by: str) -> Rollout:
+def abort(pipeline: PushPipeline, service: str, rollout_id: str, reason: str, by: str) -> Rollout:
     """Implement `Fleet.abort_rollout`."""
-    fleet.refresh()
-    rollout = _choose(fleet.snapshot(service).rollouts(service), service, rollout_id)
-    outcome = with_note(f"stopped by {_own_name(fleet, by)}", reason) if rollout.is_active else rollout.outcome
+    session = pipeline.session
+    session.refresh()
+    rollout = _choose(session.snapshot(service).rollouts(service), service, rollout_id)
+    outcome = with_note(f"stopped by {_own_name(session, by)}", reason) if rollout.is_active else rollout.outcome
     ended: dict[str, int] = {}
     # The rollout's own process may start the next stage, or promote the change, in the meantime.
     while rollout.state != "completed":
         stages = {stage.scope: stage.epoch for stage in rollout.stages[:-1] if stage.epoch and stage.scope not in ended}
         if not stages:
             return rollout
-        if failures := end_stages(fleet, stages, "aborted", outcome, by):
+        if failures := end_stages(pipeline, stages, "aborted", outcome, by):
             is_denied = all(isinstance(error, PushError) for _, error in failures)
             raise (PushError if is_denied else BrokerError)(describe_failures(failures))
         ended |= stages
-        fleet.refresh()
-        rollout = find_rollout(fleet, service, rollout.id) or rollout
-    raise PushError(f"rollout {rollout.id} has already completed", _describe_undo(fleet, rollout), separator=". ")
+        session.refresh()
+        rollout = find_rollout(session.snapshot(service), service, rollout.id) or rollout
+    raise PushError(f"rollout {rollout.id} has already completed", _describe_undo(session, rollout), separator=". ")
 
 
-def _describe_undo(fleet: "Fleet", rollout: Rollout) -> str:
+def _describe_undo(session: Session, rollout: Rollout) -> str:
     """Return how to undo a completed rollout. If its process died after the promotion, stages are still in effect."""
     stages = [rollout.stages[-1]]
-    for left_behind in find_open(fleet.snapshot(rollout.service).pushes, [rollout]):
+    for left_behind in find_open(session.snapshot(rollout.service).pushes, [rollout]):
         stages += left_behind.stages
     revisions = [f"revision {stage.epoch} of {stage.scope}" for stage in stages if stage.epoch]
     return f"To undo it, roll back {' and '.join(revisions)}" if revisions else ""
 
 
-def _own_name(fleet: "Fleet", by: str) -> str:
+def _own_name(session: Session, by: str) -> str:
     """Return this operator as the history shows it."""
-    user, key = by or login_name(), fleet.config.writer_key
-    writer = fleet.snapshot().pushes.store.trust.writers.get(key.key_id) if key else None
+    user, key = by or login_name(), session.config.writer_key
+    writer = session.snapshot().pushes.store.trust.writers.get(key.key_id) if key else None
     return author(SimpleNamespace(by=user, writer=writer.name)) if writer else user
 
 

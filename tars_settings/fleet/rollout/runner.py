@@ -3,12 +3,12 @@
 import math
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from tars_settings.errors import PushError
 from tars_settings.fleet.history.rollouts import Rollout
+from tars_settings.fleet.pipeline import PushPipeline
 from tars_settings.fleet.push.compare_and_swap import check_seen
 from tars_settings.fleet.push.plan import Validation
 from tars_settings.fleet.push.result import PushResult
@@ -18,9 +18,6 @@ from tars_settings.fleet.rollout.plan import Plan, check_stages, describe_untest
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.protocol.journal import Delta
 from tars_settings.schema.encoding import encode_value
-
-if TYPE_CHECKING:
-    from tars_settings.fleet.fleet import Fleet
 
 MIN_INTERVAL_S = 0.2
 """The shortest time between two reports on the same phase. Each one examines all workers."""
@@ -51,12 +48,13 @@ class Runner:
     """Runs one rollout in the calling thread."""
 
     def __init__(
-        self, fleet: "Fleet", plan: Plan, on_progress: Callable[[RolloutResult], object] = lambda _: None
+        self, pipeline: PushPipeline, plan: Plan, on_progress: Callable[[RolloutResult], object] = lambda _: None
     ) -> None:
-        self._fleet = fleet
+        self._pipeline = pipeline
+        self._session = pipeline.session
         self._plan = plan
         self._on_progress = on_progress
-        self._canaries = Canaries(fleet, plan)
+        self._canaries = Canaries(pipeline, plan)
         self._latest: PushResult | None = None
         self._untested: tuple[str, ...] = ()
         self._reported: tuple[object, float] = (None, -math.inf)
@@ -64,23 +62,22 @@ class Runner:
 
     def check(self, seen_epoch: int | None) -> tuple[str, ...]:
         """Implement `Fleet.check_rollout`."""
-        fleet, plan, values = self._fleet, self._plan, self._plan.changes.values
+        pipeline, plan, values = self._pipeline, self._plan, self._plan.changes.values
         if not plan.force:
-            fleet._session.require_readable(plan.service)
-            fleet.snapshot().require(plan.service)
+            self._session.require_snapshot(plan.service)
         # Only the first group is exposed to values that no worker has validated.
-        promotion = fleet._plan(plan.service, plan.changes, Validation.SKIP if plan.force else Validation.SCHEMA)
+        promotion = pipeline.plan(plan.service, plan.changes, Validation.SKIP if plan.force else Validation.SCHEMA)
         self._canaries.check()
-        snapshot = fleet.snapshot(plan.service)
+        snapshot = self._session.snapshot(plan.service)
         encoded = {key: encode_value(key, value) for key, value in promotion.changes.values.items()}
         check_seen(snapshot.pushes, plan.service, Delta(epoch=0, at=0, values=encoded), seen_epoch)
         if not would_change(snapshot, plan.service, values):
             raise PushError(f"{plan.service} already has these values, so there is nothing to roll out")
         check_stages(snapshot, plan)
-        if fleet.config.writer_key:  # Users without a writer key can still preview a rollout.
-            fleet._try_signing(promotion)
+        if self._session.config.writer_key:  # Users without a writer key can still preview a rollout.
+            pipeline.try_signing(promotion)
             for stage, scope in enumerate(plan.scopes):
-                fleet._try_signing(fleet._plan(scope, plan.canary_changes(stage), Validation.SKIP))
+                pipeline.try_signing(pipeline.plan(scope, plan.canary_changes(stage), Validation.SKIP))
         self._untested = describe_untested(snapshot, plan.service, values)
         return self._warnings
 
@@ -90,7 +87,7 @@ class Runner:
 
     def run(self, seen_epoch: int | None) -> RolloutResult:
         """Implement `Fleet.roll_out`."""
-        self._fleet.refresh()
+        self._session.refresh()
         self.check(seen_epoch)
         problems, error = list[Note](), None
         try:
@@ -100,10 +97,14 @@ class Runner:
                     self._start_stage(len(self._plan.groups))
         except PushError as cause:
             error = cause
-        rollout = find_rollout(self._fleet, self._plan.service, self._plan.id)
+        rollout = self._find_rollout()
         if rollout is None or self._latest is None:
             raise error or PushError("the rollout is not in the history: was your writer key removed?")
         return RolloutResult(rollout, self._latest, problems=tuple(problems), error=error, warnings=self._warnings)
+
+    def _find_rollout(self) -> Rollout | None:
+        service = self._plan.service
+        return find_rollout(self._session.snapshot(service), service, self._plan.id)
 
     def _run_canaries(self) -> list[Note]:
         """Run the canary stages until one has problems, and return those."""
@@ -127,6 +128,6 @@ class Runner:
         phase = self._latest.scope, self._latest.is_complete, bake_left_s is None
         if phase == self._reported[0] and time.monotonic() < self._reported[1] + MIN_INTERVAL_S:
             return
-        if rollout := find_rollout(self._fleet, self._plan.service, self._plan.id):
+        if rollout := self._find_rollout():
             self._on_progress(RolloutResult(rollout, self._latest, bake_left_s, warnings=self._warnings))
             self._reported = phase, time.monotonic()

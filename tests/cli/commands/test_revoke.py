@@ -14,12 +14,12 @@ import pytest
 
 from tars_settings import Fleet, Live
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.rollout.canaries import Canaries
 from tars_settings.fleet.rollout.plan import Plan
 from tars_settings.protocol.status import Status
 from tars_settings.protocol.writing import journal_writer
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, invent_worker
+from tests.support.rollouts import make_canaries
 from tests.support.waiting import wait_until
 
 SERVICE, CANARY = "stt-worker", "stt-worker@canary"
@@ -39,7 +39,7 @@ def kitchen(join: Callable[..., Live[Any]]) -> Live[Any]:
 
 def start_canary(person: Person) -> None:
     with patch.dict(os.environ, person.environment), Fleet() as fleet:
-        Canaries(fleet, Plan(SERVICE, Changes({"vad_threshold": 0.99}), ("canary",))).push(0)
+        make_canaries(fleet, Plan(SERVICE, Changes({"vad_threshold": 0.99}), ("canary",))).push(0)
 
 
 def settle(ann: Person) -> None:

@@ -3,7 +3,9 @@
 import pytest
 
 from tars_settings import Settings
+from tars_settings.fleet.pipeline import PushPipeline
 from tars_settings.fleet.rollout import canaries
+from tars_settings.fleet.session import Session
 from tests.support.faulty_links import faulty_links, newest_link
 from tests.support.pools import add_process
 from tests.support.virtual_time import VirtualTime
@@ -80,7 +82,7 @@ def test_a_replacement_can_start_first_and_take_another_number(tars_fleet, pool)
 
 
 def test_the_stage_waits_for_a_replacement(tars_fleet, pool, monkeypatch):
-    call_before(monkeypatch, tars_fleet, "wait_for_news", pool.start)
+    call_before(monkeypatch, Session, "wait_for_news", pool.start)
     assert roll_out(tars_fleet, pool.stop) == []
 
 
@@ -104,13 +106,14 @@ def test_a_crash_during_the_query_aborts_it(tars_fleet, pool, monkeypatch):
 
 
 def test_a_process_can_be_recycled_before_it_receives_the_value(tars_fleet, pool, monkeypatch):
-    publish = tars_fleet._publish
+    publish = PushPipeline.publish
 
-    def recycle_and_publish(plan, **options):
+    def recycle_and_publish(pipeline, plan, **options):
         pool.recycle()
-        return publish(plan, **options)
+        tars_fleet.settle()
+        return publish(pipeline, plan, **options)
 
-    monkeypatch.setattr(tars_fleet, "_publish", recycle_and_publish)
+    monkeypatch.setattr(PushPipeline, "publish", recycle_and_publish)
     assert roll_out(tars_fleet) == []
 
 

@@ -1,0 +1,102 @@
+"""The steps of a push, which `Fleet` and rollouts share.
+
+1. `plan_push` prepares the delta, and rejects an unknown service or key, or a value of the wrong type. A sample of
+   workers then validates the values, one worker at a time. A dry run asks no worker, previews the plan, and ends here.
+2. `Publisher` takes a host-wide lock, catches up with the broker, and assigns the next revision.
+3. `on_progress` receives the revision before the push is published, so an interrupted caller can identify its push.
+4. `PendingPush` waits for the broker to store the push. The lock is then released.
+5. `PendingPush` waits for every online worker to acknowledge. If the broker did not keep the push, it is rolled back.
+"""
+
+from collections.abc import Collection
+
+from msgspec.structs import replace
+
+from tars_settings.errors import BrokerError, PushError
+from tars_settings.fleet.changes import Changes
+from tars_settings.fleet.credentials import (
+    require_writer_key,
+)
+from tars_settings.fleet.push.pending import PendingPush
+from tars_settings.fleet.push.plan import PlannedPush, Validation, plan_push
+from tars_settings.fleet.push.prepare import with_time
+from tars_settings.fleet.push.publisher import TIMEOUT_S, OnProgress
+from tars_settings.fleet.push.result import PushResult
+from tars_settings.fleet.push.result_overrides import Ask, add_overrides, find_ended
+from tars_settings.fleet.push.signing import sign_deltas
+from tars_settings.fleet.session import Session
+from tars_settings.protocol.reasons import RolloutStep
+
+
+class PushPipeline:
+    """Plans and publishes pushes through a session. *ask* queries the workers whose own values override a push."""
+
+    def __init__(self, session: Session, ask: Ask) -> None:
+        self.session = session
+        self._ask = ask
+
+    def plan(
+        self, scope: str, changes: Changes, validation: Validation, *, by: str = "", step: RolloutStep | None = None
+    ) -> PlannedPush:
+        """Return the plan of a push. Raises PushError as `plan_push` does, or if there are no changes."""
+        self.session.snapshot(scope)
+        if not changes.keys:
+            raise PushError("there is nothing to change")
+        signer = self.session.config.writer_key
+        return plan_push(self.session.observer, signer, scope, changes, validation, by=by, step=step)
+
+    def try_signing(self, plan: PlannedPush) -> None:
+        """Raise PushError if a plan could not be signed and published."""
+        snapshot = self.session.snapshot(plan.scope)
+        delta = replace(with_time(plan.delta, snapshot.pushes.now()), epoch=snapshot.last_epoch(plan.scope) + 1)
+        sign_deltas(self.session.observer, require_writer_key(self.session.config), plan.scope, [delta])
+
+    def publish(
+        self,
+        plan: PlannedPush,
+        *,
+        expect_epoch: int | None = None,
+        seen_epoch: int | None = None,
+        timeout_s: float = TIMEOUT_S,
+        on_progress: OnProgress = lambda _: None,
+    ) -> PushResult:
+        """Publish a plan, and block until the online workers have acknowledged. See `Fleet.push` for the rest."""
+        session, scope = self.session, plan.scope
+        session.observer.require_open()
+        signer = require_writer_key(session.config)
+        session.require_fresh_server(scope)
+        snapshot = session.snapshot(scope)
+        delta = with_time(plan.delta, session.client.runtime.clock.time())  # A plan may have waited for confirmation.
+        if plan.seen_epoch is not None and (seen_epoch is None or plan.seen_epoch < seen_epoch):
+            seen_epoch = plan.seen_epoch
+        earlier = snapshot.assignments(scope)
+        present = {assignment.key for assignment in earlier}
+        new = {key: value for key, value in delta.values.items() if key not in present}
+        undeclared = snapshot.report(scope).undeclared_secrets(new)
+        push, is_unchanged = session.publisher.publish(
+            signer, scope, delta, expect_epoch=expect_epoch, seen_epoch=seen_epoch, on_progress=on_progress
+        )
+        push.unvalidated = plan.unvalidated
+        result = push.wait(timeout_s, on_progress)
+        if not result.is_stored:
+            problems = "; ".join(session.problems) or "it does not return the message"
+            raise BrokerError(f"the broker did not store the push, so it was rolled back: {problems}")
+        result = self._add_overrides(result, delta.keys)
+        ended = find_ended(delta, plan.changes.keys, earlier)
+        return replace(result, is_unchanged=is_unchanged, undeclared=undeclared, ended=ended)
+
+    def follow(self, scope: str, epoch: int) -> PushResult | None:
+        """Return the current result of a recent push by this writer key, or None if the revision is unknown."""
+        observer, signer = self.session.observer, require_writer_key(self.session.config)
+        if push := self.session.publisher.recent.get((scope, epoch)):
+            return self._add_overrides(push.result(), push.keys)
+        journals = [journal for journal in observer.store.journals(scope) if journal.writer_id == signer.key_id]
+        delta = next((delta for journal in journals for delta in journal.deltas if delta.epoch == epoch), None)
+        if delta is None:
+            return None
+        age_s = observer.client.runtime.clock.time() - delta.pushed_at
+        return self._add_overrides(PendingPush(observer, signer, scope, delta, age_s).result(), delta.keys)
+
+    def _add_overrides(self, result: PushResult, keys: Collection[str]) -> PushResult:
+        """Return *result* with the values that override the pushed *keys* on some workers."""
+        return add_overrides(result, self.session.snapshot(), keys, self._ask)
