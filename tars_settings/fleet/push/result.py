@@ -7,12 +7,12 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from tars_settings.fleet.snapshot.notes import Note, describe_source
+from tars_settings.fleet.snapshot.notes import Note, NoteKind, describe_source
 from tars_settings.protocol.merge import Assignment
 from tars_settings.text import author, list_names, plural
 
 MAX_NAMES = 3
-NOTE_KINDS = ("refused", "failed", "hidden", "unknown", "stronger", "restart")
+NOTE_KINDS: tuple[NoteKind, ...] = ("refused", "failed", "hidden", "unknown", "stronger", "restart")
 """The reasons why a worker does not use a value yet. Each is a `Note.kind` and a field of `PushResult`."""
 
 

@@ -3,7 +3,7 @@
 import secrets
 from collections.abc import Collection, Iterable, Mapping
 from math import ceil
-from typing import Any
+from typing import Any, Final
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -23,7 +23,7 @@ from tars_settings.protocol.reasons import RolloutStep
 from tars_settings.schema.encoding import encode_value
 
 DEFAULT_BAKE_S = 600
-UNUSED_KINDS = ("hidden", "unknown", "restart")
+UNUSED_KINDS: Final = ("hidden", "unknown", "restart")
 """The kinds of note and caveat whose worker does not test a value."""
 
 

@@ -6,13 +6,13 @@ from functools import cache
 from typing import NamedTuple
 
 from tars_settings.errors import PushError
-from tars_settings.fleet.snapshot.notes import Note
+from tars_settings.fleet.snapshot.notes import Note, NoteKind
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker, has_reported_exit
 from tars_settings.protocol.names import overlap
 from tars_settings.protocol.status import is_frozen
 
-ADVICE = {
+ADVICE: dict[NoteKind, str] = {
     "refused": "Push a valid value to {scope}",
     "catching up": "If this persists, check its connection to the broker, and restart it",
     "late": (

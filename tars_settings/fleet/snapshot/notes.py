@@ -1,13 +1,15 @@
 """The kinds of note on a worker, and their messages. `health` decides which of them a worker has.
 
-The CLI, the metrics and the web UI count and group notes by kind. To add a kind, add its message to `PROBLEMS` or
-`REMARKS`, and yield it from `status_notes` if it comes from a field of `Status`. If the message does not say how to
-clear the note, add that to `advice.ADVICE`. Then add a row that follows the advice to tests/cli/advice.
+The CLI, the metrics and the web UI count and group notes by kind. To add a kind, list it in `NoteKind`, add its
+message to `PROBLEMS` or `REMARKS`, and yield it from `status_notes` if it comes from a field of `Status`. If the
+message does not say how to clear the note, add that to `advice.ADVICE`. Then add a row that follows the advice to
+tests/cli/advice.
 """
 
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from typing import Literal
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -17,7 +19,35 @@ from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.names import KeySet, overlap
 from tars_settings.protocol.status import FROZEN_MESSAGE
 
-PROBLEMS = {
+NoteKind = Literal[
+    "silent",
+    "refused",
+    "reported",
+    "new",
+    "old key",
+    "old version",
+    "catching up",
+    "late",
+    "failed",
+    "left",
+    "disconnected",
+    "restarted",
+    "unresponsive",
+    "hidden",
+    "local",
+    "stronger",
+    "own value",
+    "still refused",
+    "forged",
+    "unknown",
+    "restart",
+    "waiting",
+    "frozen",
+    "offline",
+]
+"""These strings appear in `--json` and the HTTP API, so none of them may change."""
+
+PROBLEMS: dict[NoteKind, str] = {
     "silent": "has not reported for more than 25 minutes: check for a power loss or clock skew",
     "refused": "rejects {key}: {message}",
     "reported": "{message}",
@@ -33,7 +63,7 @@ PROBLEMS = {
     "unresponsive": "did not respond when the bake time ended",
 }
 """Message templates, by kind, for notes that need an operator's attention."""
-REMARKS = {
+REMARKS: dict[NoteKind, str] = {
     "hidden": "overrides {key}: {variable} sets it{message}",
     "local": "has a local value for {key}: {variable} sets it",
     "stronger": "keeps {key} = {message}",
@@ -54,8 +84,8 @@ class Note(Struct, frozen=True):
     """A problem or remark about a worker. `str()` returns the message to display after the worker's name."""
 
     worker: str
-    kind: str
-    """A key of `PROBLEMS` or `REMARKS`."""
+    kind: NoteKind
+    """What the note is about, such as `refused` for a rejected value or `hidden` for an overridden one."""
     key: str = ""
     """The key of the setting. Empty in a rejection that applies to the whole push."""
     message: str = ""

@@ -1,11 +1,12 @@
 """The notes that follow from a worker's status, and their remedies."""
 
-from typing import Any
+from typing import Any, get_args
 
 import pytest
 
 from tars_settings import LocalKeys, Note, Refusal, Status
 from tars_settings.fleet.snapshot.advice import advise
+from tars_settings.fleet.snapshot.notes import PROBLEMS, REMARKS, NoteKind
 from tars_settings.protocol.problems import KEY_ROTATED
 from tars_settings.protocol.status import FROZEN_MESSAGE
 from tars_settings.testing import InMemoryFleet
@@ -100,3 +101,7 @@ def test_the_remedy_depends_on_whether_a_push_can_reach_the_worker(tars_fleet: I
         worker = report(tars_fleet, "hall", healthy, **changes)
         (advice,) = advise(tars_fleet.snapshot(), [worker])
         assert advice.text.endswith(ending)
+
+
+def test_every_kind_of_note_has_one_message():
+    assert sorted(get_args(NoteKind)) == sorted([*PROBLEMS, *REMARKS])
