@@ -5,7 +5,7 @@ import pytest
 
 from tars_settings.mask import MASK, has_secret_name, mask_passwords, mask_value
 
-PASSWORDS = json.loads((Path(__file__).parent / "passwords.json").read_text())
+PASSWORDS = json.loads((Path(__file__).parents[1] / "passwords.json").read_text())
 """Texts, and what people see of them. The page has the same rule in JavaScript: `tests/ui/settings/test_values.py`."""
 
 

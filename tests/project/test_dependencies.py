@@ -11,7 +11,7 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 EXTRA_OF = {"cli": "cli", "ui": "ui", "testing/plugin.py": "test"}
 """The extra whose packages a part of the library may also import. Only pytest loads the plugin."""
 

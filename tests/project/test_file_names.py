@@ -1,9 +1,9 @@
-"""Code, comments and documentation name only files that exist."""
+"""Files are where the documentation, the comments and the packaging expect them."""
 
 import re
 from pathlib import Path
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 FOLDERS = (".ci", "benchmarks", "docs", "tars_settings", "tests")
 TEXTS = ("", ".cfg", ".ini", ".py", ".rst", ".toml")
 NAME = re.compile(r"(?<![\w/.~-])(?:[\w-]+/)+[\w-]+\.(?:py|rst)\b")
@@ -24,3 +24,8 @@ def test_all_named_files_exist() -> None:
         and not any((start / name).exists() for start in (ROOT, ROOT / "docs", ROOT / "tars_settings"))
     }
     assert missing == set()
+
+
+def test_no_test_file_is_where_setuptools_would_add_it_to_the_sdist() -> None:
+    """The sdist has no tests, because they need the git history."""
+    assert list(ROOT.glob("tests/test*.py")) == []

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-PACKAGE = Path(__file__).parents[1] / "tars_settings"
+PACKAGE = Path(__file__).parents[2] / "tars_settings"
 
 PURE = re.compile(
     r"(base64|binascii|bisect|collections|dataclasses|enum|functools|hashlib|hmac|itertools|math|operator|re|typing"
