@@ -1,0 +1,34 @@
+name: CI
+
+on:
+  push:
+  pull_request:
+  # The library relies on internals of pydantic, so a new release of it can break unchanged code.
+  # Nothing is cached or locked: every run installs the newest dependencies.
+  schedule:
+    - cron: "17 4 * * 1"
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    container:
+      # As root on Debian, .ci/run installs mosquitto and Chromium itself.
+      image: python:3.11-bookworm
+      # Tests kill processes, whose orphans need an init process to reap them.
+      options: --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # The compatibility tests run earlier releases from the history.
+          persist-credentials: false
+      - name: Let root read the history
+        run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - name: Install micromamba, which provides the other Python versions
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: ./.ci/run
