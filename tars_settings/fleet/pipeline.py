@@ -12,11 +12,10 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
+from tars_settings.config import FleetConfig
 from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.credentials import (
-    require_writer_key,
-)
+from tars_settings.fleet.credentials import require_writer_key
 from tars_settings.fleet.push.pending import PendingPush
 from tars_settings.fleet.push.plan import PlannedPush, Validation, plan_push
 from tars_settings.fleet.push.prepare import with_time
@@ -24,16 +23,22 @@ from tars_settings.fleet.push.publisher import TIMEOUT_S, OnProgress
 from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.push.result_overrides import Ask, add_overrides, find_ended
 from tars_settings.fleet.push.signing import sign_deltas
-from tars_settings.fleet.session import Session
+from tars_settings.fleet.session import Lifecycle, Session
 from tars_settings.protocol.reasons import RolloutStep
 
 
 class PushPipeline:
-    """Plans and publishes pushes through a session. *ask* queries the workers whose own values override a push."""
+    """Plans and publishes the pushes of a fleet. *ask* queries the workers whose own values override a push."""
 
-    def __init__(self, session: Session, ask: Ask) -> None:
-        self.session = session
+    def __init__(self, lifecycle: Lifecycle, config: FleetConfig, ask: Ask) -> None:
+        self._lifecycle = lifecycle
+        self.config = config
         self._ask = ask
+
+    @property
+    def session(self) -> Session:
+        """The fleet's latest session. A rollout continues if the fleet is closed and opened again."""
+        return self._lifecycle.require_session()
 
     def plan(
         self, scope: str, changes: Changes, validation: Validation, *, by: str = "", step: RolloutStep | None = None
@@ -42,14 +47,14 @@ class PushPipeline:
         self.session.snapshot(scope)
         if not changes.keys:
             raise PushError("there is nothing to change")
-        signer = self.session.config.writer_key
+        signer = self.config.writer_key
         return plan_push(self.session.observer, signer, scope, changes, validation, by=by, step=step)
 
     def try_signing(self, plan: PlannedPush) -> None:
         """Raise PushError if a plan could not be signed and published."""
         snapshot = self.session.snapshot(plan.scope)
         delta = replace(with_time(plan.delta, snapshot.pushes.now()), epoch=snapshot.last_epoch(plan.scope) + 1)
-        sign_deltas(self.session.observer, require_writer_key(self.session.config), plan.scope, [delta])
+        sign_deltas(self.session.observer, require_writer_key(self.config), plan.scope, [delta])
 
     def publish(
         self,
@@ -63,7 +68,7 @@ class PushPipeline:
         """Publish a plan, and block until the online workers have acknowledged. See `Fleet.push` for the rest."""
         session, scope = self.session, plan.scope
         session.observer.require_open()
-        signer = require_writer_key(session.config)
+        signer = require_writer_key(self.config)
         session.require_fresh_server(scope)
         snapshot = session.snapshot(scope)
         delta = with_time(plan.delta, session.client.runtime.clock.time())  # A plan may have waited for confirmation.
@@ -87,7 +92,7 @@ class PushPipeline:
 
     def follow(self, scope: str, epoch: int) -> PushResult | None:
         """Return the current result of a recent push by this writer key, or None if the revision is unknown."""
-        observer, signer = self.session.observer, require_writer_key(self.session.config)
+        observer, signer = self.session.observer, require_writer_key(self.config)
         if push := self.session.publisher.recent.get((scope, epoch)):
             return self._add_overrides(push.result(), push.keys)
         journals = [journal for journal in observer.store.journals(scope) if journal.writer_id == signer.key_id]

@@ -1,12 +1,14 @@
 """The state of a `Fleet` that belongs to one connection."""
 
+import threading
 from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
 
 from tars_settings.config import CompleteConfig
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.freshness_probe import FreshnessGuard
 from tars_settings.connection.runtime import Runtime
-from tars_settings.errors import BrokerError, PushError
+from tars_settings.errors import BrokerError, NotOpenError, PushError
 from tars_settings.fleet.admin.backup import restore_lines
 from tars_settings.fleet.admin.keys import Keys
 from tars_settings.fleet.credentials import MESSAGES_FILE
@@ -238,3 +240,20 @@ class Session:
         if not self.config.fleet_key.keys_for(service_of(scope)):
             own = self.config.fleet_key.service
             raise PushError(f"{scope} is not readable with this fleet key, which is for {own}: use the fleet-wide key")
+
+
+@dataclass
+class Lifecycle:
+    """Whether a fleet is open. Shared with its pipelines, and with the copies that `for_readers` returns."""
+
+    session: Session | None = None
+    """The latest session. It still serves reads after it has been closed."""
+    is_open: bool = False
+    with_blocks: int = 0
+    lock: threading.RLock = field(default_factory=threading.RLock)
+
+    def require_session(self) -> Session:
+        """Return the latest session. Raises NotOpenError if the fleet has never been opened."""
+        if self.session is None:
+            raise NotOpenError("this fleet is not open", "use `with Fleet() as fleet:`")
+        return self.session

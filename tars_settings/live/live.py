@@ -273,7 +273,7 @@ class Live(Generic[S]):
         """The joined class and its latest snapshot. None before `start`."""
         return self._binding
 
-    def update(self) -> None:
+    def apply_test_overrides(self) -> None:
         """Rebuild the settings in this thread. `testing.override` calls this when its overrides change."""
         if self._binding:
             update_binding(self._binding, self._client)

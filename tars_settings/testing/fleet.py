@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, TypeVar
 from unittest.mock import patch
 
-from tars_settings.config import DEFAULT_TOPIC_PREFIX, PREFIX, resolve_config
+from tars_settings.config import DEFAULT_TOPIC_PREFIX, PREFIX, FleetConfig, resolve_config
 from tars_settings.connection.client import Client
 from tars_settings.connection.fork import clients, process_lock
 from tars_settings.connection.runtime import Runtime, use_runtime
@@ -22,7 +22,7 @@ from tars_settings.fleet.push.plan import PlannedPush
 from tars_settings.fleet.push.publisher import TIMEOUT_S
 from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.push.result_overrides import Ask
-from tars_settings.fleet.session import Session
+from tars_settings.fleet.session import Lifecycle, Session
 from tars_settings.live.live import Live
 from tars_settings.protocol.names import Topics
 from tars_settings.settings.model import Settings
@@ -150,7 +150,9 @@ class InMemoryFleet(Fleet):
 
     @property
     def _pipeline(self) -> PushPipeline:
-        return _SettlingPipeline(self._session, self.ask, before=self._wait_for_workers, after=self._wait_until_settled)
+        return _SettlingPipeline(
+            self._lifecycle, self.config, self.ask, before=self._wait_for_workers, after=self._wait_until_settled
+        )
 
     def _wait_for_workers(self) -> None:
         _require_running_clock()
@@ -224,9 +226,15 @@ class _SettlingPipeline(PushPipeline):
     """Waits for the workers before and after every push, including the stages of a rollout."""
 
     def __init__(
-        self, session: Session, ask: Ask, *, before: Callable[[], object], after: Callable[[], object]
+        self,
+        lifecycle: Lifecycle,
+        config: FleetConfig,
+        ask: Ask,
+        *,
+        before: Callable[[], object],
+        after: Callable[[], object],
     ) -> None:
-        super().__init__(session, ask)
+        super().__init__(lifecycle, config, ask)
         self._wait_before = before
         self._wait_after = after
 

@@ -51,7 +51,7 @@ def override(model: type[Settings], values: Mapping[str, Any] | None = None, /, 
             running = live.binding.snapshot.settings
             if isinstance(running, model):
                 _rebuild(running)  # Raises the error that an update would only report to the fleet.
-            live.update()
+            live.apply_test_overrides()
         yield
     finally:
         current = _rebuild_all(model)  # Instances created inside the block lose the overrides too.
@@ -62,7 +62,7 @@ def override(model: type[Settings], values: Mapping[str, Any] | None = None, /, 
         for settings, state in states:
             settings.__setstate__(state)
         for live in _open_lives():
-            live.update()
+            live.apply_test_overrides()
 
 
 def _to_tree(model: type[Settings], values: Mapping[str, Any], fields: Mapping[str, Any]) -> Mapping[str, Any]:

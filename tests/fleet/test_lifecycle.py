@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tars_settings import BrokerError, ConfigurationError, Fleet, FleetConfig, NotOpenError
+from tars_settings import BrokerError, ConfigurationError, Fleet, FleetConfig, NotOpenError, Settings
 from tars_settings.testing import InMemoryFleet
 from tests.support.waiting import wait_until
 
@@ -124,3 +124,20 @@ def test_close_reaches_waiting_tasks(tars_fleet: InMemoryFleet) -> None:
             await asyncio.wait_for(task, 60)
 
     asyncio.run(main())
+
+
+def test_a_rollout_continues_after_its_fleet_is_reopened(tars_fleet):
+    class Pump(Settings, service="pump"):
+        rate: int = 1
+
+    tars_fleet.join(Pump, instance="canary")
+    other = tars_fleet.join(Pump, instance="other")
+    with Fleet() as fleet:
+
+        def reopen(progress):
+            if progress.bake_left_s is not None:
+                fleet.close()
+                fleet.open()
+
+        assert fleet.roll_out("pump", {"rate": 7}, canary=["canary"], bake_s=0, on_progress=reopen).is_ok
+    assert other.current.rate == 7

@@ -27,6 +27,7 @@ from tars_settings.fleet.rollout.evidence import (
 from tars_settings.fleet.rollout.exemptions import Exemptions
 from tars_settings.fleet.rollout.monitor import Monitor
 from tars_settings.fleet.rollout.plan import Plan, require_testable
+from tars_settings.fleet.session import Session
 from tars_settings.fleet.snapshot.notes import Note, status_notes
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
@@ -46,7 +47,6 @@ class Canaries:
 
     def __init__(self, pipeline: PushPipeline, plan: Plan) -> None:
         self._pipeline = pipeline
-        self._session = pipeline.session
         self._plan = plan
         self._service = plan.service
         self._keys = KeySet(plan.changes.values)
@@ -88,6 +88,10 @@ class Canaries:
         result: Literal["completed", "aborted"] = "completed" if is_completed else "aborted"
         if failures := end_stages(self._pipeline, self._stages, result, outcome, self._plan.by, self._plan.timeout_s):
             raise BrokerError(describe_failures(failures))
+
+    @property
+    def _session(self) -> Session:
+        return self._pipeline.session
 
     def check(self) -> None:
         """Raise PushError if a group cannot be a canary: it is unknown, offline or unrecovered, or overrides a key."""
@@ -314,7 +318,7 @@ class Canaries:
 
     def _query(self, workers: list[Worker]) -> list[Worker]:
         """Return the workers that do not respond."""
-        signer = require_writer_key(self._session.config)
+        signer = require_writer_key(self._pipeline.config)
         return find_unresponsive(self._session.observer, signer, workers, self._plan.timeout_s)
 
 

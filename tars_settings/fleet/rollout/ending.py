@@ -52,9 +52,8 @@ def end_stages(
         except BrokerError as error:
             failures.append((scope, error))
         except PushError as error:
-            if _in_effect(
-                session.snapshot(scope), scope, epoch
-            ):  # Otherwise another operator has ended the stage concurrently.
+            # Another operator may have ended the stage concurrently.
+            if _in_effect(session.snapshot(scope), scope, epoch):
                 failures.append((scope, error))
     return failures
 
@@ -80,7 +79,7 @@ def abort(pipeline: PushPipeline, service: str, rollout_id: str, reason: str, by
     session = pipeline.session
     session.refresh()
     rollout = _choose(session.snapshot(service).rollouts(service), service, rollout_id)
-    outcome = with_note(f"stopped by {_own_name(session, by)}", reason) if rollout.is_active else rollout.outcome
+    outcome = with_note(f"stopped by {_own_name(pipeline, by)}", reason) if rollout.is_active else rollout.outcome
     ended: dict[str, int] = {}
     # The rollout's own process may start the next stage, or promote the change, in the meantime.
     while rollout.state != "completed":
@@ -105,10 +104,10 @@ def _describe_undo(session: Session, rollout: Rollout) -> str:
     return f"To undo it, roll back {' and '.join(revisions)}" if revisions else ""
 
 
-def _own_name(session: Session, by: str) -> str:
+def _own_name(pipeline: PushPipeline, by: str) -> str:
     """Return this operator as the history shows it."""
-    user, key = by or login_name(), session.config.writer_key
-    writer = session.snapshot().pushes.store.trust.writers.get(key.key_id) if key else None
+    user, key = by or login_name(), pipeline.config.writer_key
+    writer = pipeline.session.snapshot().pushes.store.trust.writers.get(key.key_id) if key else None
     return author(SimpleNamespace(by=user, writer=writer.name)) if writer else user
 
 

@@ -15,6 +15,7 @@ from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.rollout.canaries import Canaries
 from tars_settings.fleet.rollout.ending import find_rollout
 from tars_settings.fleet.rollout.plan import Plan, check_stages, describe_untested, would_change
+from tars_settings.fleet.session import Session
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.protocol.journal import Delta
 from tars_settings.schema.encoding import encode_value
@@ -51,7 +52,6 @@ class Runner:
         self, pipeline: PushPipeline, plan: Plan, on_progress: Callable[[RolloutResult], object] = lambda _: None
     ) -> None:
         self._pipeline = pipeline
-        self._session = pipeline.session
         self._plan = plan
         self._on_progress = on_progress
         self._canaries = Canaries(pipeline, plan)
@@ -59,6 +59,10 @@ class Runner:
         self._untested: tuple[str, ...] = ()
         self._reported: tuple[object, float] = (None, -math.inf)
         """The phase of the last report, and its time on the monotonic clock."""
+
+    @property
+    def _session(self) -> Session:
+        return self._pipeline.session
 
     def check(self, seen_epoch: int | None) -> tuple[str, ...]:
         """Implement `Fleet.check_rollout`."""
@@ -74,7 +78,7 @@ class Runner:
         if not would_change(snapshot, plan.service, values):
             raise PushError(f"{plan.service} already has these values, so there is nothing to roll out")
         check_stages(snapshot, plan)
-        if self._session.config.writer_key:  # Users without a writer key can still preview a rollout.
+        if pipeline.config.writer_key:  # Users without a writer key can still preview a rollout.
             pipeline.try_signing(promotion)
             for stage, scope in enumerate(plan.scopes):
                 pipeline.try_signing(pipeline.plan(scope, plan.canary_changes(stage), Validation.SKIP))
