@@ -60,7 +60,9 @@ def test_no_question_sends_waits_or_writes(
         "worker": view.workers()[0],
         "scopes": ["app", "_all"],
         "assignments": [],
-        "push": Delta(1, 0),
+        "push": view.history("app")[0] if question is FleetSnapshot.find_users else Delta(1, 0),
+        "count_ended": True,
+        "with_replaced": False,
         "keys": ["volume"],
         "names": ["VOLUME"],
         "texts": {"volume": "8"},
@@ -70,9 +72,7 @@ def test_no_question_sends_waits_or_writes(
         "to": None,
     }
     parameters = list(inspect.signature(question).parameters.values())[1:]
-    arguments = [
-        values[parameter.name] for parameter in parameters if parameter.kind is parameter.POSITIONAL_OR_KEYWORD
-    ]
+    arguments = {it.name: values[it.name] for it in parameters if it.kind is not it.VAR_POSITIONAL}
 
     def forbid(*_: Any, **__: Any) -> None:
         raise AssertionError("a question has an effect")
@@ -85,4 +85,4 @@ def test_no_question_sends_waits_or_writes(
         monkeypatch.setattr(owner, name, forbid)
     # If this fails, the lock is free before the executor waits for its thread.
     with ThreadPoolExecutor() as executor, connection_withheld(tars_fleet):
-        executor.submit(question, view, *arguments).result(timeout=60)
+        executor.submit(question, view, **arguments).result(timeout=60)
