@@ -8,6 +8,7 @@ import argparse
 import ipaddress
 import os
 import re
+import sys
 import uuid
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -128,8 +129,8 @@ TEXTS = ["", " ", "a\nb", *_TEXTS.strip().replace("\n", "|").split("|")]
 
 FRIENDLY = [
     (r"[^]\[{}\"]*", r"list|set|tuple"),  # a list without brackets
-    (r"(?i)\s*([-+\d._e]+|(\d+d)?(\d+h)?(\d+m)?([\d.]+s?)?|10m,1h)\s*", r"timedelta"),
-    (r"0,5|1,2", r"float|Decimal"),  # But 1,000 can also be a thousand.
+    (r"(?i)\s*([-+\d._e]+|(\d+d)?(\d+h)?(\d+m(in)?)?([\d.]+s?)?([\d.]+ms)?|10m,1h)\s*", r"timedelta"),
+    (r"\s*[-+]?(0,\d+|\d+,(\d{1,2}|\d{4,}))\s*", r"float|Decimal"),  # But 1,000 can also be a thousand.
     (r"(?i)\s*null\s*", r"None"),
     (r"\s*\".*\"\s*", r"."),  # JSON
     (r"\s*[+0]*[12](\.0*)?\s*", r"Literal\[1, 2\]"),
@@ -219,18 +220,21 @@ def _change(text: str, random: Random) -> str:
     return (text[:start] + random.choice([other, other[:1], ""]) + text[end:]).replace("\0", "")
 
 
-def main() -> None:
+def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seed", type=int, default=0, help="begin with this seed")
     parser.add_argument("--runs", type=int, default=0, help="how many seeds; 0 runs until Ctrl-C")
     options = parser.parse_args()
+    failures = 0
     for seed in range(options.seed, options.seed + options.runs) if options.runs else count(options.seed):
         random = Random(seed)
         texts = [_change(text, random) for text in TEXTS]
         differences = [difference for type_ in TYPES for difference in find_differences(type_, texts)]
         print(f"seed {seed}: {len(differences)} differences in {len(TYPES) * len(texts)} pairs")
         print(*differences, sep="\n")
+        failures += len(differences)
+    return int(failures > 0)
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())
