@@ -1,4 +1,4 @@
-"""The model test. `tox -e model` runs 10,000 histories, and shrinks a failing one."""
+"""The model test. `tox -e model` runs many more histories, and shrinks a failing one."""
 
 import math
 import os
