@@ -12,7 +12,7 @@ from tests.model.shapes import SHAPES
 
 HISTORIES = int(os.environ.get("MODEL_HISTORIES", "0"))
 """For all shapes together."""
-DEFAULT_HISTORIES = 84
+DEFAULT_HISTORIES = 2 * len(SHAPES)
 RELEASE_HISTORIES = 300
 
 

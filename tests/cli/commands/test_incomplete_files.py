@@ -50,6 +50,7 @@ def test_a_denied_read_writes_nothing(
     assert file.read_text() == "previous"
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("command", "unreadable"), [(EXPORT, "/_status/"), (SAVE_ALL, "/_schema/"), (SAVE_APP, "/web/"), (SAVE_APP, "+")]
 )

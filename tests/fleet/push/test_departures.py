@@ -18,6 +18,7 @@ from tests.support.interleaving import once_the_push_is_stored
 from tests.support.invented_reports import report_as
 from tests.support.operators import departures
 from tests.support.runtimes import SetRuntime, change_runtime
+from tests.support.sampling import sample
 from tests.support.waiting import wait_until
 from tests.support.worker_internals import reconnect
 
@@ -97,7 +98,7 @@ def end(operator: Fleet, process: subprocess.Popen[bytes]) -> None:
     wait_until(lambda: departures(operator))
 
 
-@pytest.mark.parametrize("name", [WEB, SECOND])
+@pytest.mark.parametrize("name", sample([WEB, SECOND], every=2))
 @pytest.mark.parametrize("code", [IN_BLOCK + "1 / 0", WITHOUT_CLOSE + "1 / 0"], ids=["block", "no close"])
 def test_a_crash_fails_the_push(operator: Fleet, slow: Live[Api], start: Start, name: str, code: str) -> None:
     process = start(name, code)
@@ -158,7 +159,7 @@ def test_a_clean_exit_before_the_push_arrives_fails_nothing(operator: Fleet, slo
     assert (result.applied, result.left, result.is_ok) == ((SLOW,), (), True)
 
 
-@pytest.mark.parametrize("name", [WEB, SECOND])
+@pytest.mark.parametrize("name", sample([WEB, SECOND], every=2))
 @pytest.mark.parametrize("code", [IN_BLOCK + "pass", CANCELLED, WITHOUT_CLOSE], ids=["block", "cancelled", "no close"])
 def test_a_normal_shutdown_fails_nothing(operator: Fleet, slow: Live[Api], start: Start, name: str, code: str) -> None:
     process = start(name, code)

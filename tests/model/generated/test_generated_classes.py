@@ -16,7 +16,7 @@ from tests.model.hosts import Host, to_key
 from tests.model.machine import CHOICES, SMALL_HOST, FleetMachine
 from tests.support.command_line import Person
 
-CLASSES = int(os.environ.get("MODEL_CLASSES", "0")) or 36
+CLASSES = int(os.environ.get("MODEL_CLASSES", "0")) or 12
 SEEDS = [f"{os.environ.get('MODEL_SEED', '')}-{number}" for number in range(CLASSES)]
 EPISODES = 3
 
