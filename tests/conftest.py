@@ -1,6 +1,7 @@
 """Settings and fixtures for all tests."""
 
 import gc
+import os
 import signal
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack
@@ -32,6 +33,9 @@ gc.set_threshold(50_000)
 
 # A shell starts background jobs with SIGINT ignored. The programs that tests end with Ctrl-C would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+
+# GNU readline exports this to the processes of xdist, where it would override the width of a test's terminal.
+os.environ.pop("COLUMNS", None)
 
 _fork_servers = ForkServers()
 
