@@ -216,8 +216,9 @@ def test_some_settings_never_come_from_the_fleet(operator: Fleet) -> None:
 
 
 def test_a_new_worker_that_did_not_wait_reports_what_it_has_read_too_early(operator: Fleet) -> None:
-    operator.push("router", {"port": 81}, force=True)
     with join(ServerSettings) as live:
+        # An earlier push could arrive before `join` returns, and would then need no restart.
+        operator.push("router", {"port": 81}, force=True)
         wait_until(lambda: [worker.status.restart for worker in operator.workers()] == [("port",)])
         assert live.wait_until_ready(30), "after this, the program reads the port"
         assert live.status.restart == ()
