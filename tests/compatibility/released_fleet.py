@@ -11,12 +11,12 @@ from tests.support.command_line import Person, Workers
 from tests.support.old_release import OldRelease
 
 HERE = Path(__file__).parent
-FOLDERS = [HERE / commit for commit in ("73ce17e", "bf01797", "3abfe96", "839e3d8", "adde6cc", "5ded29b")]
+FOLDERS = [HERE / commit for commit in ("73ce17e", "bf01797", "3abfe96", "839e3d8", "adde6cc", "5ded29b", "461f309")]
 """One folder per release, oldest first, each named after its commit."""
 ENTRIES_FOLDER = HERE / "839e3d8-entries"
 """A second fleet of 0.4.0, with dict entries, a rollback and 8-digit revisions."""
-ROLLOUT_FOLDERS = [HERE / "adde6cc-rollout", HERE / "5ded29b-rollout"]
-"""Second fleets of 0.5.0 and 0.6.0, with the same kinds of data and a completed canary rollout."""
+ROLLOUT_FOLDERS = [HERE / "adde6cc-rollout", HERE / "5ded29b-rollout", HERE / "461f309-rollout"]
+"""Second fleets of 0.5.0 to 0.7.0, with the same kinds of data and a completed canary rollout."""
 PUSH_FIELDS = ("by", "epoch", "for_s", "reason", "unset", "values")
 
 

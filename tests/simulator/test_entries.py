@@ -41,10 +41,10 @@ def _compact_early() -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def releases(tmp_path_factory: pytest.TempPathFactory) -> list[Release]:
-    """Versions 0.3.0 to 0.6.0."""
+    """Versions 0.3.0 to 0.7.0."""
     directory: Path = tmp_path_factory.mktemp("releases")
     try:
-        return [Release(commit, directory) for commit in ("3abfe96", "839e3d8", "adde6cc", "5ded29b")]
+        return [Release(commit, directory) for commit in ("3abfe96", "839e3d8", "adde6cc", "5ded29b", "461f309")]
     except LookupError as error:
         pytest.skip(str(error))
 
