@@ -6,6 +6,7 @@ import socket
 import ssl
 from collections.abc import Collection
 from dataclasses import dataclass, field, replace
+from functools import cache
 from typing import Any, Self
 from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlsplit
 
@@ -198,18 +199,22 @@ def is_tls_refusal(error: Exception) -> bool:
     return type(error) is ssl.SSLError
 
 
-class _Socket(ssl.SSLSocket):
-    """Keeps the server's refusal, which paho discards. In TLS 1.3, it arrives only after the handshake."""
+@cache
+def _with_refusal(socket_class: type[ssl.SSLSocket]) -> type[ssl.SSLSocket]:
+    """Return a subclass that keeps the server's refusal, which paho discards. In TLS 1.3, it follows the handshake."""
 
-    refusal: ssl.SSLError | None = None
+    class Socket(socket_class):  # type: ignore[misc, valid-type]
+        refusal: ssl.SSLError | None = None
 
-    def recv(self, buflen: int = 1024, flags: int = 0) -> bytes:
-        try:
-            return super().recv(buflen, flags)
-        except ssl.SSLError as error:
-            if is_tls_refusal(error):
-                self.refusal = error
-            raise
+        def recv(self, buflen: int = 1024, flags: int = 0) -> Any:
+            try:
+                return super().recv(buflen, flags)
+            except ssl.SSLError as error:
+                if is_tls_refusal(error):
+                    self.refusal = error
+                raise
+
+    return Socket
 
 
 class Handshake:
@@ -232,7 +237,8 @@ class Handshake:
     def wrap_socket(self, sock: socket.socket, **_options: Any) -> ssl.SSLSocket:
         """Return a TLS socket that has sent and verified the host name. Blocks for the handshake."""
         sock.settimeout(self._timeout_s)
-        self._context.sslsocket_class = _Socket
+        # A context can create only its own kind of socket, and gevent may replace both classes at any time.
+        self._context.sslsocket_class = _with_refusal(type(self._context).sslsocket_class)
         self._socket = self._context.wrap_socket(sock, server_hostname=self._host)
         return self._socket
 

@@ -2,6 +2,8 @@
 
 import socket
 import ssl
+import subprocess
+import sys
 import threading
 from collections.abc import Callable
 from contextlib import closing, suppress
@@ -185,6 +187,25 @@ def test_an_expired_certificate_is_named_after_one_handshake(
     assert isinstance(error, CertificateError)
     assert message in str(error)
     assert len(handshakes) == 1
+
+
+@pytest.mark.posix
+@pytest.mark.new_interpreter
+def test_an_expired_certificate_is_named_if_gevent_patches_after_the_import(
+    certificates: dict[str, Certificate],
+) -> None:
+    program = """
+import sys, gevent.monkey
+from tars_settings.connection.address import BrokerAddress
+from tars_settings.connection.mqtt import Connection
+
+gevent.monkey.patch_all()
+Connection(BrokerAddress.parse(sys.argv[1]), "test").open(30)
+"""
+    with serve(tls_server(certificates["valid"], [], ssl.TLSVersion.TLSv1_3)) as port:
+        command = [sys.executable, "-c", program, tls_url(certificates["expired"], port)]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert "expired.pem' has expired" in done.stderr
 
 
 @pytest.mark.posix
