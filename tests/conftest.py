@@ -1,7 +1,6 @@
 """Settings and fixtures for all tests."""
 
 import gc
-import os
 import signal
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack
@@ -18,6 +17,7 @@ from tars_settings.connection.runtime import resolve_runtime, use_runtime
 from tars_settings.protocol.gossip import repair
 from tests.support.brokers import Mosquitto
 from tests.support.defects import collect_defects
+from tests.support.developer_shell import ignore_shell
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.fork_server.client import ForkServers
 from tests.support.package_warnings import fail_on_package_warnings
@@ -34,9 +34,6 @@ gc.set_threshold(50_000)
 # A shell starts background jobs with SIGINT ignored. The programs that tests end with Ctrl-C would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
-# GNU readline exports this to the processes of xdist, where it would override the width of a test's terminal.
-os.environ.pop("COLUMNS", None)
-
 _fork_servers = ForkServers()
 
 
@@ -51,6 +48,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "release: the test is too slow for each run, and needs `--release`")
     config.addinivalue_line("markers", "posix: the test needs functions, file modes or programs that Windows lacks")
     config.addinivalue_line("markers", "provokes_defects: the test makes the library log a defect on purpose")
+    ignore_shell(config)
     fail_on_package_warnings(config)
     config.add_cleanup(_fork_servers.close)
 

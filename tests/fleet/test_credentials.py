@@ -1,6 +1,5 @@
 """The variables and key files of a new fleet, of its operator and of its workers."""
 
-import os
 from dataclasses import replace
 from pathlib import Path
 
@@ -15,8 +14,6 @@ from tests.support.brokers import Mosquitto
 
 @pytest.fixture
 def state_dir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    for name in [name for name in os.environ if name.startswith("TARS_SETTINGS_")]:
-        monkeypatch.delenv(name)
     monkeypatch.setenv("TARS_SETTINGS_STATE_DIR", str(tmp_path / "ann"))
     return tmp_path / "ann"
 

@@ -1,6 +1,5 @@
 """Fixtures for the tests of settings."""
 
-import os
 from pathlib import Path
 
 import pytest
@@ -10,10 +9,8 @@ from tests.support.stored_fleets import StoredFleet
 
 @pytest.fixture(autouse=True)
 def no_fleet(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Run each test in an empty directory and without variables of a real fleet."""
+    """Run each test in an empty directory, which has no dotenv file."""
     monkeypatch.chdir(tmp_path)
-    for name in [name for name in os.environ if name.startswith("TARS_SETTINGS_")]:
-        monkeypatch.delenv(name)
 
 
 @pytest.fixture
