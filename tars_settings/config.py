@@ -14,6 +14,7 @@ from tars_settings.errors import ConfigurationError, StorageError
 from tars_settings.limits import MAX_STATUS_ITEMS
 from tars_settings.protocol.names import is_name, scopes_above, to_name
 from tars_settings.storage.text_file import decode_text, read_text_file
+from tars_settings.tracebacks import without_locals
 
 if TYPE_CHECKING:
     from tars_settings.protocol.crypto import FleetKey, Signer
@@ -55,6 +56,7 @@ class FleetConfig:
     """Whether workers receive live updates. If false, they keep their cached values."""
 
     @staticmethod
+    @without_locals
     def from_env() -> "FleetConfig":
         """Return the configuration that `Fleet()` uses by default.
 
@@ -64,6 +66,7 @@ class FleetConfig:
         file = load_config().state_dir / ENVIRONMENT_FILE
         return load_config([file] if os.path.isfile(file) else [])
 
+    @without_locals
     def require_fleet(self) -> "CompleteConfig":
         """Return this configuration as a `CompleteConfig`. Raises ConfigurationError without a broker or fleet key."""
         if self.broker is None:

@@ -238,7 +238,8 @@ class Handshake:
         """Return a TLS socket that has sent and verified the host name. Blocks for the handshake."""
         sock.settimeout(self._timeout_s)
         # A context can create only its own kind of socket, and gevent may replace both classes at any time.
-        self._context.sslsocket_class = _with_refusal(type(self._context).sslsocket_class)
+        socket_class: type = type(self._context).sslsocket_class
+        self._context.sslsocket_class = _with_refusal(socket_class)
         self._socket = self._context.wrap_socket(sock, server_hostname=self._host)
         return self._socket
 

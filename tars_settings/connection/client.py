@@ -39,6 +39,7 @@ from tars_settings.protocol.gossip.peer import Peer
 from tars_settings.protocol.names import Topics
 from tars_settings.protocol.status import State
 from tars_settings.storage.replica import Replica
+from tars_settings.tracebacks import clear_locals
 
 CONNECT_TIMEOUT_S = 4.0
 PATIENCE_S = 60.0
@@ -239,7 +240,8 @@ class Client:
                     return
             try:
                 self._step()
-            except Exception:  # No bug may kill the thread.
+            except Exception as error:  # No bug may kill the thread.
+                clear_locals(error)
                 _log.exception("tars-settings is reconnecting after an unexpected error: please report it")
                 self._inbox.insert(0, Disconnected("unexpected error"))
                 self.signal.wait(lambda: self._is_closing or self._must_pause, ERROR_DELAY_S)

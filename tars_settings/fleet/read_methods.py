@@ -13,8 +13,10 @@ from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import ALL
 from tars_settings.schema.model import Schema
+from tars_settings.tracebacks import methods_without_locals
 
 
+@methods_without_locals
 class Shortcuts:
     """Single reads. Each call takes a new snapshot, so two calls can see different states of the fleet."""
 

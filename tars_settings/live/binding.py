@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 from tars_settings.config import FleetConfig
 from tars_settings.connection.client import Client
 from tars_settings.connection.runtime import resolve_runtime
+from tars_settings.errors import TarsSettingsError
 from tars_settings.live.in_place import update_instance, with_assigned
 from tars_settings.live.reload_sources import config_at_join, read_at_join, read_at_reload
 from tars_settings.live.restart import pending_restart
@@ -33,6 +34,7 @@ from tars_settings.settings.state.object_tree import are_equal
 from tars_settings.settings.stored_values import encode_assignments, fill_gaps, load_assignments, load_last_known_good
 from tars_settings.settings.validation.resolver import Purpose
 from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot, reject_changes
+from tars_settings.tracebacks import clear_locals
 
 if TYPE_CHECKING:
     from tars_settings.storage.last_known_good import LastKnownGood
@@ -209,7 +211,7 @@ class Binding(Generic[S]):
             try:
                 self._schema = encode_schema(self.model, shared_fields)
             except Exception as error:
-                log_error(f"operators cannot see the types and descriptions of {self.model.__name__}", [self])
+                log_error(f"operators cannot see the types and descriptions of {self.model.__name__}", error, [self])
                 self.set_problem("schema", f"{type(error).__name__}, so operators cannot see the settings: {SEE_LOG}")
                 self._schema = b"{}"
             self.schema_hash, self._described_fields = hash_schema(self._schema), shared_fields
@@ -297,12 +299,15 @@ def read_assignments(
     return fill_gaps(received, store, scopes, known)
 
 
-def log_error(text: str, bindings: Iterable[Binding[Any]]) -> None:
-    """Log the exception being handled, with the secrets of these bindings masked."""
-    details = masked = traceback.format_exc()
+def log_error(text: str, error: BaseException, bindings: Iterable[Binding[Any]]) -> None:
+    """Log an error that the caller has caught, with the secrets of these bindings masked."""
+    clear_locals(error)
+    details = masked = "".join(traceback.format_exception(error))
     for binding in bindings:
         masked = binding.mask_secrets(masked)
     if masked == details:
-        _log.exception("%s", text)
-    else:  # With `exc_info`, a log handler would format the unmasked exception again.
-        _log.error("%s\n%s", text, masked.rstrip())
+        _log.error("%s", text, exc_info=error)
+        return
+    # A log handler would format the real error unmasked. Without any, Sentry records the variables of the whole stack.
+    stand_in = TarsSettingsError(f"{type(error).__name__} quoted a secret, which is masked in this log entry")
+    _log.error("%s\n%s", text, masked.rstrip(), exc_info=stand_in)

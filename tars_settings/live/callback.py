@@ -101,7 +101,7 @@ class Callback(Generic[S]):
             with self._report_if_overdue():
                 obstacle = self._call(change)
         except BaseException as error:  # One failed call must not prevent later ones, even if it calls `sys.exit`.
-            log_error("a callback for changed settings failed", [self.binding])
+            log_error("a callback for changed settings failed", error, [self.binding])
             self._report(f"failed with {type(error).__name__}, so new settings may have no effect: {SEE_LOG}")
             return f"raised {type(error).__name__}"
         if obstacle is None:

@@ -45,6 +45,7 @@ from tars_settings.settings.stored_values import (
 from tars_settings.settings.testing_state import objects, overrides
 from tars_settings.settings.validation.snapshot import Snapshot, build_snapshot
 from tars_settings.text import printable
+from tars_settings.tracebacks import without_locals
 
 S = TypeVar("S", bound=Settings)
 
@@ -54,6 +55,7 @@ TRUST_DELAY_S = 1.0
 _log = logging.getLogger("tars_settings")
 
 
+@without_locals
 def fetch(model: type[S], timeout_s: float = 5.0, *, arguments: Mapping[str, Any] | None = None) -> S:
     """Return a new settings object with the fleet's latest values, and save them in the local cache.
 

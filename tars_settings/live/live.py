@@ -36,6 +36,7 @@ from tars_settings.protocol.status import Status
 from tars_settings.settings.fields import require_field
 from tars_settings.settings.model import Settings
 from tars_settings.settings.testing_state import lives
+from tars_settings.tracebacks import methods_without_locals, without_locals
 
 S = TypeVar("S", bound=Settings)
 
@@ -51,6 +52,7 @@ _shown_warnings: dict[Any, Any] = {}
 """The registry in which `warnings` records what it has shown, so that a call in a loop warns once."""
 
 
+@methods_without_locals
 class Live(Generic[S]):
     """A handle to the live settings of one class, returned by `join`.
 
@@ -326,6 +328,7 @@ def _warn_never_started(class_name: str, filename: str, line: int, module: str) 
     warnings.warn_explicit(message, RuntimeWarning, filename, line, module, _shown_warnings)
 
 
+@without_locals
 def join(model: type[S] | S) -> Live[S]:
     """Return a `Live` handle for a settings class, or for an existing instance that your modules import.
 
@@ -349,5 +352,5 @@ def join(model: type[S] | S) -> Live[S]:
     Raises TypeError if the instance is frozen.
     """
     live = Live(model)
-    live.warn_if_dropped(sys._getframe(1))
+    live.warn_if_dropped(sys._getframe(2))  # The frame between is that of the decorator.
     return live

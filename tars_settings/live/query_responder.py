@@ -48,8 +48,10 @@ class Responder:
             for message in messages:
                 try:
                     self._answer(message, client, worker, bindings, config)
-                except Exception:  # User types can raise anything.
-                    log_error(f"{worker} failed to respond to an operator's query: please report this error", bindings)
+                except Exception as error:  # User types can raise anything.
+                    log_error(
+                        f"{worker} failed to respond to an operator's query: please report this error", error, bindings
+                    )
             self._is_busy = False
             client.wake()  # More queries may have arrived.
 

@@ -323,7 +323,9 @@ class LocalWorker(ClientHandler):
                         binding, old, new, old_store=old_store, new_store=self._updated_store
                     )
             except Exception as error:  # The other bindings must still be updated.
-                log_error(f"a class of {self.service} keeps its old settings: please report this error", [binding])
+                log_error(
+                    f"a class of {self.service} keeps its old settings: please report this error", error, [binding]
+                )
                 self._update_problem = f"keeps old settings after an unexpected {type(error).__name__}: {SEE_LOG}"
 
     def save(self) -> None:

@@ -19,6 +19,7 @@ from nacl.signing import SigningKey, VerifyKey
 from tars_settings.errors import ConfigurationError
 from tars_settings.limits import MAX_CONTENT_BYTES
 from tars_settings.protocol.names import ALL, Topics, is_name
+from tars_settings.tracebacks import without_locals
 
 NONCE_BYTES = 12
 TAG_BYTES = 16
@@ -93,6 +94,7 @@ class Signer:
         self.key_id = key_id(self.public_key)
 
     @classmethod
+    @without_locals
     def parse(cls, text: str) -> "Signer":
         """Parse the format that `str()` returns. Raises ConfigurationError if the key is invalid."""
         label, _, encoded = text.strip().partition(":")
@@ -153,6 +155,7 @@ class FleetKey(Struct, frozen=True):
         return cls(root, ALL, (read_key,))
 
     @classmethod
+    @without_locals
     def parse(cls, text: str) -> "FleetKey":
         """Parse the format that `str()` returns. Raises ConfigurationError if the key is invalid."""
         root, service = "", ""

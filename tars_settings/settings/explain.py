@@ -23,6 +23,7 @@ from tars_settings.settings.redact import Redactor, has_nested_secret, is_from_s
 from tars_settings.settings.state.assigned import find_own_values
 from tars_settings.settings.validation.local_keys import nested_source
 from tars_settings.text import author
+from tars_settings.tracebacks import without_locals
 
 # The values of `Origin.source` that code tests for. They are public, so they cannot be reworded.
 FLEET = "fleet"
@@ -87,6 +88,7 @@ class Explanation:
         return "\n".join([*lines, *(f"  overrides {origin.value!r} from {origin}" for origin in self.hidden)])
 
 
+@without_locals
 def explain(settings: Settings, key: str) -> Explanation:
     """Return which source supplied a setting's value, and which sources it overrides.
 

@@ -31,6 +31,7 @@ from tars_settings.settings.redact import Redactor
 from tars_settings.settings.state.object_tree import detached
 from tars_settings.settings.testing_state import objects, overrides
 from tars_settings.text import printable
+from tars_settings.tracebacks import without_locals
 
 if TYPE_CHECKING:
     from tars_settings.protocol.status import Refusal
@@ -135,6 +136,7 @@ class Settings(BaseSettings, _SourceValues):
     # Our type would reject pydantic-settings' own, and theirs would reject our keys. mypy reduces the union to theirs.
     model_config: ClassVar[Any] = SettingsConfigDict(service=None)
 
+    @without_locals
     def __init__(__pydantic_self__, **values: Any) -> None:  # noqa: N805 - a field can have the name `self`
         if step := getattr(__pydantic_self__, STEP, None):
             step(values)
@@ -206,10 +208,12 @@ class Settings(BaseSettings, _SourceValues):
             object.__setattr__(settings, "__called_with__", Call(args, kwargs))
             return settings
 
+        @without_locals
         def __setattr__(self, name: str, value: Any) -> None:
             _raise_if_live(self, name, "assigned")
             super().__setattr__(name, value)
 
+        @without_locals
         def __delattr__(self, name: str) -> None:
             _raise_if_live(self, name, "deleted")
             super().__delattr__(name)

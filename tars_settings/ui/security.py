@@ -24,6 +24,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from tars_settings.errors import TarsSettingsError
 from tars_settings.limits import MAX_FILE_BYTES
 from tars_settings.text import printable
+from tars_settings.tracebacks import without_locals
 
 GetUser = Callable[[Request], str | Awaitable[str]]
 """Returns the name of the authenticated user."""
@@ -50,6 +51,7 @@ def add_headers(app: ASGIApp, frame_ancestors: str) -> ASGIApp:
     """Middleware that adds headers which forbid browsers to cache responses or share them with other sites."""
     policy = HEADERS["Content-Security-Policy"].replace("ancestors 'none'", f"ancestors {frame_ancestors}")
 
+    @without_locals  # This is the outermost middleware.
     async def run(scope: Scope, receive: Receive, send: Send) -> None:
         async def send_with_headers(message: Message) -> None:
             if message["type"] == "http.response.start":

@@ -1,9 +1,10 @@
-"""Secrets of each kind, and every way in which this package shows values: commands, routes, files and logs.
+"""Secrets of each kind, and every way in which this package shows values: commands, routes, files, logs and Sentry.
 
 Each secret is a marker of its own, such as `hush-dotenv`, so a failure names both the secret and the output. Commands
 and routes are found by themselves. A new one with arguments of a known kind is tested without a change here.
 """
 
+import asyncio
 import logging
 import os
 import re
@@ -20,10 +21,23 @@ from unittest.mock import patch
 
 import httpx
 import pytest
+import sentry_sdk
 from msgspec.structs import fields
 from pydantic import BaseModel, Field, SecretStr, field_validator
 
-from tars_settings import Change, Fleet, Live, Settings, TarsSettingsError, fetch
+from tars_settings import (
+    Change,
+    Fleet,
+    FleetConfig,
+    FleetKey,
+    Live,
+    Settings,
+    Signer,
+    TarsSettingsError,
+    explain,
+    fetch,
+    join,
+)
 from tars_settings.cli.command import Command
 from tars_settings.cli.registry import COMMANDS
 from tars_settings.mask import MASK
@@ -31,6 +45,7 @@ from tars_settings.ui import create_app
 from tars_settings.ui.api.routes import OPERATIONS, Operation
 from tests.support.closed_ports import closed_port
 from tests.support.command_line import Person, Workers
+from tests.support.error_tracker import sentry_events, without_test_frames
 from tests.support.interleaving import during_the_bake_time
 from tests.support.waiting import wait_until
 from tests.support.web import serve_app
@@ -273,17 +288,30 @@ class Outputs:
 
 
 @pytest.fixture
+def sentry() -> Iterator[list[Any]]:
+    with sentry_events() as events:
+        yield events
+
+
+@pytest.fixture
 def outputs(
-    ann: Person, caplog: pytest.LogCaptureFixture, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    ann: Person, sentry: list[Any], caplog: pytest.LogCaptureFixture, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[Outputs]:
-    """Fails a test if any output or any log record, of whatever level, has a secret."""
+    """Fails a test if any output, any Sentry event or any log record, of whatever level, has a secret."""
     monkeypatch.chdir(tmp_path)
     Path("mounted").mkdir()
     for name, content in FILES.items():
         Path(name).write_text(content)
     caplog.set_level(logging.DEBUG, "tars_settings")
     outputs = Outputs(ann)
+    with patch.dict(os.environ, ann.environment):
+        config = FleetConfig.from_env()
     yield outputs
+    for event in sentry:
+        text = str(without_test_frames(event))
+        text = text.replace(str(config.fleet_key)[-30:], "hush-fleet-key")
+        text = text.replace(str(config.writer_key)[-30:], "hush-writer-key")
+        outputs.add("Sentry", text)
     for record in (*caplog.get_records("setup"), *caplog.get_records("call")):
         if record.name.startswith("tars_settings"):
             outputs.add(f"log {record.name}", f"{logging.Formatter().format(record)}\n{vars(record)}")
@@ -513,6 +541,121 @@ def test_no_error_shows_a_secret(outputs: Outputs, pages: list[httpx.Client], an
             with pytest.raises(TarsSettingsError) as caught:
                 fleet.push("app", values)
             outputs.add("Fleet.push", "".join(traceback.format_exception(caught.value)))
+
+
+@pytest.fixture
+def report(sentry: list[Any]) -> Callable[..., None]:
+    """Calls a function that must raise, and sends its error to Sentry."""
+
+    def report(function: Callable[..., object], *arguments: object, **options: object) -> None:
+        before = len(sentry)
+        try:
+            function(*arguments, **options)
+        except Exception:
+            sentry_sdk.capture_exception()
+        assert len(sentry) > before, f"{function} raised nothing"
+
+    return report
+
+
+def test_no_error_of_a_worker_sends_a_secret_to_sentry(
+    kitchen: Live[LocalSettings], workers: Workers, report: Callable[..., None]
+) -> None:
+    class NextRelease(LocalSettings):
+        region: int
+
+    class Frozen(LocalSettings, frozen=True):
+        pass
+
+    async def start_in_a_task() -> None:
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(join(NextRelease).__aenter__())
+
+    for mistake in (
+        {},
+        {"APP_REGION": "east"},
+        {"APP_TOKENS": '{"a": "hush-malformed-json'},
+        {"TARS_SETTINGS_INSTANCE": "Pi.3"},
+        {"TARS_SETTINGS_BROKER": "mqtt://ann:hush-broker@127.0.0.1?keepalive=5s"},
+        {"TARS_SETTINGS_FLEET_KEY": "_all:hush-truncated-key"},
+    ):
+        with patch.dict(os.environ, workers.environment("cron") | ENVIRONMENT | mistake):
+            report(fetch, NextRelease, arguments={"pin": "hush-argument"})
+            report(NextRelease, pin="hush-argument")
+            report(join(NextRelease).start)
+            report(lambda: asyncio.run(start_in_a_task()))
+    with patch.dict(os.environ, workers.environment("cron")):
+        report(join, fetch(Frozen))
+    report(explain, kitchen.current, "tokn")
+    report(setattr, kitchen.current, "label", "x")
+    report(delattr, kitchen.current, "label")
+
+
+@pytest.mark.usefixtures("kitchen")
+def test_no_error_of_an_operator_sends_a_secret_to_sentry(ann: Person, report: Callable[..., None]) -> None:
+    def fail(_: object) -> None:
+        raise RuntimeError
+
+    with closed_port() as port:
+        for mistake in (
+            {"TARS_SETTINGS_GROUPS": "Berlin"},
+            {"TARS_SETTINGS_WRITER_KEY": "private:hush-truncated-key"},
+            {"TARS_SETTINGS_BROKER": "mqtt://ann:hush/broker@127.0.0.1"},
+            {"TARS_SETTINGS_BROKER": "mqtts://ann:hush-broker@127.0.0.1?ca=missing.pem"},
+            {"TARS_SETTINGS_BROKER": f"mqtt://ann:hush-broker@127.0.0.1:{port}"},
+        ):
+            with patch.dict(os.environ, ann.environment | mistake):
+                report(lambda: Fleet().open())
+                report(lambda: Fleet().__enter__())
+    with patch.dict(os.environ, ann.environment, TARS_SETTINGS_GROUPS="Berlin"):
+        report(FleetConfig.from_env)
+    with patch.dict(os.environ, TARS_SETTINGS_BROKER="mqtt://ann:hush-broker@127.0.0.1"):
+        report(FleetConfig.from_env().require_fleet)
+    report(FleetKey.parse, "_all:hush-truncated-key")
+    report(Signer.parse, "private:hush-truncated-key")
+    with patch.dict(os.environ, ann.environment), Fleet() as fleet:
+        report(fleet.push, "app", {"safe_code": "hush-expired"})
+        report(fleet.push, "app", {"pin": "hush-conflict"}, expect_epoch=1)
+        report(fleet.push, "app", {"pin": "hush-interrupted"}, on_progress=fail)
+        report(fleet.check, "app", {"tokn": "hush-unknown-key"})
+        report(fleet.roll_out, "app", {"pin": "hush-no-canary"}, canary=["paris"])
+        report(fleet.roll_back, "app", 1)
+        report(fleet.snapshot().plan_rollback, "app", 1)
+    report(Fleet(fleet.config).mask, "app", {"pin": "hush-not-open"})
+
+
+@pytest.mark.provokes_defects
+@pytest.mark.parametrize("message", ["a defect", "a defect with hush-group"])
+def test_no_logged_defect_sends_a_secret_to_sentry(
+    outputs: Outputs, kitchen: Live[LocalSettings], sentry: list[Any], message: str
+) -> None:
+    def fail(*_: object, **__: object) -> None:
+        raise RuntimeError(message)
+
+    with patch("tars_settings.live.binding.build_snapshot", fail):
+        outputs.type("push app@kitchen pin=hush-defect --force")
+    assert "keeps its old settings" in str(sentry)
+
+
+@pytest.mark.usefixtures("kitchen")
+def test_no_defect_of_the_web_ui_sends_a_secret_to_sentry(ann: Person, report: Callable[..., None]) -> None:
+    def fail(*_: object, **__: object) -> None:
+        raise RuntimeError
+
+    async def push(fleet: Fleet) -> None:
+        transport = httpx.ASGITransport(create_app(fleet, lambda _: "ann"))
+        async with httpx.AsyncClient(transport=transport, headers={"X-Requested-With": "tars-settings"}) as page:
+            request = page.build_request(
+                "POST", "http://ui/api/push", json={"scope": "app", "texts": {"pin": "hush-ui"}}
+            )
+            await page.send(request)
+
+    with (
+        patch.dict(os.environ, ann.environment),
+        Fleet() as fleet,
+        patch("tars_settings.fleet.pipeline.plan_push", fail),
+    ):
+        report(lambda: asyncio.run(push(fleet)))
 
 
 def test_no_rollout_shows_a_secret(

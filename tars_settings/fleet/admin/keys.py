@@ -42,12 +42,14 @@ from tars_settings.protocol.writing.re_signing import take_over
 from tars_settings.protocol.writing.scope_revision import place_after
 from tars_settings.storage.private_files import read_private_file, replace_file, write_private_file
 from tars_settings.text import list_names
+from tars_settings.tracebacks import methods_without_locals
 
 TIMEOUT_S = 15.0
 NEXT_FLEET_KEY_FILE = "next-fleet.key"
 """Exists while a fleet key rotation is in progress."""
 
 
+@methods_without_locals
 class Keys:
     """A fleet's writers and keys, available as `Fleet.keys`.
 

@@ -36,10 +36,12 @@ from tars_settings.schema.encoding import encode_value
 from tars_settings.schema.lookup import find_keys
 from tars_settings.schema.model import Schema, parse_schema, parse_setting_infos
 from tars_settings.schema.parsing import parse_texts
+from tars_settings.tracebacks import methods_without_locals
 
 MAX_REFUSALS = 10_000
 
 
+@methods_without_locals
 class FleetSnapshot:
     """A fleet's values and workers at one moment. Pushes are signed; worker reports are unsigned and informational."""
 

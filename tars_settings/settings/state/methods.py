@@ -18,7 +18,7 @@ EVERYTHING = "*"
 NO_USAGE = SelfUsage()
 """Stands for library code that neither reads nor stores an attribute."""
 
-_LIBRARY_MODULES = ("pydantic.", "pydantic_settings.", "tars_settings.settings.")
+_LIBRARY_MODULES = ("pydantic.", "pydantic_settings.", "tars_settings.settings.", "tars_settings.tracebacks")
 _OPAQUE = SelfUsage(is_opaque=True)
 _READS_ALL_FIELDS = SelfUsage(reads={(EVERYTHING,)})
 _LIBRARY_USAGE = {

@@ -20,6 +20,7 @@ from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history import Rollout
 from tars_settings.fleet.rollout import RolloutResult, parse_groups
 from tars_settings.schema.encoding import encode_value
+from tars_settings.tracebacks import clear_locals
 
 MAX_ROLLOUTS = 16
 """The maximum number of rollouts that one server runs at a time. Each needs a thread."""
@@ -96,6 +97,7 @@ class RolloutThreads:
         try:
             result = roll_out(on_progress=on_progress)
         except Exception as error:
+            clear_locals(error)
             if not started.done():
                 started.set_exception(error)
                 return
