@@ -2,7 +2,6 @@
 
 import dataclasses
 from collections.abc import Iterable, Mapping, Sequence, Set
-from contextlib import suppress
 from functools import lru_cache
 from typing import Any
 
@@ -146,15 +145,32 @@ def _given_fields(default: BaseModel, values: Mapping[str, Any]) -> tuple[str, .
     fields = fields_of(type(default))
     not_default = [name for name, field in fields.items() if not _is_default(field, vars(default).get(name))]
     given = tuple(name for name in fields if name in default.model_fields_set or name in not_default)
-    # A validator may have stored such a value: see whether the class arrives at it when it is left out.
-    for name in not_default:
-        if _is_required(default, name):
-            continue
-        without = tuple(other for other in given if other != name)
-        with suppress(Exception):  # Validators can raise anything.
-            rebuilt = _build(default, without, values, changes={})
-            if are_equal(vars(rebuilt)[name], vars(default)[name]):
-                given = without
+    # A validator may have filled in any of them, or several at once: see what the class does when they are left out.
+    optional = [name for name in given if not _is_required(default, name)]
+    groups = [frozenset(optional), frozenset(optional).difference(not_default)]
+    groups += [frozenset([name]) for name in optional if name in not_default]
+    for group in dict.fromkeys(groups):
+        given = _without_filled_in(default, given, group.intersection(given), values)
+    return given
+
+
+def _without_filled_in(
+    default: BaseModel, given: tuple[str, ...], candidates: Set[str], values: Mapping[str, Any]
+) -> tuple[str, ...]:
+    """Return the *given* fields, except those *candidates* that the class fills in by itself as *default* has them."""
+    while candidates:
+        others = tuple(name for name in given if name not in candidates)
+        try:
+            rebuilt = _build(default, others, values, changes={})
+        except Exception:  # Validators can raise anything.
+            break
+        # A field that no validator sets was an argument. Restore those first, because the others may follow from them.
+        arguments = candidates & (default.model_fields_set - rebuilt.model_fields_set)
+        if not arguments:
+            arguments = {name for name in candidates if not are_equal(vars(rebuilt)[name], vars(default)[name])}
+        if not arguments:
+            return others
+        candidates = candidates - arguments
     return given
 
 

@@ -30,14 +30,16 @@ INTEGER = Leaf("Number", ("1", "2", "3"), (NUMBER,))
 CHOICE = Leaf("Literal['low', 'mid', 'high']", ("'low'", "'mid'"), ("high", "low"))
 SECRET = Leaf("SecretStr", ("SecretStr('hunter')", "SecretStr('swordfish')"), (TEXT,))
 CONVERTED = Leaf("Annotated[str, AfterValidator(add_version)]", ("'http://a'", "'http://b'"), (TEXT,))
+STRING = Leaf("str", ("'localhost'", "'remote'"), (TEXT,))
+FLAG = Leaf("bool", ("True", "False"), (True, False))
 LEAVES = [
     *3 * [INTEGER],
     *2 * [CHOICE],
     *2 * [SECRET],
     CONVERTED,
-    Leaf("str", ("'localhost'", "'remote'"), (TEXT,)),
+    STRING,
     Leaf("float", ("1.5", "2.25"), (NUMBER,)),
-    Leaf("bool", ("True", "False"), (True, False)),
+    FLAG,
     Leaf("Speed", ("Speed.SLOW", "Speed.AUTO"), ("fast", "slow")),
     Leaf("Annotated[Literal['on', 'off'], BeforeValidator(str.lower)]", ("'on'", "'off'"), ("on", "off")),
     Leaf("Number | None", ("None", "3"), (NUMBER, None)),
@@ -76,16 +78,37 @@ def _check(cls, value):
     return value""",
 ]
 
+FILLING_VALIDATORS = {
+    "before": """
+@model_validator(mode='before')
+@classmethod
+def _fill_in(cls, values):
+    if not isinstance(values, dict):
+        return values
+    return {{'{filled}': 'secure' if values.get('{flag}') else 'plain'}} | values""",
+    "after": """
+@model_validator(mode='after')
+def _fill_in(self):
+    if '{filled}' not in self.model_fields_set:
+        self.{filled} = 'secure' if self.{flag} else 'plain'
+    return self""",
+}
+"""They choose a field's value from a flag, unless the field was given."""
+FILLED = "filled"
+"""How the name of such a field starts."""
+
 
 def generate_shape(seed):
     """Return the shape of a new class. Its `source` is the code of that class."""
     generator = _Generator(random.Random(seed))
     root = generator.root()
     source = "\n\n".join([*map(render_class, generator.models), render_class(root, "base")])
+    keys = generator.keys(root)
     return Shape(
         name=f"generated {seed}",
         define=partial(run_source, source),
-        keys=generator.keys(root),
+        keys=keys,
+        derived=tuple(key for key in keys if key.rpartition(".")[2].startswith(FILLED)),
         environment=generator.environment(root),
         is_frozen="frozen" in root.config,
         has_union=generator.has_union,
@@ -185,8 +208,19 @@ class _Generator:
         types += [self._type(depth + 1, may_convert=may_convert) for _ in range(self._random.randint(1, 2))]
         model = Model(f"Part{next(self._numbers)}", kind, self._fields(kind, types))
         self._add_options(model, extras=["forbid", "ignore", "allow"] if not kind.is_dataclass else ["forbid"])
+        if not kind.is_dataclass and self._chance(0.4):
+            self._add_filled_field(model)
         self._define(model)
         return model
+
+    def _add_filled_field(self, model):
+        """Add a flag, and a field that a validator fills in. Its choice usually equals the field's default."""
+        number = next(self._numbers)
+        flag = Field(f"flag{number}", FLAG, default="False")
+        filled = Field(f"{FILLED}{number}", STRING, default=self._random.choice(["'plain'", "'plain'", "''"]))
+        model.fields |= {flag.name: flag, filled.name: filled}
+        mode = "before" if "frozen" in model.config else self._random.choice(list(FILLING_VALIDATORS))
+        model.validator += FILLING_VALIDATORS[mode].format(flag=flag.name, filled=filled.name)
 
     def _union(self, depth, *, is_tagged):
         """The members share a field, each with its own default. Without a tag, the second one requires a field."""

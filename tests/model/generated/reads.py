@@ -3,7 +3,7 @@
 import json
 
 from tests.model.hosts import holds, includes, normalise, to_key
-from tests.model.reference import UNSET, look_up
+from tests.model.reference import UNSET, look_up, overlaps
 
 MASK = "**********"
 
@@ -24,6 +24,8 @@ def _check_setting(machine, operator, scope, row, line):
     assert output.exit_code == 0, f"{command} has failed: {output.stderr}"
     stated = json.loads(output.stdout)
     assert stated == row["value"], f"{command} prints {stated}, and list has {row['value']}"
+    if overlaps(key, *map(to_key, machine.shape.derived)) and scope != "app@witness":
+        return  # Only a query shows what a validator has chosen.
 
     stated = machine.shape.without_aliases(stated)
     outliers = {name for group in row["outliers"] for name in group["workers"]}

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Annotated, Any, Literal
+from uuid import UUID, uuid4
 
 import pytest
 from pydantic import AfterValidator, AliasPath, BaseModel, BeforeValidator, Field, RootModel, model_validator
@@ -266,3 +267,64 @@ def test_a_default_made_of_other_settings_follows_them(fleet: StoredFleet) -> No
     for pushed in ({}, {"url.port": 81}, {"folder": "b", "of_another_release": 1}):
         fleet.push("app", pushed)
     assert (AppSettings().url.port, AppSettings().url.path) == (81, AppSettings(folder="b").url.path)
+
+
+class Mqtt(BaseModel):
+    host: str = "localhost"
+    tls: bool = False
+    port: int = 1883
+
+
+class PortAfter(Mqtt):
+    @model_validator(mode="after")
+    def _choose_port(self):
+        if "port" not in self.model_fields_set:
+            self.port = 8883 if self.tls else 1883
+        return self
+
+
+class PortBefore(Mqtt):
+    @model_validator(mode="before")
+    @classmethod
+    def _choose_port(cls, values):
+        return {"port": 8883 if values.get("tls") else 1883} | values
+
+
+class PortInInit(Mqtt):
+    def __init__(self, **values):
+        super().__init__(**{"port": 8883 if values.get("tls") else 1883} | values)
+
+
+class PortBesideToken(PortAfter):
+    token: UUID = Field(default_factory=uuid4, exclude=True)
+
+
+class PortOfRemoteHost(Mqtt):
+    @model_validator(mode="after")
+    def _choose_port(self):
+        if self.host != "localhost" and "port" not in self.model_fields_set:
+            self.port = 8883 if self.tls else 1883
+        return self
+
+
+class HostAndPort(Mqtt):
+    @model_validator(mode="after")
+    def _choose_both(self):
+        if self.model_fields_set.isdisjoint({"host", "port"}):
+            self.host, self.port = ("secure", 8883) if self.tls else ("plain", 1883)
+        return self
+
+
+@pytest.mark.parametrize("model", [PortAfter, PortBefore, PortInInit, PortBesideToken, PortOfRemoteHost, HostAndPort])
+@pytest.mark.parametrize("arguments", [{}, {"host": "localhost"}, {"host": "pi"}, {"tls": True}, {"port": 1}], ids=str)
+def test_a_validator_chooses_again_unless_the_default_was_given_the_field(tars_fleet, model, arguments) -> None:
+    class AppSettings(Settings, service="app"):
+        mqtt: model = model(**arguments)
+
+    lives = [tars_fleet.join(AppSettings), tars_fleet.join(AppSettings(), instance="in-place")]
+    pushed = {}
+    for name, value in [("tls", True), ("tls", False), ("host", "hub"), ("tls", True), ("port", 1883)]:
+        tars_fleet.push("app", {f"mqtt.{name}": value})
+        pushed[name] = value
+        for live in lives:
+            assert live.current.mqtt.model_dump() == model(**arguments | pushed).model_dump()
