@@ -1,12 +1,14 @@
 """Settings and fixtures for all tests."""
 
 import gc
+import os
 import signal
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import hypothesis
 import pytest
@@ -99,6 +101,13 @@ def _no_defects(request: pytest.FixtureRequest) -> Iterator[None]:
         yield
         if (defects := read_defects()) and not request.node.get_closest_marker("provokes_defects"):
             pytest.fail(defects, pytrace=False)
+
+
+@pytest.fixture(autouse=True)
+def _no_leftover_variables() -> Iterator[None]:
+    """Restore the environment last. If `monkeypatch` ends after `tars_fleet`, it brings that fleet's variables back."""
+    with patch.dict(os.environ):
+        yield
 
 
 @pytest.fixture(autouse=True)
