@@ -22,6 +22,7 @@ from tars_settings.schema.model import parse_schema
 from tars_settings.settings.fields import fields_of, needs_restart, variables
 from tars_settings.settings.model import (
     Settings,
+    is_singleton,
     log_rejections,
     service_name,
     skipped_init,
@@ -45,9 +46,13 @@ MAX_PREVIOUS_SECRETS = 100
 SEE_LOG = "see the worker's log, fix the cause and restart the worker"
 """The advice for a problem that an exception has caused."""
 _INIT_SUBJECT = "__init__"
+_NEW_SUBJECT = "__new__"
 _PYTHON_SUBJECT = "Python version"
-_LASTING_SUBJECTS = (_INIT_SUBJECT, _PYTHON_SUBJECT)
+_LASTING_SUBJECTS = (_INIT_SUBJECT, _NEW_SUBJECT, _PYTHON_SUBJECT)
 """These problems concern the class or the interpreter, so they survive a fork."""
+_SINGLETON = (
+    "is a singleton, so pushes miss callbacks and restarts: remove its __new__, and share the object from fetch()"
+)
 _UNKNOWN_PYTHON = (
     "tars-settings cannot read its bytecode, so pushes rebuild all derived state, and miss what a getter has stored: "
     "upgrade tars-settings, or use an older Python"
@@ -98,6 +103,10 @@ class Binding(Generic[S]):
         if problem := skipped_init(model, self._local):
             _log.warning("%s", problem)
             self.problems = {_INIT_SUBJECT: problem}
+        if is_singleton(model):
+            _log.warning("%s %s", model.__name__, _SINGLETON)
+            self.problems = {**self.problems, _NEW_SUBJECT: f"{model.__name__} {_SINGLETON}"}
+            self.answers_queries = False  # Pre-flight validation would write its values into the live object.
         self.config = config or config_at_join(model, self._local, instance)
         self.runtime = resolve_runtime(self.config.broker)
         self._on_update = on_update

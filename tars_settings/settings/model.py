@@ -239,6 +239,11 @@ def has_own_init(model: type[Settings]) -> bool:
     return model.__init__ is not Settings.__init__
 
 
+def is_singleton(model: type[Settings]) -> bool:
+    """Return whether a class's own `__new__` returns one shared object, which every validation then overwrites."""
+    return model.__new__ is not Settings.__new__ and model.__new__(model) is model.__new__(model)
+
+
 def read_local_values(
     model: type[Settings], settings: Settings | None = None, earlier: LocalValues | None = None
 ) -> LocalValues:

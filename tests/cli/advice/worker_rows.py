@@ -6,6 +6,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
+from functools import cache
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
@@ -275,6 +276,16 @@ def invalid_assignment(scene: Scene) -> Steps:
         settings = Checked()
     settings.volume = 6
     live = scene.join(settings)
+    yield
+    scene.restart(live)
+
+
+@row("reported", "Shared is a singleton", "remove its __new__")
+def singleton(scene: Scene) -> Steps:
+    class Shared(AppSettings, service=SERVICE):
+        __new__ = cache(AppSettings.__new__)
+
+    live = scene.join(Shared)
     yield
     scene.restart(live)
 
