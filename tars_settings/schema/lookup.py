@@ -3,7 +3,7 @@
 import difflib
 import re
 import unicodedata
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from tars_settings.limits import MAX_OPTIONS
 from tars_settings.protocol.names import join_names
@@ -84,8 +84,9 @@ def suggest(name: str, known: Iterable[str]) -> str:
 
 
 def resolve_variables(schema: Schema, texts: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
-    """Map the variables of a .env file to keys, as the settings class would. Setting keys are valid names too.
+    """Map the variables of a .env file to keys, as the settings class would.
 
+    Setting keys are valid names too, unless they could be the variables of another program that shares the file.
     Returns the strings by key, and the names that match no setting.
     """
     env = schema.env or EnvOptions()
@@ -103,9 +104,18 @@ def resolve_variables(schema: Schema, texts: Mapping[str, str]) -> tuple[dict[st
                 entry_keys = _find_entry_keys(schema, key, variable, unused, delimiter=env.nested_delimiter)
                 for name, entry_key in entry_keys.items():
                     values[entry_key] = texts[unused.pop(name)]
-        if key in texts and fold(key) in unused:
-            values[key] = texts[unused.pop(fold(key))]
-    return values, list(unused.values())
+
+    keys = _find_written_keys(schema, unused.values())
+    for key in sorted(keys):
+        values.setdefault(key, texts[key])
+    return values, [name for name in unused.values() if name not in keys]
+
+
+def _find_written_keys(schema: Schema, names: Collection[str]) -> set[str]:
+    """Return which of the *names* in a .env file, none of which the class reads, are meant as setting keys."""
+    keys = {key for key, _ in schema.settings()}.intersection(names)
+    is_shared_file = any(name.isupper() and name not in keys for name in names)
+    return {key for key in keys if "." in key} if is_shared_file else keys
 
 
 def _has_entries(part: Schema) -> bool:

@@ -6,7 +6,6 @@ the test writes a small folder of the same form.
 
 import json
 import os
-import re
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -20,7 +19,7 @@ from pydantic import BeforeValidator, Field, SecretStr, create_model
 from pydantic_settings import NoDecode
 
 from tars_settings import Settings, SettingsConfigDict, join
-from tests.docs.reader import DOCS
+from tests.support.compose_recipe import export_container
 from tests.support.fleets import BrokerFleet, WorkerProcess
 from tests.support.waiting import wait_until
 
@@ -132,20 +131,19 @@ def test_a_robot_that_moves_in_keeps_the_values_of_its_containers(
     folder: Path, fleet: BrokerFleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The page `library/migration.rst` has the steps. In old containers, some lines are stronger than `.env`."""
-    (script,) = re.findall(r"exec -T \$service python -c '(.*)' >", (DOCS / "library/migration.rst").read_text())
     descriptions = json.loads((folder / "settings.json").read_text())
     monkeypatch.setenv("TARS_SETTINGS_WRITER_KEY", str(fleet.writers[0]))
     for service, fields in descriptions.items():
         model, env_file = make_class(service, fields, tmp_path / "no.env"), folder / f"{service}.env"
-        container = {name: value for name, value in dotenv_values(env_file).items() if value}
+        model.model_config["env_ignore_empty"] = True
+        container = {field["env"]: "" for field in fields} | dotenv_values(env_file)
         numbers = [field for field in fields if field["type"] == "int" and not field["constraints"]]
         container |= {field["env"]: str(field["default"] + 7) for field in numbers}
         with monkeypatch.context() as old:
             for name, value in container.items():
                 old.setenv(name, value)
             before = model().model_dump()
-            (tmp_path / "old.json").write_bytes(subprocess.check_output([sys.executable, "-c", script]))
-        command = [sys.executable, "-m", "tars_settings", "push", service, "--file", tmp_path / "old.json"]
+        command = [sys.executable, "-m", "tars_settings", "push", service, *export_container(container, tmp_path)]
         with join(model) as live, fleet.operator() as operator:
             wait_until(lambda operator=operator, service=service: operator.schema(service).properties)
             done = subprocess.run(command, capture_output=True, text=True, check=False)

@@ -45,6 +45,14 @@ class ValueFile(NamedTuple):
     """The result of `list_names_in`."""
 
 
+class Dotenv(NamedTuple):
+    """The variables of a .env file."""
+
+    texts: dict[str, str]
+    undefined: set[str]
+    """The references, such as `${HOME}`, that were left unexpanded."""
+
+
 def read_value_files(
     snapshot: FleetSnapshot, scope: str, names: Iterable[str], *, has_other_values: bool = False
 ) -> tuple[dict[str, Any], set[str]]:
@@ -238,7 +246,7 @@ def _read_variables(
 ) -> dict[str, str]:
     """Return a .env file's unparsed values by settings key, and add other variables to *skipped*. Raises ValueError."""
     require_short_blanks(content)
-    texts = parse_dotenv(content)
+    texts, undefined = parse_dotenv(content)
     if schema.properties:
         texts, unmatched = resolve_variables(schema, texts)
         skipped.extend(unmatched)
@@ -253,17 +261,18 @@ def _read_variables(
     _require_pushable_size(scope, texts)
     for key, text in texts.items():
         for variable in _VARIABLE.finditer(text):
-            if variable["end"]:
+            if variable[0] in undefined:
                 raise ValueError(f"{key} contains {variable[0]}, and no line above sets it")
     return texts
 
 
-def parse_dotenv(content: str) -> dict[str, str]:
+def parse_dotenv(content: str) -> Dotenv:
     """Parse a .env file like python-dotenv, but expand `${NAME}` only from earlier lines of the file.
 
     The workers' environment may differ from this host's, so any other reference without a default is left unexpanded.
     """
     texts: dict[str, str | None] = {}
+    undefined: set[str] = set()
     budget = Budget("its variables expand to", "Use fewer ${NAME} references, or split the file")
 
     def expand(match: re.Match[str]) -> str:
@@ -275,6 +284,7 @@ def parse_dotenv(content: str) -> dict[str, str]:
             text = match["default"]
         else:
             text = match[0]
+            undefined.add(text)
         budget.spend(len(text.encode(errors="replace")))
         return text
 
@@ -285,7 +295,7 @@ def parse_dotenv(content: str) -> dict[str, str]:
             raise ValueError(f"line {number}: expected NAME=VALUE (check for unbalanced quotes)")
         if line.key:
             texts[line.key] = line.value and _VARIABLE.sub(expand, line.value)
-    return {name: text for name, text in texts.items() if text is not None}
+    return Dotenv({name: text for name, text in texts.items() if text is not None}, undefined)
 
 
 def _find_duplicates(keys: Iterable[str]) -> list[str]:

@@ -45,7 +45,7 @@ def save_values(
     if is_dotenv:
         variables = _key_by_variable(snapshot, scope, content[scope], reveal=reveal)
         text = "".join(write_variable(variable, value) + "\n" for variable, value in variables.items())
-        round_trips = parse_dotenv(text) == {variable: _to_text(value) for variable, value in variables.items()}
+        round_trips = parse_dotenv(text).texts == {variable: _to_text(value) for variable, value in variables.items()}
     else:
         text = _write(suffix, content)
         read = parse_value([], parse_object(suffix, text))

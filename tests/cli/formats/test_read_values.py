@@ -230,7 +230,7 @@ def test_large_files_with_ordinary_anchors_and_variables_load() -> None:
     services = "".join(f"service-{n}: {{<<: *shared, rate: {n}}}\n" for n in range(100))
     assert len(parse_object(".yaml", f"_all: &shared\n{shared}{services}")["service-99"]) == 1_001
     lines = "".join(f"URL_{n}=${{BASE}}/{n}\n" for n in range(1_000))
-    assert parse_dotenv(f"BASE=https://example.org\n{lines}")["URL_999"] == "https://example.org/999"
+    assert parse_dotenv(f"BASE=https://example.org\n{lines}").texts["URL_999"] == "https://example.org/999"
 
 
 @pytest.mark.parametrize(
@@ -290,7 +290,7 @@ def test_dots_in_toml_strings_and_comments_are_no_nesting(line: str) -> None:
 @pytest.mark.parametrize("start", ["${", "${A:", "${A:-"])
 def test_references_that_never_end_stay_text(start: str) -> None:
     text = start * 150_000  # A quadratic search would not finish.
-    assert parse_dotenv(f"A=1\nB=${{A}}{text}") == {"A": "1", "B": f"1{text}"}
+    assert parse_dotenv(f"A=1\nB=${{A}}{text}").texts == {"A": "1", "B": f"1{text}"}
 
 
 def test_an_error_shows_no_secret_if_pyyaml_was_installed_without_libyaml(
