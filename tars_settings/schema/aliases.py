@@ -15,7 +15,7 @@ def find_names(schema: Schema, key: str) -> list[str]:
     paths: list[tuple[str, ...]] = [()]
     for name in names_in(key):
         options = options_of(parts)
-        names = _find_field(options, name)
+        names = find_field_names(options, name)
         parts = _parts_below(options, names[0])
         if not parts:
             return []
@@ -42,12 +42,12 @@ def rename_fields(parts: Sequence[Schema], value: Any) -> Any:
     options = options_of(parts)
     renamed = {}
     for alias, inner in value.items():
-        name = _find_field(options, alias)[0]
+        name = find_field_names(options, alias)[0]
         renamed[name] = rename_fields(_parts_below(options, name), inner) if isinstance(inner, dict) else inner
     return renamed
 
 
-def _find_field(options: Sequence[Schema], name: str) -> list[str]:
+def find_field_names(options: Sequence[Schema], name: str) -> list[str]:
     """Return the name and the aliases of the field that answers to *name*. A dict entry has only its name."""
     for option in options:
         if name in option.properties:

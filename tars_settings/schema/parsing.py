@@ -12,6 +12,7 @@ from datetime import timedelta
 from typing import Any
 
 from tars_settings.durations import parse_duration
+from tars_settings.schema.aliases import find_field_names
 from tars_settings.schema.choices import match_choices
 from tars_settings.schema.encoding import to_json
 from tars_settings.schema.model import Schema, options_of, schemas_below, type_name
@@ -25,6 +26,7 @@ _STRUCTURED_FORMATS = ("uri", "multi-host-uri", "uuid", "ip", "email", "date", "
 """String formats for which a word such as `null` is never a valid value."""
 _ISO_DURATION = re.compile(r"P(\d+D)?(?:T(\d+H)?(\d+M)?([\d.]+S)?)?")
 """ISO 8601 durations that have a short form, such as 1h30m for PT1H30M."""
+_SCALAR_TYPES = ("boolean", "integer", "number", "null")
 MAX_INLINE_JSON_LENGTH = 40
 _UNKNOWN = Schema()
 _INTEGER = Schema("integer")
@@ -60,9 +62,26 @@ def parse_texts(schemas: Sequence[Schema], texts: Mapping[str, Any]) -> dict[str
         schemas_agree = len(set(map(repr, candidates))) == 1
         if not schemas_agree and _is_valid_unparsed(known, key, value):
             result[key] = str(value)
+        elif not schemas_agree and isinstance(value, list | dict):
+            parts = _find_in_all(known, key)
+            result[key] = match_choices(parts, parse_value(parts, value))
         else:
             result[key] = candidates[0]
     return result
+
+
+def parse_stored(schemas: Sequence[Schema], key: str, value: Any) -> Any:
+    """Return a pushed value with booleans and numbers in place of the strings that every worker takes for them."""
+    parts = _find_in_all(schemas, key)
+    return value if ValueValidator(parts).validation_error(value) else parse_value(parts, value)
+
+
+def _find_in_all(schemas: Iterable[Schema], key: str) -> list[Schema]:
+    """Return the types that several schemas give a key. Together, they act as a union."""
+    parts = []
+    for schema in schemas:
+        parts += schema.find(key)
+    return parts
 
 
 def _parse_unknown(value: Any) -> Any:
@@ -85,24 +104,42 @@ def _is_valid_unparsed(schemas: Iterable[Schema], key: str, value: Any) -> bool:
     return not any(validation_error(schema, key, str(value)) for schema in schemas)
 
 
-def parse_value(parts: Sequence[Schema], value: Any) -> Any:
-    """Convert a value loaded from a file to JSON. *parts* are its schemas, empty if no worker defines it."""
+def parse_value(parts: Sequence[Schema], value: Any, *, has_parser: bool = False) -> Any:
+    """Convert a value loaded from a file to JSON. *parts* are its schemas, empty if no worker defines it.
+
+    *has_parser* is whether the value is inside one with a custom parser, which may depend on getting strings.
+    """
     if isinstance(value, Number):
         return _parse_number(parts, value)
-    if isinstance(value, str):
-        return _parse_string(parts, value)
-
     options = options_of(parts)
+    has_parser = has_parser or any(part.parser for part in (*parts, *options))
+    if isinstance(value, str):
+        return _parse_string(parts, value, has_parser=has_parser)
+
     untyped = [_ANY] if parts else []  # The contents of a known setting are known too, even without a type.
     if isinstance(value, list):
-        item_parts = [option.items for option in options if option.items]
-        return [parse_value(item_parts or untyped, item) for item in value]
+        items = []
+        for position, item in enumerate(value):
+            items.append(parse_value(_schemas_of_item(options, position) or untyped, item, has_parser=has_parser))
+        return items
     if isinstance(value, dict):
         entries = {}
         for name, item in value.items():
-            entries[name] = parse_value(schemas_below(options, name) or untyped, item)
+            own_name, *_ = find_field_names(options, name)
+            entries[name] = parse_value(schemas_below(options, own_name) or untyped, item, has_parser=has_parser)
         return entries
     return to_json(value)  # TOML has dates and times.
+
+
+def _schemas_of_item(options: Iterable[Schema], position: int) -> list[Schema]:
+    """Return the schema of an item in each of the options that is a list or tuple."""
+    parts = []
+    for option in options:
+        if position < len(option.prefix_items):
+            parts.append(option.prefix_items[position])
+        elif option.items:
+            parts.append(option.items)
+    return parts
 
 
 def _parse_number(parts: Sequence[Schema], written: Number) -> Any:
@@ -116,9 +153,11 @@ def _parse_number(parts: Sequence[Schema], written: Number) -> Any:
     return number
 
 
-def _parse_string(parts: Sequence[Schema], text: str) -> Any:
-    """Return a string from a file as it is, unless it is valid only as the shorthand for a duration."""
+def _parse_string(parts: Sequence[Schema], text: str, *, has_parser: bool) -> Any:
+    """Return a string from a file as it is, unless it can only stand for a boolean, a number or a duration."""
     options = options_of(parts)
+    if options and not has_parser and all(option.type in _SCALAR_TYPES for option in options):
+        return None if _means_none(options, text) else _choose_interpretation(parts, text, text)
     if not _allows_format(options, "duration"):
         return to_json(text)
     if not ValueValidator(parts).validation_error(text):
@@ -166,9 +205,9 @@ def _choose_interpretation(parts: Sequence[Schema], text: str, decoded: Any) -> 
     candidates = [decoded]
     if isinstance(decoded, list | dict):
         with suppress(RecursionError):
-            with_durations = parse_value(parts, decoded)  # As in a file, it may contain shorthands such as `10m`.
-            if with_durations != to_json(decoded):
-                candidates.append(with_durations)
+            with_shorthands = parse_value(parts, decoded)  # As in a file, it may contain shorthands such as `10m`.
+            if with_shorthands != to_json(decoded):
+                candidates.append(with_shorthands)
     else:
         candidates.append(text)
         for shorthand in _parse_shorthands(options_of(parts), text):

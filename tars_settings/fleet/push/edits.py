@@ -31,8 +31,21 @@ def parse_edits(
         parts = snapshot.schema(scope).find(key)
         if value not in (None, []) and (error := find_syntax_error(parts, shown.get(key), texts[key] or "")):
             raise PushError(f"{key}: {error}")
-        edits.add(key, shown.get(key), value)
+        edits.add(key, shown.get(key), _keep_untouched(shown.get(key), decoded[key], value))
     return edits.values, edits.unset
+
+
+def _keep_untouched(shown: Any, typed: Any, parsed: Any) -> Any:
+    """Return a parsed dict with the entries that the user has left alone as they were shown, so that none is pushed."""
+    if not all(isinstance(value, dict) for value in (shown, typed, parsed)):
+        return parsed
+    entries = {}
+    for name, item in parsed.items():
+        if is_same(shown.get(name, UNSET), typed.get(name)):
+            entries[name] = shown[name]
+        else:
+            entries[name] = _keep_untouched(shown.get(name), typed.get(name), item)
+    return entries
 
 
 class _Edits:

@@ -23,7 +23,7 @@ from tars_settings.fleet.snapshot.desired_state import diff_values, is_same
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.limits import MAX_OPTIONS
 from tars_settings.protocol.merge import Assignment, effective
-from tars_settings.protocol.names import KeySet, service_of
+from tars_settings.protocol.names import KeySet, is_key, service_of, top_level_field
 from tars_settings.protocol.trust import Writer
 from tars_settings.schema.aliases import find_names
 from tars_settings.schema.encoding import encode_value
@@ -71,6 +71,10 @@ class Renames:
             self._names[key] = _collect_names(key, self._service_releases)
         return self._names[key]
 
+    def _publishable_names(self, key: str) -> list[str]:
+        """Return the names of a setting that can be the key of a push, which an alias such as `log-level` cannot."""
+        return [name for name in self.names_of(key) if is_key(top_level_field(name))]
+
     def with_all_names(self, keys: Iterable[str]) -> list[str]:
         """Return *keys* and their other names."""
         names: list[str] = []
@@ -86,7 +90,7 @@ class Renames:
         """
         result = {}
         for key, value in values.items():
-            aliases = [name for name in self.names_of(key) if name in typed and not name.isupper()]
+            aliases = [name for name in self._publishable_names(key) if name in typed and not name.isupper()]
             result[aliases[0] if aliases else key] = value
         return result
 
@@ -154,7 +158,7 @@ class Renames:
         """Return one name that every release reads, or one for each release if there is no such name."""
         names = self.names_of(key)
         releases = [release for release in self._releases if release.reads_any(names)]
-        allowed = [name for name in names if self._may_set(name, writer)]
+        allowed = [name for name in self._publishable_names(key) if self._may_set(name, writer)]
         for name in allowed:
             if all(release.names_of(name) for release in releases):
                 return [name]
@@ -189,7 +193,8 @@ class Renames:
         """Return the values in *wanted* that some release does not get from the scope's permanent values."""
         renamed = {key for key in wanted if len(self.names_of(key)) > 1 and not self._is_set_twice(key, wanted)}
         others = {key: value for key, value in wanted.items() if key not in renamed}
-        different = set(diff_values(self._snapshot.assignments(self._scope), others))
+        schemas = self._snapshot.report(self._scope).schemas
+        different = set(diff_values(self._snapshot.assignments(self._scope), others, schemas))
         if renamed:
             for release in self._releases:
                 different |= self._diff_in_release(release, {key: wanted[key] for key in renamed})
@@ -202,7 +207,7 @@ class Renames:
         different = set()
         for key, value in wanted.items():
             name = _own_name(release, self.names_of(key))
-            if name and diff_values(assignments, {name: value}):
+            if name and diff_values(assignments, {name: value}, release.schemas):
                 different.add(key)
         return different
 

@@ -10,17 +10,26 @@ from tars_settings.protocol.merge import Assignment, build_origins, look_up, mer
 from tars_settings.protocol.names import KeySet, keys_above
 from tars_settings.schema.encoding import encode_value
 from tars_settings.schema.model import Schema
+from tars_settings.schema.parsing import parse_stored
 from tars_settings.schema.shared_names import SharedNames, list_permanent_values
 
 
-def diff_values(assignments: Iterable[Assignment], wanted: Mapping[str, Any]) -> dict[str, Any]:
+def diff_values(
+    assignments: Iterable[Assignment], wanted: Mapping[str, Any], schemas: Sequence[Schema] = ()
+) -> dict[str, Any]:
     """Return the values in *wanted* that differ from the scope's. Temporary overrides expire, so they are ignored.
 
-    *assignments* are the scope's effective assignments.
+    *assignments* are the scope's effective assignments. Where *schemas* require a boolean, a stored "off" equals False.
     """
     current = merge(assignment for assignment in assignments if not assignment.for_s)
-    pushed = {key: encode_value(key, value) for key, value in wanted.items()}
-    return {key: value for key, value in wanted.items() if not is_same(look_up(current, key), pushed[key])}
+    different = {}
+    for key, value in wanted.items():
+        stored, encoded = look_up(current, key), encode_value(key, value)
+        if is_same(stored, encoded):
+            continue
+        if stored is UNSET or not is_same(parse_stored(schemas, key, stored), encoded):
+            different[key] = value
+    return different
 
 
 def keys_to_prune(assignments: Iterable[Assignment], wanted: Iterable[str]) -> dict[str, Any]:

@@ -518,7 +518,7 @@ class FleetSnapshot:
     def parse(self, scope: str, texts: Mapping[str, Any]) -> dict[str, Any]:
         """Parse user-supplied strings, such as `10m` for a duration, into the values to push.
 
-        A string is interpreted as it would be in a worker's environment. Other values are returned unchanged.
+        A string is interpreted as it would be in a worker's environment, also inside a list or dict.
         """
         return parse_texts(self.report(scope).schemas, texts)
 
