@@ -146,9 +146,9 @@ def _given_fields(default: BaseModel, values: Mapping[str, Any]) -> tuple[str, .
     not_default = [name for name, field in fields.items() if not _is_default(field, vars(default).get(name))]
     given = tuple(name for name in fields if name in default.model_fields_set or name in not_default)
     # A validator may have filled in any of them, or several at once: see what the class does when they are left out.
-    optional = [name for name in given if not _is_required(default, name)]
-    groups = [frozenset(optional), frozenset(optional).difference(not_default)]
-    groups += [frozenset([name]) for name in optional if name in not_default]
+    optional = frozenset(name for name in given if not _is_required(default, name))
+    groups = [optional, optional.difference(not_default)]
+    groups += [frozenset([name]) for name in not_default]
     for group in dict.fromkeys(groups):
         given = _without_filled_in(default, given, group.intersection(given), values)
     return given

@@ -290,6 +290,10 @@ class PortBefore(Mqtt):
         return {"port": 8883 if values.get("tls") else 1883} | values
 
 
+class RequiredPort(PortBefore):
+    port: int
+
+
 class PortInInit(Mqtt):
     def __init__(self, **values):
         super().__init__(**{"port": 8883 if values.get("tls") else 1883} | values)
@@ -315,7 +319,9 @@ class HostAndPort(Mqtt):
         return self
 
 
-@pytest.mark.parametrize("model", [PortAfter, PortBefore, PortInInit, PortBesideToken, PortOfRemoteHost, HostAndPort])
+@pytest.mark.parametrize(
+    "model", [PortAfter, PortBefore, RequiredPort, PortInInit, PortBesideToken, PortOfRemoteHost, HostAndPort]
+)
 @pytest.mark.parametrize("arguments", [{}, {"host": "localhost"}, {"host": "pi"}, {"tls": True}, {"port": 1}], ids=str)
 def test_a_validator_chooses_again_unless_the_default_was_given_the_field(tars_fleet, model, arguments) -> None:
     class AppSettings(Settings, service="app"):
