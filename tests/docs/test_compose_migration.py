@@ -47,3 +47,15 @@ def test_a_setting_gets_no_variable_that_its_class_ignores(tars_fleet, tmp_path)
 
     own = {"STT_RATE": "7", "STT_BASE_URL": "", "STT_WORDS": "", "SPEECH_TOPIC": "stt"}
     assert_survives(tars_fleet, tmp_path, Stt, own | {"LANG": "C.UTF-8", "ftp_proxy": "squid", "TOPIC": "llm"})
+
+
+def test_a_key_that_is_skipped_in_a_shared_file_gets_a_hint(tars_fleet, tmp_path):
+    class Stt(Settings, service="stt", env_prefix="STT_"):
+        rate: int = 100
+        lang: str = "en"
+
+    live = tars_fleet.join(Stt)
+    (tmp_path / ".env").write_text("rate=3\nSTT_LANG=de\nOTHER=1\n")
+    output = Person("ann", tmp_path).type("push", "stt", "--file", tmp_path / ".env")
+    assert "write STT_RATE" in output
+    assert (live.current.rate, live.current.lang) == (100, "de")

@@ -254,6 +254,7 @@ def _read_variables(
             raise ValueError(f"{unclear[0]} Remove its lines, and push the key itself")
         if skipped:
             warn(f"Skipped variables that match no setting of {scope}: {list_names(skipped, MAX_SKIPPED_NAMES)}")
+            _explain_skipped_keys(schema, set(skipped))
     elif unclear := [name for name in texts if name != name.lower()]:
         raise ValueError(
             f"no worker has reported which setting {unclear[0]} sets: start a worker, or use the setting's key"
@@ -264,6 +265,12 @@ def _read_variables(
             if variable[0] in undefined:
                 raise ValueError(f"{key} contains {variable[0]}, and no line above sets it")
     return texts
+
+
+def _explain_skipped_keys(schema: Schema, skipped: set[str]) -> None:
+    for key, part in schema.settings():
+        if key in skipped and part.variable:
+            warn(f"{key} may be another program's variable. To push the setting, write {part.variable}")
 
 
 def parse_dotenv(content: str) -> Dotenv:
