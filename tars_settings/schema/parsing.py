@@ -60,13 +60,7 @@ def parse_texts(schemas: Sequence[Schema], texts: Mapping[str, Any]) -> dict[str
             continue
         candidates = [_parse_input(schema, key, value) for schema in known]
         schemas_agree = len(set(map(repr, candidates))) == 1
-        if not schemas_agree and _is_valid_unparsed(known, key, value):
-            result[key] = str(value)
-        elif not schemas_agree and isinstance(value, list | dict):
-            parts = _find_in_all(known, key)
-            result[key] = match_choices(parts, parse_value(parts, value))
-        else:
-            result[key] = candidates[0]
+        result[key] = candidates[0] if schemas_agree else _parse_disputed(known, key, value, fallback=candidates[0])
     return result
 
 
@@ -97,11 +91,15 @@ def _parse_input(schema: Schema, key: str, value: Any) -> Any:
     return match_choices(parts, parse_value(parts, value))
 
 
-def _is_valid_unparsed(schemas: Iterable[Schema], key: str, value: Any) -> bool:
-    """Return whether a value is a string that every schema accepts as it is."""
-    if not isinstance(value, str):
-        return False
-    return not any(validation_error(schema, key, str(value)) for schema in schemas)
+def _parse_disputed(schemas: Sequence[Schema], key: str, value: Any, *, fallback: Any) -> Any:
+    """Return a value with the strings unparsed that the schemas disagree about, or *fallback* if any rejects that."""
+    if isinstance(value, str):
+        unparsed = str(value)
+    else:
+        parts = _find_in_all(schemas, key)
+        unparsed = match_choices(parts, parse_value(parts, value))
+    is_valid = not any(validation_error(schema, key, unparsed) for schema in schemas)
+    return unparsed if is_valid else fallback
 
 
 def parse_value(parts: Sequence[Schema], value: Any, *, has_parser: bool = False) -> Any:

@@ -157,8 +157,8 @@ def test_apply_does_not_overwrite_what_somebody_changes_meanwhile(
     file, compare, ann = tmp_path / "fleet.yaml", renames.diff_values, Person("ann", tmp_path)
     file.write_text("app: {rate: 2}")
 
-    def compare_slowly(assignments: Any, wanted: Any) -> Any:
-        changes = compare(assignments, wanted)
+    def compare_slowly(*arguments: Any) -> Any:
+        changes = compare(*arguments)
         tars_fleet.push("app", colleague, by="ben")
         return changes
 
