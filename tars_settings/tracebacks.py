@@ -22,6 +22,7 @@ _DEPENDENCIES = {
     *sys.stdlib_module_names,
 }
 """A frame of these packages belongs to whoever has called it: the library or the application."""
+_SPECIAL_METHODS = ("__init__", "__enter__", "__exit__", "__aenter__", "__aexit__")
 
 
 def without_locals(function: F) -> F:
@@ -46,10 +47,10 @@ def without_locals(function: F) -> F:
 
 
 def methods_without_locals(class_: C) -> C:
-    """Decorate a class, so that each public or special instance method that it defines has `without_locals`."""
+    """Decorate a class, so that each public instance method that it defines has `without_locals`."""
     for name, member in list(vars(class_).items()):
-        is_private = name.startswith("_") and not name.endswith("__")
-        if inspect.isfunction(member) and not is_private:
+        is_public = not name.startswith("_") or name in _SPECIAL_METHODS
+        if inspect.isfunction(member) and is_public:
             setattr(class_, name, without_locals(member))
     return class_
 

@@ -288,8 +288,8 @@ class Outputs:
 
 
 @pytest.fixture
-def sentry() -> Iterator[list[Any]]:
-    with sentry_events() as events:
+def sentry(request: pytest.FixtureRequest) -> Iterator[list[Any]]:
+    with sentry_events(getattr(request, "param", logging.ERROR)) as events:
         yield events
 
 
@@ -622,6 +622,16 @@ def test_no_error_of_an_operator_sends_a_secret_to_sentry(ann: Person, report: C
         report(fleet.roll_back, "app", 1)
         report(fleet.snapshot().plan_rollback, "app", 1)
     report(Fleet(fleet.config).mask, "app", {"pin": "hush-not-open"})
+
+
+@pytest.mark.parametrize("sentry", [logging.WARNING], indirect=True)
+def test_the_stack_of_a_rejection_sends_no_declared_secret_to_sentry(
+    outputs: Outputs, workers: Workers, sentry: list[Any]
+) -> None:
+    workers.join("cellar", AppSettings)
+    outputs.type("push app pin=hush-declared openai_api_key=hush-named")
+    outputs.type("push app@cellar token=hush-expired --force")
+    assert "rejected token" in str(sentry)
 
 
 @pytest.mark.provokes_defects

@@ -110,7 +110,7 @@ def test_a_problem_is_reported_without_passwords_that_were_replaced(
         assert "database: cannot log in with **********" in live.status.problems
     assert "sesame" not in caplog.text
     assert "ConnectionError: no login with **********" in caplog.text
-    assert [bool(record.exc_info) for record in caplog.records] == [False, False, True], "it needs no mask"
+    assert [record.exc_info[0] is ConnectionError for record in caplog.records] == [False, False, True]
 
 
 def test_a_worker_is_ready_when_the_newest_settings_are_in_use(operator: Fleet) -> None:

@@ -1,6 +1,5 @@
 """The real Sentry SDK with its default collection of data, and a transport in memory."""
 
-import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -21,15 +20,15 @@ class _MemoryTransport(Transport):
 
 
 @contextmanager
-def sentry_events() -> Iterator[list[Any]]:
-    """Yield the events for the errors that any thread logs, or passes to `sentry_sdk.capture_exception`."""
+def sentry_events(level: int) -> Iterator[list[Any]]:
+    """Yield the events for what any thread logs from *level* up, or passes to `sentry_sdk.capture_exception`."""
     events: list[Any] = []
     client = sentry_sdk.Client(
         transport=_MemoryTransport(events),
         release="test",
         attach_stacktrace=True,  # The default since version 3.
         default_integrations=False,  # They would patch threads and subprocesses for all later tests.
-        integrations=[LoggingIntegration(event_level=logging.ERROR)],  # The default until version 3.
+        integrations=[LoggingIntegration(event_level=level)],
     )
     sentry_sdk.get_global_scope().set_client(client)
     try:

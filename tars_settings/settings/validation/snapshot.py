@@ -38,7 +38,7 @@ from tars_settings.settings.validation.resolver import Purpose, Resolver
 class Snapshot(Generic[S]):
     """A settings object, and the outcome of each pushed value."""
 
-    settings: S
+    settings: S = field(repr=False)
     assignments: tuple[Assignment, ...] = field(default=(), repr=False)
     """The assignments that the settings were built from."""
     refused: tuple[Refusal, ...] = ()
