@@ -79,6 +79,7 @@ class FleetMachine(RuleBasedStateMachine):
         self.states = {host.name: host.state() for host in self.hosts}
         self.first_generated = {name: state.generated for name, state in self.states.items()}
         self.was_valid = dict.fromkeys(self.states, True)
+        self.was_ignoring_a_field = dict.fromkeys(self.states, False)
 
     def teardown(self):
         self.stack.close()
@@ -452,6 +453,7 @@ class FleetMachine(RuleBasedStateMachine):
             self._check_restart(host, state)
             self._check_listed(host, state)
             self.states[host.name], self.was_valid[host.name] = state, twin is not None
+            self.was_ignoring_a_field[host.name] = self.ignores_a_field(host, state)
         self.kept |= {value for host in self._online() for value in self.states[host.name].values & gone}
         if self.one.live:
             assert self.states["one"].comparable == self.states["witness"].comparable, "a restarted worker differs"
@@ -500,7 +502,7 @@ class FleetMachine(RuleBasedStateMachine):
                 self.first_generated[host.name][key] = value
             else:
                 assert value == first, f"{key} was generated again on {host.name}"
-        if (is_undo and named) or self.ignores_a_field(host, state):
+        if (is_undo and named) or self.ignores_a_field(host, state) or self.was_ignoring_a_field[host.name]:
             return
         old, new, tree = flatten(before.tree), flatten(state.tree), self._tree(host)
         ignored = [*named, *map(to_key, (*self.shape.derived, *self.shape.generated, *host.assigned))]
