@@ -145,8 +145,11 @@ def _list_possible_defaults(root: Schema, names: Sequence[str], pushed: Mapping[
 
 
 def _field_of(model: Schema, name: str, pushed: Any) -> _Place:
-    own_pushed = pushed.get(name, UNSET) if isinstance(pushed, Mapping) else UNSET
-    return _Place(model.properties.get(name, Schema()), own_pushed, is_required=name in model.required)
+    field = model.properties.get(name, Schema())
+    own_pushed = UNSET
+    if isinstance(pushed, Mapping):
+        own_pushed = next((pushed[alias] for alias in (name, *field.names) if alias in pushed), UNSET)
+    return _Place(field, own_pushed, is_required=name in model.required)
 
 
 def _holds_no_model(place: _Place) -> bool:

@@ -219,3 +219,13 @@ def test_explain_names_the_variable_of_a_nested_settings_class(tars_fleet, monke
     assert explanation.value == live.current.value.host == "local"
     assert (explanation.winner.source, explanation.winner.place) == ("environment", "REDIS_HOST")
     assert explanation.hidden[0].value == "pushed"
+
+
+def test_get_warns_of_an_unknown_default_if_a_member_was_selected_under_an_alias(tars_fleet, ann):
+    class Speech(BaseModel):
+        engine: Local | Cloud = Field(Local(), alias="backend")
+
+    live = tars_fleet.join(application(Speech, Speech()))
+    tars_fleet.push("app", {"value": {"backend": {"kind": "cloud"}}})
+    assert live.current.value.engine.model == "large"
+    assert "is not published" in ann.type("get", "app", "value.engine.model")
