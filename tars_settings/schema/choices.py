@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 from unicodedata import normalize
 
-from tars_settings.schema.model import Schema, options_of, schemas_below
+from tars_settings.schema.model import Schema, options_of, schemas_below, schemas_of_item
 
 
 def match_choices(parts: Sequence[Schema], value: Any) -> Any:
@@ -16,20 +16,10 @@ def match_choices(parts: Sequence[Schema], value: Any) -> Any:
     if not options:
         return value
     if isinstance(value, list):
-        return [match_choices(_item_schemas(options, index), item) for index, item in enumerate(value)]
+        return [match_choices(schemas_of_item(options, index), item) for index, item in enumerate(value)]
     if isinstance(value, dict):
         return {name: match_choices(schemas_below(options, name), item) for name, item in value.items()}
     return _match(options, value) if type(value) is str else value
-
-
-def _item_schemas(options: Sequence[Schema], index: int) -> list[Schema]:
-    schemas = []
-    for option in options:
-        if index < len(option.prefix_items):
-            schemas.append(option.prefix_items[index])
-        elif option.items:
-            schemas.append(option.items)
-    return schemas
 
 
 def _match(options: Sequence[Schema], text: str) -> str:

@@ -179,6 +179,17 @@ def schemas_below(options: Iterable[Schema], name: str) -> list[Schema]:
     return parts
 
 
+def schemas_of_item(options: Iterable[Schema], position: int) -> list[Schema]:
+    """Return the schema of an item in each of the options that is a list or tuple."""
+    parts = []
+    for option in options:
+        if position < len(option.prefix_items):
+            parts.append(option.prefix_items[position])
+        elif option.items:
+            parts.append(option.items)
+    return parts
+
+
 @lru_cache(maxsize=64)
 def parse_schema(content: bytes) -> Schema:
     """Parse a schema message. An invalid message yields the empty schema, which allows every value."""

@@ -15,7 +15,7 @@ from tars_settings.durations import parse_duration
 from tars_settings.schema.aliases import find_field_names
 from tars_settings.schema.choices import match_choices
 from tars_settings.schema.encoding import to_json
-from tars_settings.schema.model import Schema, options_of, schemas_below, type_name
+from tars_settings.schema.model import Schema, options_of, schemas_below, schemas_of_item, type_name
 from tars_settings.schema.validation import ValueValidator, validation_error
 
 _DECIMAL_COMMA = re.compile(r"[+-]?(0,\d+|\d+,(\d{1,2}|\d{4,}))")
@@ -118,7 +118,7 @@ def parse_value(parts: Sequence[Schema], value: Any, *, has_parser: bool = False
     if isinstance(value, list):
         items = []
         for position, item in enumerate(value):
-            items.append(parse_value(_schemas_of_item(options, position) or untyped, item, has_parser=has_parser))
+            items.append(parse_value(schemas_of_item(options, position) or untyped, item, has_parser=has_parser))
         return items
     if isinstance(value, dict):
         entries = {}
@@ -127,17 +127,6 @@ def parse_value(parts: Sequence[Schema], value: Any, *, has_parser: bool = False
             entries[name] = parse_value(schemas_below(options, own_name) or untyped, item, has_parser=has_parser)
         return entries
     return to_json(value)  # TOML has dates and times.
-
-
-def _schemas_of_item(options: Iterable[Schema], position: int) -> list[Schema]:
-    """Return the schema of an item in each of the options that is a list or tuple."""
-    parts = []
-    for option in options:
-        if position < len(option.prefix_items):
-            parts.append(option.prefix_items[position])
-        elif option.items:
-            parts.append(option.items)
-    return parts
 
 
 def _parse_number(parts: Sequence[Schema], written: Number) -> Any:
