@@ -6,8 +6,10 @@ from traceback import walk_tb
 import pytest
 from pydantic import ValidationError, field_validator
 
-from tars_settings import Settings
+from tars_settings import ConfigurationError, Settings
+from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.client import Client
+from tars_settings.tracebacks import clear_locals
 from tests.support.waiting import wait_until
 
 
@@ -58,6 +60,13 @@ def test_an_error_that_the_application_was_handling_keeps_its_variables():
         with pytest.raises(ValidationError) as caught:
             AppSettings(rate="fast")
     assert variables_by_function(caught.value.__context__)["loads"]["s"] == "["
+
+
+def test_an_error_in_a_group_loses_the_variables_of_the_library():
+    with pytest.raises(ConfigurationError) as caught:
+        BrokerAddress.parse("mqtt://ann:sesame@")
+    clear_locals(ExceptionGroup("a task group", [caught.value]))
+    assert variables_by_function(caught.value)["parse"] == {}
 
 
 def test_a_failed_callback_is_logged_with_only_its_own_variables(tars_fleet, caplog):

@@ -55,8 +55,8 @@ def doors(tars_fleet, tmp_path):
 DOORS = [Doors.argument, Doors.file, Doors.apply, Doors.editor, Doors.web_ui]
 
 
-def with_entries(type_, service="app"):
-    class AppSettings(Settings, service=service):
+def with_entries(type_):
+    class AppSettings(Settings, service="app"):
         entries: dict[str, type_] = {}
 
     return AppSettings
@@ -104,13 +104,6 @@ def test_an_entry_is_parsed_by_its_type(tars_fleet, doors, type_, typed, stored)
 def test_a_field_of_an_item_is_parsed_under_its_alias(tars_fleet):
     tars_fleet.join(with_entries(list[Relay]))
     assert tars_fleet.parse("app", {"entries.a": [{"is-on": "off"}]}) == {"entries.a": [{"is-on": False}]}
-
-
-@pytest.mark.parametrize("services", [("app", "other"), ("other", "app")])
-def test_an_entry_stays_a_string_if_any_service_needs_one(tars_fleet, services):
-    tars_fleet.join(with_entries(bool, services[0]))
-    tars_fleet.join(with_entries(str, services[1]))
-    assert tars_fleet.parse("_all", {"entries": {"a": "off"}}) == {"entries": {"a": "off"}}
 
 
 @pytest.mark.parametrize("stored", [{"entries": {"a": "off"}}, {"entries.a": "off"}])

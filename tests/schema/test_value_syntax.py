@@ -135,6 +135,7 @@ def test_a_hexadecimal_number_that_json_cannot_hold_is_invalid() -> None:
         ([INTEGER, TEXT], "7", "7"),
         ([DURATION, TEXT], "10m", "PT10M"),
         ([FLOAT, DECIMAL], Number("1.10"), "1.10"),
+        ([list_of(INTEGER), list_of(TEXT)], ["7"], ["7"]),
         ([list_of(DURATION), list_of(TEXT)], ["10m"], ["PT10M"]),
         ([list_of(CAFE)], [DECOMPOSED], ["café"]),
     ],
