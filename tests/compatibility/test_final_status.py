@@ -7,7 +7,7 @@ import pytest
 
 from tars_settings import Live
 from tests.compatibility.released_fleet import ReleasedFleet
-from tests.compatibility.releases import commits_before, commits_since
+from tests.compatibility.releases import COMMITS, commits_before, commits_since
 from tests.compatibility.settings import SttSettings
 from tests.support.old_release import OldRelease
 from tests.support.runtimes import change_runtime
@@ -41,3 +41,14 @@ def test_an_operator_since_0_5_0_sees_that_a_worker_applied_a_push_before_it_exi
         new_worker.close()
         result = json.loads(push.communicate(timeout=30)[0].splitlines()[-1])
     assert (result["applied"], result["left"]) == (["stt-worker@cellar"], [])
+
+
+@pytest.mark.parametrize("old", COMMITS, indirect=True)
+def test_an_old_operator_reads_an_offline_status_that_names_schemas(old, fleet, new_worker):
+    new_worker.close()
+    wait_until(lambda: "stt-worker@cellar" in old.read(fleet.ben, "push", "stt-worker", "language=en")["offline"])
+    for scope in ("stt-worker", "stt-worker@cellar"):
+        assert old.type(fleet.ben, "get", scope, "language").split()[0] == "en"
+        assert "vad_threshold" in old.type(fleet.ben, "list", scope)
+    assert old.read(fleet.ben, "push", "stt-worker@cellar", "language=fr")["applied"] == []
+    old.type(fleet.ben, "status")

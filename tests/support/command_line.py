@@ -167,7 +167,12 @@ class Workers:
     def wait_for(self, name: str, service: str = "stt-worker", **variables: str) -> None:
         """Wait until operators can see a worker with its settings."""
         fleet = {**self._fleet, **variables}
-        wait_until(lambda: read_status(fleet, self._broker, service, name).schemas)
+
+        def is_visible() -> bool:
+            status = read_status(fleet, self._broker, service, name)
+            return status.state != "offline" and bool(status.schemas)
+
+        wait_until(is_visible)
 
 
 def read_status(fleet: Mapping[str, str], broker: Mosquitto | InMemoryBroker, service: str, process: str) -> Status:

@@ -3,6 +3,9 @@
 Compaction drops superseded pushes, and superseded parts of pushes, up to a journal's `complete_since`. A writer's
 values at a revision are known if one of its journals covers that revision, or if one covers an earlier revision and
 each of the writer's pushes since then is known in full.
+
+When a writer loses grants, another one takes over its pushes (X1), and may compact them at once. A journal from before
+that takeover lacks those pushes too, so it covers nothing.
 """
 
 import math
@@ -17,10 +20,14 @@ from tars_settings.protocol.store import JournalStore
 
 
 class Completeness:
-    """The revisions of a scope that can be reconstructed from a store and from the *past* journals."""
+    """The revisions of a scope that can be reconstructed from a store and from the *past* journals.
 
-    def __init__(self, store: JournalStore, scope: str, past: Sequence[Journal]) -> None:
-        self._has_gaps = bool(find_gaps(store, scope, past))
+    *takeover_version* is a trust version after the scope's last takeover, or 0 if there was none.
+    """
+
+    def __init__(self, store: JournalStore, scope: str, past: Sequence[Journal], takeover_version: int) -> None:
+        self._has_gaps = takeover_version > 0 or bool(find_gaps(store, scope, past))
+        past = [journal for journal in past if journal.trust_version >= takeover_version]
         self._writers = []
         for journal in store.journals(scope):
             own_past = [other for other in past if other.writer_id == journal.writer_id]

@@ -380,13 +380,13 @@ def test_a_read_does_not_warn_of_a_worker_that_responds_or_is_not_queried(ann, s
 
 @pytest.mark.parametrize("command", ["get", "explain"])
 @pytest.mark.parametrize("key", ["burst", "port"], ids=["renamed", "removed"])
-def test_a_setting_that_only_an_offline_worker_defines_has_no_known_value(ann, start, tars_fleet, command, key) -> None:
+def test_an_offline_worker_is_read_with_the_class_that_it_last_ran(ann, start, tars_fleet, command, key) -> None:
     straggler = start(Old, "a")
     start(New, "b")
     tars_fleet.push("api", {"burst": 7})
     straggler.close()
     tars_fleet.settle()
-    assert f"the value of {key} in api@a is unknown" in ann.type(command, "api@a", key, exit_code=1)
+    assert ann.type(command, "api@a", key).splitlines()[0].endswith(str(getattr(straggler.current, key)))
 
 
 def test_get_advises_querying_only_names_that_can_be_queried(ann, start, tars_fleet) -> None:

@@ -5,6 +5,7 @@ from pathlib import Path
 from unittest.mock import patch
 
 from tars_settings import Fleet
+from tests.model.aged.world import World
 from tests.support.command_line import Person
 
 
@@ -34,3 +35,23 @@ def test_a_new_host_does_not_take_a_partly_compacted_push_for_the_whole(ann: Per
     assert "no longer known" in new_host.type("rollback", "app", "--to", "1", "--dry-run", exit_code=1)
     with patch.dict(os.environ, ann.environment), Fleet() as fleet:
         assert fleet.plan_rollback("app", to=1).values == {"rate": 1}
+
+
+def test_a_refused_rollback_says_where_the_old_values_are(tmp_path):
+    with World(tmp_path) as world:
+        ben = Person("ben", tmp_path, world.variables)
+        world.run("keys", "add", "ben", ben.read("keys", "new")["public_key"])
+        world.run("push", "app", "rate=1", "--force")
+        revision = ben.read("push", "app", "rate=50", "--force")["epoch"]
+        for rate in range(5):
+            world.run("push", "app", f"rate={rate}", "--force")
+        world.run("push", "other", "rate=1", "--force")
+        assert "ben has pushed to app. " in world.run("keys", "remove", "ben").output
+        refusal = world.run("rollback", "app", "--to", revision, "--yes")
+        assert refusal.exit_code == 1
+        assert "tars-settings history app" in refusal.output
+
+        world.run("export", tmp_path / "backup")
+        new_host = Person("new", tmp_path, world.variables)
+        new_host.type("import", tmp_path / "backup")
+        assert "no longer known" in new_host.type("rollback", "app", "--to", "1", "--dry-run", exit_code=1)
