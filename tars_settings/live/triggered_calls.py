@@ -45,6 +45,8 @@ class TriggeredCalls:
         self._awaited: dict[Callback[Any], _Trigger] = {}
         self._failures: dict[Callback[Any], _Failure] = {}
         self._end_s = math.inf
+        self.is_unreported = False
+        """Whether a callback has been triggered since the last status."""
         self.failed: tuple[Refusal, ...] = ()
         """The failures as of the last `poll`. Each is reported until the next call of its callback ends."""
 
@@ -68,6 +70,11 @@ class TriggeredCalls:
                 earlier = self._awaited.get(callback)  # One call may cover both updates.
                 self._awaited[callback] = _Trigger(new, earlier.old_store if earlier else old_store, new_store)
                 self._end_s = min(self._end_s, time.monotonic() + self._wait_s)
+                self.is_unreported = True
+
+    def record_report(self) -> None:
+        """Record that the published status covers all calls so far."""
+        self.is_unreported = False
 
     @property
     def left_s(self) -> float:

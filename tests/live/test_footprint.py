@@ -13,7 +13,7 @@ from tars_settings.settings.fingerprints.digests import digests
 from tars_settings.settings.fingerprints.statements import defined_names, outline
 from tests.support.fleets import BrokerFleet
 
-MAX_OWN_MODULES = 121
+MAX_OWN_MODULES = 126
 NOT_FOR_WORKERS = ("tars_settings.fleet", "tars_settings.cli", "tars_settings.ui", "rich", "yaml")
 WORKER = """
 import sys

@@ -7,15 +7,17 @@ from tars_settings.connection.fork import diagnose_fork
 from tars_settings.fleet.history.order_inversions import find_order_problems
 from tars_settings.fleet.observer import Observer
 from tars_settings.live.crash_detection import CrashLoop
-from tars_settings.live.worker import LocalWorker
+from tars_settings.live.joined_classes import JoinedClasses
+from tars_settings.live.status_builder import StatusBuilder
 from tars_settings.protocol import problems
 
 SOURCES: tuple[Any, ...] = (
     Client._report,
     Client._own_problems,
     CrashLoop.problems,
-    LocalWorker._own_problems,
-    LocalWorker.update_settings,
+    StatusBuilder._own_problems,
+    JoinedClasses.problems,
+    JoinedClasses.update,
     Observer.problems,
     problems,
     diagnose_fork,

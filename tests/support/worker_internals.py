@@ -46,7 +46,7 @@ def reload_and_wait(live: Live[Any]) -> None:
 
 def is_read_back_finished(live: Live[Any]) -> bool:
     """Return whether the worker plans neither to check nor to repair its retained status."""
-    rule = live._worker._read_back
+    rule = live._worker._publisher._read_back
     return rule.next_s == math.inf and not rule.needs_repair
 
 

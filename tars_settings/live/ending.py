@@ -1,0 +1,99 @@
+"""What a process says and records when it leaves its name (PROTOCOL rules H3 and H6). This module does no I/O.
+
+A host's first process then leaves an offline status, which names any crash. Other processes delete their status.
+"""
+
+from enum import Enum, auto
+from typing import NamedTuple
+
+
+class Exit(Enum):
+    """The three ways in which a process ends. Only a crash is a problem, and only a clean exit spares a rollout."""
+
+    CLEAN = auto()
+    UNCONFIRMED = auto()
+    CRASHED = auto()
+
+
+class Ending(NamedTuple):
+    """How a process, or one of its classes, has ended."""
+
+    exit: Exit
+    crash_type: str = ""
+    """The name of the exception's type."""
+    is_closed: bool = True
+    """Whether the application has closed its handle."""
+
+
+CLEAN = Ending(Exit.CLEAN)
+UNCONFIRMED = Ending(Exit.UNCONFIRMED)
+NEVER_CLOSED = Ending(Exit.CLEAN, is_closed=False)
+
+
+class Pushes(Enum):
+    """What has become of the pushes that a process has received."""
+
+    APPLIED = auto()
+    HELD_BACK = auto()
+    """They are applied, and have triggered a callback, but are not acknowledged yet."""
+    TOO_LATE = auto()
+    """One has missed a class that was closing, or still starting."""
+    UNKNOWN = auto()
+    """The process has never caught up, or an update has failed."""
+
+
+class Message(Enum):
+    """One of the last messages on a process's status topic."""
+
+    HELD_STATUS = auto()
+    FINAL_STATUS = auto()
+    FINAL_STATUS_WITHOUT_NEWS = auto()
+    CRASH_NOTICE = auto()
+    OFFLINE_STATUS = auto()
+    DELETION = auto()
+
+
+class Record(Enum):
+    """What the next holder of the name learns. Unless it is `CLOSED`, that process first asks the broker for a fix."""
+
+    CLOSED = auto()
+    STOPPED = auto()
+    CRASHED = auto()
+
+
+class ExitPlan(NamedTuple):
+    """The messages to publish, in order, and the record for the next start."""
+
+    messages: list[Message]
+    record: Record
+
+
+_ACKNOWLEDGEMENTS = {
+    (Exit.CLEAN, Pushes.APPLIED): Message.FINAL_STATUS,
+    (Exit.CLEAN, Pushes.HELD_BACK): Message.FINAL_STATUS,
+}
+
+
+def plan_exit(ending: Ending, pushes: Pushes, *, is_first: bool) -> ExitPlan:
+    """Return how to leave a name. *is_first* is whether it is that of the host's first process."""
+    last = Message.OFFLINE_STATUS if is_first else Message.DELETION
+    if ending.exit is Exit.CRASHED:
+        return ExitPlan([last] if is_first else [Message.CRASH_NOTICE, last], Record.CRASHED)
+    record = Record.CLOSED if ending.is_closed else Record.STOPPED
+    if acknowledgement := _ACKNOWLEDGEMENTS.get((ending.exit, pushes)):
+        return ExitPlan([acknowledgement, last], record)
+    return ExitPlan([last], record)
+
+
+def combine(earlier: Ending, later: Ending) -> Ending:
+    """Return the ending of a process whose classes have left in these two ways.
+
+    It is clean only if both are. A later clean exit shows that the application has handled an earlier exception.
+    """
+    if not later.is_closed:
+        return earlier._replace(is_closed=False)
+    if later.exit is Exit.CLEAN:
+        return CLEAN if earlier.exit is Exit.CLEAN else UNCONFIRMED
+    if later.exit is Exit.UNCONFIRMED and earlier.exit is Exit.CRASHED:
+        return earlier
+    return later

@@ -1,0 +1,131 @@
+"""This process as a member of its service: its name on the host, and how it ends."""
+
+import threading
+from secrets import token_hex
+
+from tars_settings.config import FleetConfig, record_host
+from tars_settings.connection.runtime import Runtime
+from tars_settings.live.crash_detection import CrashLoop, find_crash
+from tars_settings.live.ending import CLEAN, NEVER_CLOSED, Ending, Message, Pushes, Record, combine, plan_exit
+from tars_settings.live.succession import Succession
+from tars_settings.protocol.names import Topics
+from tars_settings.settings.stored_values import open_last_known_good
+from tars_settings.storage.process_number import ProcessNumber, claim_process_number
+
+
+class LocalProcess:
+    """Claims a name such as `api@pi-3~2`, and holds it until `rename` or `release`.
+
+    Any thread may call `record_join` and `record_leave`. The other methods belong to the client's thread.
+    """
+
+    def __init__(self, config: FleetConfig, service: str, runtime: Runtime, *, is_forked: bool = False) -> None:
+        self._config = config
+        self._service = service
+        self._runtime = runtime
+        self._lock = threading.Lock()
+        """Keeps a record from being written to a number that is being released."""
+        self._earlier_endings = CLEAN
+        """How the classes before the last one have left."""
+        self._last_ending = NEVER_CLOSED
+        self.run_id = token_hex(4)
+        self._use_number(self._claim_number())
+        crashes = self._number.count_crashes() if not is_forked else 0
+        self._crash_loop = CrashLoop(crashes, runtime.clock)
+        self.follows_crash = False
+        """Whether the name's previous holder started recently, and did not close its settings."""
+        if self.is_first or not is_forked:  # Most forked children exit without any clean-up.
+            self.follows_crash = self._number.record_start()
+
+    @property
+    def number(self) -> int:
+        """The position among the service's processes on this host, from 1."""
+        return self._number.number
+
+    @property
+    def is_first(self) -> bool:
+        """Whether this is the host's first process, which alone leaves a status behind."""
+        return self.number == 1
+
+    def problems(self) -> list[str]:
+        """Return what to report about this process's predecessors."""
+        return self._crash_loop.problems()
+
+    # Ending
+
+    @property
+    def ending(self) -> Ending:
+        """How this process ends if it ends now."""
+        return find_crash(None) or combine(self._earlier_endings, self._last_ending)
+
+    def record_join(self) -> None:
+        """Record that a class has joined, so the application has survived any earlier exception."""
+        self._earlier_endings = combine(self._earlier_endings, CLEAN)
+
+    def record_leave(self, ending: Ending, *, is_last: bool) -> None:
+        """Record how a class has left."""
+        if is_last:
+            self._last_ending = ending
+            self.leave_name(self.ending)  # The process may exit while the client's thread is still blocked.
+        else:
+            self._earlier_endings = combine(self._earlier_endings, ending)
+
+    def leave_name(self, ending: Ending, pushes: Pushes = Pushes.UNKNOWN) -> list[Message]:
+        """Write the record for the name's next holder, and return the last messages to publish. Idempotent."""
+        with self._lock:
+            plan = plan_exit(ending, pushes, is_first=self.is_first)
+            match plan.record:
+                case Record.CLOSED:
+                    self._number.record_exit()
+                case Record.STOPPED:
+                    self._number.record_stop()
+                case Record.CRASHED:
+                    self._crash_loop.record_crash(self._number)
+        return plan.messages
+
+    def release(self) -> None:
+        """Delete temporary files, and release the name for reuse."""
+        self.last_known_good.close()
+        with self._lock:
+            self._number.release()
+
+    def for_child(self) -> "LocalProcess":
+        """Return the process of a forked child. The parent keeps its name."""
+        self._number.release()
+        return LocalProcess(self._config, self._service, self._runtime, is_forked=True)
+
+    # Changing the name
+
+    @property
+    def next_timer_s(self) -> float:
+        """When to call `poll`."""
+        return min(self._crash_loop.next_s, self._succession.next_s)
+
+    def poll(self, now_s: float, *, has_name_clash: bool) -> ProcessNumber | None:
+        """Run the timers. Claim and return a number if this process must continue under it."""
+        self._crash_loop.poll()
+        if has_name_clash and self._number.is_deleted():  # Another process of this host has got the same number.
+            return self._claim_number()
+        return self._succession.poll(now_s)
+
+    def rename(self, number: ProcessNumber) -> None:
+        """Continue under a number from `poll`. Call `leave_name` first."""
+        number.record_start()
+        self.release()
+        self._use_number(number)
+
+    def _claim_number(self) -> ProcessNumber:
+        return claim_process_number(self._config.state_dir, f"{self._service}@{self._config.instance}")
+
+    def _use_number(self, number: ProcessNumber) -> None:
+        config, sync = self._config, self._runtime.sync_to_disk
+        self._number = number
+        self._succession = Succession(number, self._runtime.clock.monotonic())
+        record_host(config.state_dir, config.instance, sync=sync)
+        process = config.instance if self.is_first else f"{config.instance}~{self.number}"
+        topics = Topics(config.prefix)
+        self.name = f"{self._service}@{process}"
+        self.status_topic = topics.status(self._service, process)
+        self.query_topic = topics.question(self._service, process)
+        # This imports diskcache. On the client's thread, the import would delay a process that is about to fork.
+        self.last_known_good = open_last_known_good(config, self._service, self.status_topic, sync=sync)

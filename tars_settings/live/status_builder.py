@@ -1,0 +1,147 @@
+"""The content of a worker's status (PROTOCOL section 11)."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby, zip_longest
+from operator import attrgetter
+from typing import Any, TypeVar
+
+from tars_settings.config import FleetConfig
+from tars_settings.connection.client import Client
+from tars_settings.limits import MAX_SHADOWS, MAX_STATUS_ITEMS, MAX_STATUS_KEYS
+from tars_settings.live.binding import Binding
+from tars_settings.live.joined_classes import JoinedClasses
+from tars_settings.live.process import LocalProcess
+from tars_settings.protocol.status import Refusal, Shadow, Status, truncate_strings
+from tars_settings.settings.fields import variables
+from tars_settings.settings.state.assigned import OwnValues, find_own_values
+from tars_settings.settings.validation.local_keys import LocalKey, assigned_keys, group_by_source
+from tars_settings.settings.validation.snapshot import Snapshot
+from tars_settings.version import VERSION
+
+T = TypeVar("T")
+
+
+class StatusBuilder:
+    """Builds the statuses of one process, without timestamps."""
+
+    def __init__(self, config: FleetConfig, client: Client, classes: JoinedClasses, process: LocalProcess) -> None:
+        self._config = config
+        self._client = client
+        self._classes = classes
+        self._process = process
+        self._read_keys = config.fleet_key.read_key_ids if config.fleet_key else ()
+
+    def offline(self, *problems: str) -> Status:
+        """Return the status of this process once it has gone."""
+        return Status(
+            "offline",
+            problems=truncate_strings(problems),
+            schemas=self._classes.load_all_schemas(),
+            release=VERSION,
+            read_keys=self._read_keys,
+            groups=self._config.groups,
+            entries=True,
+        )
+
+    def online(self, bindings: Sequence[Binding[Any]], *, has_name_clash: bool) -> Status:
+        """Return the current status, with the outcome of the pushes in these classes. Thread-safe."""
+        with self._client.signal.lock:
+            state = self._client.state
+            client_problems = self._client.problems
+            store = self._client.peer.store
+        snapshots = [binding.snapshot for binding in bindings if binding.snapshot]
+        shadowed: list[Shadow] = []
+        hidden: list[str] = []
+        for snapshot in snapshots:
+            shadowed += snapshot.shadowed
+            hidden += snapshot.hidden
+        assigned: list[str] = []
+        restart: list[str] = []
+        local: list[LocalKey] = []
+        for binding in bindings:
+            own_values = find_own_values(binding.instance)
+            assigned += own_values.overwritten_keys
+            restart += binding.restart_keys()
+            local += _local_keys(binding, own_values)
+        shadows = _unique(shadowed)
+        problems = (*self._own_problems(has_name_clash=has_name_clash), *client_problems, *store.skipped_pushes())
+        schemas = [binding.schema_hash for binding in self._classes.bindings if binding.schema_hash]
+        all_answer_queries = all(binding.answers_queries for binding in self._classes.bindings)
+        return Status(
+            state,
+            trust=store.trust.version,
+            journals=tuple(store.journal_ids(sorted(store.scopes))),
+            refused=_newest_rejections_first(snapshots)[:MAX_STATUS_ITEMS],
+            shadowed=shadows if len(shadows) <= MAX_SHADOWS else None,
+            hidden=truncate_strings(_unique([*hidden, *assigned]), MAX_STATUS_KEYS),
+            assigned=truncate_strings(_unique(assigned), MAX_STATUS_KEYS),
+            unknown=truncate_strings(_keys_unknown_to_all(snapshots), MAX_STATUS_KEYS),
+            restart=truncate_strings(restart, MAX_STATUS_KEYS),
+            problems=truncate_strings(problems),
+            schemas=_unique(schemas),
+            release=VERSION,
+            read_keys=self._read_keys,
+            groups=self._config.groups,
+            answers=self._client.may_read(self._process.query_topic) and all_answer_queries,
+            run=self._process.run_id,
+            entries=True,
+            local=group_by_source(local),
+            failed=self._classes.triggered_calls.failed,
+            forged=_round_down_to_power_of_two(self._client.peer.forged_messages),
+        )
+
+    def _own_problems(self, *, has_name_clash: bool) -> Iterator[str]:
+        yield from self._classes.problems()
+        yield from self._process.problems()
+        with self._client.signal.lock:
+            early = self._client.peer.ended_early()
+        for scope, values in groupby(early, attrgetter("scope")):
+            keys = ", ".join(value.key for value in values)
+            yield f"expired temporary overrides early because of clock skew: push {keys} to {scope} again"
+        if has_name_clash:
+            advice = "give each a unique name with TARS_SETTINGS_INSTANCE"
+            yield f"another host is also named {self._config.instance}: {advice}"
+
+
+def _newest_rejections_first(snapshots: Sequence[Snapshot[Any]]) -> tuple[Refusal, ...]:
+    """Return the newest rejection of each class, then the second newest, and so on.
+
+    The status has room for only a few, and an operator may be waiting for the newest.
+    """
+    per_class = [reversed(snapshot.refused) for snapshot in snapshots]
+    rejections: list[Refusal] = []
+    for one_of_each in zip_longest(*per_class):
+        rejections += [rejection for rejection in one_of_each if rejection is not None]
+    return _unique(rejections)
+
+
+def _keys_unknown_to_all(snapshots: Sequence[Snapshot[Any]]) -> list[str]:
+    """Return the pushed keys that no class has."""
+    if not snapshots:
+        return []
+    first, *others = snapshots
+    unknown = list(first.unknown)
+    for other in others:
+        unknown = [key for key in unknown if key in other.unknown]
+    return unknown
+
+
+def _unique(items: Iterable[T]) -> tuple[T, ...]:
+    return tuple(dict.fromkeys(items))
+
+
+def _round_down_to_power_of_two(count: int) -> int:
+    return 1 << (count.bit_length() - 1) if count else 0
+
+
+def _local_keys(binding: Binding[Any], own: OwnValues) -> Iterator[LocalKey]:
+    """Yield the keys that the application has assigned, and then those that the class's own sources set."""
+    instance, snapshot = binding.instance, binding.snapshot
+    assigned = () if instance is None else assigned_keys(type(instance), sorted(own.paths))
+    from_sources = snapshot.local if snapshot else ()
+    for local in (*assigned, *from_sources):
+        yield local
+        name, dot, rest = local.key.partition(".")
+        if snapshot and name in binding.shared_fields:  # Operators see such a field under its variable.
+            variable = variables(type(snapshot.settings), name)[0]
+            yield local._replace(key=variable + dot + rest)
