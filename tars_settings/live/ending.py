@@ -1,5 +1,18 @@
 """What a process says and records when it leaves its name (PROTOCOL rules H3 and H6). This module does no I/O.
 
+An exit is unconfirmed until there is evidence that it is clean, or that it is a crash.
+
+===========  =====================  ===========================================  ===================================
+Exit         Pushes                 Before it leaves, the process sends          The next start finds
+===========  =====================  ===========================================  ===================================
+clean        applied or held back   its final status                             closed
+clean        one came too late      that status, with no new acknowledgement     closed
+clean        unknown                nothing                                      closed
+unconfirmed  held back              the status that has waited for a callback    closed, or stopped without `close`
+unconfirmed  any other              nothing                                      the same
+crashed      any                    a notice, unless it leaves a status behind   crashed
+===========  =====================  ===========================================  ===================================
+
 A host's first process then leaves an offline status, which names any crash. Other processes delete their status.
 """
 
@@ -27,7 +40,7 @@ class Ending(NamedTuple):
 
 CLEAN = Ending(Exit.CLEAN)
 UNCONFIRMED = Ending(Exit.UNCONFIRMED)
-NEVER_CLOSED = Ending(Exit.CLEAN, is_closed=False)
+NEVER_CLOSED = Ending(Exit.UNCONFIRMED, is_closed=False)
 
 
 class Pushes(Enum):
@@ -71,6 +84,8 @@ class ExitPlan(NamedTuple):
 _ACKNOWLEDGEMENTS = {
     (Exit.CLEAN, Pushes.APPLIED): Message.FINAL_STATUS,
     (Exit.CLEAN, Pushes.HELD_BACK): Message.FINAL_STATUS,
+    (Exit.CLEAN, Pushes.TOO_LATE): Message.FINAL_STATUS_WITHOUT_NEWS,
+    (Exit.UNCONFIRMED, Pushes.HELD_BACK): Message.HELD_STATUS,
 }
 
 
@@ -90,8 +105,6 @@ def combine(earlier: Ending, later: Ending) -> Ending:
 
     It is clean only if both are. A later clean exit shows that the application has handled an earlier exception.
     """
-    if not later.is_closed:
-        return earlier._replace(is_closed=False)
     if later.exit is Exit.CLEAN:
         return CLEAN if earlier.exit is Exit.CLEAN else UNCONFIRMED
     if later.exit is Exit.UNCONFIRMED and earlier.exit is Exit.CRASHED:

@@ -30,7 +30,8 @@ class LocalProcess:
         self._last_ending = NEVER_CLOSED
         self.run_id = token_hex(4)
         self._use_number(self._claim_number())
-        crashes = self._number.count_crashes() if not is_forked else 0
+        # Jobs, reloaders and pools share the other numbers, so those crashes say nothing about this process.
+        crashes = self._number.count_crashes() if self.is_first and not is_forked else 0
         self._crash_loop = CrashLoop(crashes, runtime.clock)
         self.follows_crash = False
         """Whether the name's previous holder started recently, and did not close its settings."""
