@@ -74,3 +74,13 @@ def test_a_failure_and_a_recovery_are_reported_without_batching() -> None:
         fleet.push("api", {"rate": 3})
         divisors.put(1)
         wait_until(lambda: not reported(fleet))
+
+
+def test_a_lambda_that_recovers_does_not_clear_the_problem_of_another(tars_fleet):
+    live = tars_fleet.join(Api)
+    live.on_change(lambda change: 1 / (change.new.rate - 2))
+    live.on_change(lambda _: int("x"))
+    tars_fleet.push("api", {"rate": 2})
+    wait_until(lambda: len(live.status.problems) == 2)
+    tars_fleet.push("api", {"rate": 3})
+    wait_until(lambda: "ZeroDivisionError" not in reported(tars_fleet) and "ValueError" in reported(tars_fleet))

@@ -80,6 +80,7 @@ def test_a_worker_that_exits_cleanly_has_applied_the_push(operator: Fleet, start
         IN_BLOCK + "os._exit(0)",
         IN_BLOCK + "os.kill(os.getpid(), signal.SIGTERM)",
         "live = join(Api).start()\nwait_for_push()\nraise ValueError",
+        "live = join(Api).start()\nwait_for_push()\nsys.exit(1)",
         AT_EXIT + "raise ValueError",
         AT_EXIT + "sys.exit(1)",
     ],
@@ -110,7 +111,7 @@ with join(Lenient) as live, join(Api):
     assert (result.applied, [it.key for it in result.refused]) == ((), ["rate"])
 
 
-def test_a_push_that_arrives_during_shutdown_is_not_applied(operator: Fleet, start: Start) -> None:
+def test_a_push_that_arrives_during_shutdown_is_neither_applied_nor_failed(operator: Fleet, start: Start) -> None:
     code = """
 from tars_settings.live import live as module
 
@@ -126,7 +127,26 @@ with join(Api) as live:
 """
     start(code)
     result = operator.push("api", {"rate": 2}, force=True)
-    assert (result.applied, result.left) == ((), WORKER)
+    assert (result.applied, result.offline, result.is_ok) == ((), WORKER, True)
+
+
+def test_a_callback_that_exits_does_not_fail_the_push(operator, start):
+    code = """
+async def restart(change):
+    sys.exit()
+
+async def main():
+    async with join(Api) as live:
+        await live.wait_until_ready_async()
+        live.on_change(restart)
+        print("ready", flush=True)
+        await asyncio.Event().wait()
+
+asyncio.run(main())
+"""
+    start(code)
+    result = operator.push("api", {"rate": 2})
+    assert (result.left, result.is_ok) == ((), True)
 
 
 def test_a_second_process_on_a_host_is_counted_and_leaves_no_status(operator: Fleet, start: Start) -> None:

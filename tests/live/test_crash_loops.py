@@ -10,6 +10,7 @@ import pytest
 from tars_settings import Fleet, Settings, join
 from tars_settings.testing import InMemoryFleet
 from tests.support.fleets import BrokerFleet
+from tests.support.pools import add_process
 from tests.support.processes import run_in_child
 from tests.support.waiting import wait_until
 from tests.support.worker_internals import get_next_timer_s
@@ -61,7 +62,7 @@ def test_from_the_second_crash_there_is_a_problem_without_a_break(memory: InMemo
             assert problems(memory)
             live.wait_until_ready()
             memory.advance(599)
-            assert problems(memory) == ["is in a crash loop"]
+            assert problems(memory) == ["crashed at its last two starts"]
             raise ValueError
 
 
@@ -107,7 +108,7 @@ def test_without_close_only_exceptions_count(fleet: BrokerFleet, code: str, is_l
     for _ in range(2):
         subprocess.run([sys.executable, "-c", PROGRAM + code], check=False)
     with join(Api) as live:
-        assert ("crash loop" in str(live.status.problems)) is is_loop
+        assert ("last two starts" in str(live.status.problems)) is is_loop
 
 
 def test_crashes_count_while_the_broker_is_down(fleet: BrokerFleet) -> None:
@@ -117,7 +118,7 @@ def test_crashes_count_while_the_broker_is_down(fleet: BrokerFleet) -> None:
             raise ValueError
         stop_completely(live)
     with join(Api) as live:
-        assert "crash loop" in str(live.status.problems)
+        assert "last two starts" in str(live.status.problems)
 
 
 @pytest.mark.posix
@@ -127,5 +128,12 @@ def test_a_forked_child_does_not_repeat_the_problem_of_its_parent(fleet: BrokerF
             raise ValueError
         stop_completely(live)
     with join(Api) as live:
-        run_in_child(lambda: wait_until(lambda: "crash loop" not in str(live.status.problems)))
-        assert "crash loop" in str(live.status.problems)
+        run_in_child(lambda: wait_until(lambda: "last two starts" not in str(live.status.problems)))
+        assert "last two starts" in str(live.status.problems)
+
+
+def test_an_additional_process_inherits_no_crashes(memory):
+    add_process(memory, Api, "pi")
+    for _ in range(2):
+        add_process(memory, Api, "pi").__exit__(ValueError, ValueError(), None)
+    assert add_process(memory, Api, "pi").status.problems == ()

@@ -36,3 +36,21 @@ def plan_without_backoff(schedule: Schedule, topic: str, now_s: float, delay_s: 
     """A replacement for `Schedule.plan`, with which a member repairs a topic again at once."""
     schedule._planned.setdefault(topic, (now_s, now_s + delay_s))
     schedule._next_s = None
+
+
+def exit_without_closing(live: Live[Any]) -> None:
+    """End a worker as the library's own `atexit` handler does."""
+    live._worker.client.close()
+    assert live._worker.client.wait_until_stopped(30)
+    live.close()  # Only frees the worker's place in this process.
+
+
+def take_first_name(live: Live[Any]) -> None:
+    """Let an additional process take the vacant first name of its host without the usual delay."""
+    worker = live._worker
+    succession = worker.process._succession
+    succession._vacancy = succession._process.find_vacancy()
+    succession.next_s = 0.0
+    old_transport = worker.client.transport
+    worker.client.wake()
+    assert worker.client.signal.wait(lambda: worker.client.transport not in (None, old_transport), 30)

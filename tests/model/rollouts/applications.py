@@ -2,6 +2,7 @@
 
 import math
 import os
+from asyncio import CancelledError
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from unittest.mock import patch
@@ -9,6 +10,7 @@ from unittest.mock import patch
 from tars_settings import Live, Settings, SettingsConfigDict
 from tests.support.faulty_links import FaultyLink, newest_link
 from tests.support.pools import add_process
+from tests.support.worker_mishaps import exit_without_closing, take_first_name
 
 DEFAULTS = {"rate": 1, "size": 2}
 LOCAL_VALUE = 3
@@ -42,6 +44,13 @@ class Fault(Enum):
     KILL = auto()
     """The process vanishes, and the broker notices."""
     EXIT = auto()
+    CANCEL = auto()
+    """Its task is cancelled, which leaves the exit unconfirmed."""
+    EXIT_WITHOUT_CLOSING = auto()
+    OVERLAPPING_RESTART = auto()
+    """A new process starts before the old one exits, and then takes its name."""
+    RUN_JOB = auto()
+    """Another process of the host joins, and exits cleanly."""
     HANG = auto()
     """The process or its link stops, and the broker does not notice."""
     GO_SILENT = auto()
@@ -54,15 +63,22 @@ class Fault(Enum):
     CHILD_EXITS = auto()
     CHILD_CRASHES = auto()
     CHILD_IS_KILLED = auto()
+    CHILD_NEVER_CLOSES = auto()
     CHILD_STARTS = auto()
     """A pool replaces one of its missing processes."""
     CHILD_HANDS_OVER = auto()
     """A process exits cleanly after its replacement has started, so the replacement has another number."""
 
 
-DEPARTURES = (Fault.CRASH, Fault.KILL, Fault.EXIT)
-CHILD_DEPARTURES = {Fault.CHILD_CRASHES: Fault.CRASH, Fault.CHILD_IS_KILLED: Fault.KILL, Fault.CHILD_EXITS: Fault.EXIT}
-CHILD_FAILURES = (Fault.CHILD_CRASHES, Fault.CHILD_IS_KILLED)
+UNCLEAN_DEPARTURES = (Fault.CRASH, Fault.KILL, Fault.CANCEL, Fault.EXIT_WITHOUT_CLOSING)
+DEPARTURES = (*UNCLEAN_DEPARTURES, Fault.EXIT)
+CHILD_DEPARTURES = {
+    Fault.CHILD_CRASHES: Fault.CRASH,
+    Fault.CHILD_IS_KILLED: Fault.KILL,
+    Fault.CHILD_EXITS: Fault.EXIT,
+    Fault.CHILD_NEVER_CLOSES: Fault.EXIT_WITHOUT_CLOSING,
+}
+CHILD_FAILURES = (Fault.CHILD_CRASHES, Fault.CHILD_IS_KILLED, Fault.CHILD_NEVER_CLOSES)
 
 
 @dataclass
@@ -127,25 +143,27 @@ class Application:
                 return not self.is_responsive
             case Fault.GO_SILENT | Fault.LOSE_ONE_QUERY:
                 return self.takes_queries and self.is_responsive
-            case Fault.REPORT_PROBLEM:
-                return not self.has_problem
-            case Fault.CLEAR_PROBLEM:
-                return self.has_problem
+            case Fault.REPORT_PROBLEM | Fault.CLEAR_PROBLEM:
+                return self.has_problem == (fault is Fault.CLEAR_PROBLEM)
+            case Fault.OVERLAPPING_RESTART | Fault.RUN_JOB:
+                return self.kind is Kind.PLAIN and not self.has_problem
             case Fault.CHILD_STARTS:
                 return self.lacks_children
-            case Fault.CHILD_EXITS | Fault.CHILD_CRASHES | Fault.CHILD_IS_KILLED | Fault.CHILD_HANDS_OVER:
+            case _ if fault in (*CHILD_DEPARTURES, Fault.CHILD_HANDS_OVER):
                 return bool(self.children)
         return True
 
     def suffer(self, fault, fleet):
         """Block until everything that the fault causes has reached the operators."""
         match fault:
-            case Fault.CRASH | Fault.KILL | Fault.EXIT:
+            case _ if fault in DEPARTURES:
                 self._leave(fault, fleet)
-            case Fault.CHILD_EXITS | Fault.CHILD_CRASHES | Fault.CHILD_IS_KILLED:
+            case _ if fault in CHILD_DEPARTURES:
                 _stop(self.children.pop(), CHILD_DEPARTURES[fault])
             case Fault.CHILD_STARTS | Fault.CHILD_HANDS_OVER:
                 self._start_child(fleet, hands_over=fault is Fault.CHILD_HANDS_OVER)
+            case Fault.OVERLAPPING_RESTART | Fault.RUN_JOB:
+                self._run_second_process(fleet, is_job=fault is Fault.RUN_JOB)
             case Fault.HANG:
                 self.link.freeze()
             case Fault.GO_SILENT | Fault.LOSE_ONE_QUERY:
@@ -175,12 +193,23 @@ class Application:
         if hands_over:
             _stop(self.children.pop(0), Fault.EXIT)
 
+    def _run_second_process(self, fleet, *, is_job):
+        second = add_process(fleet, App, self.name, [self.group])
+        if is_job:
+            second.close()
+            return
+        _stop(self, Fault.EXIT)
+        fleet.settle()
+        take_first_name(second)
+        fleet.settle()
+        self.live, self.link = second, newest_link(fleet)
+
     def _leave(self, fault, fleet):
         while self.children:
             _stop(self.children.pop(), fault)
             fleet.settle()
         _stop(self, fault)
-        self.live, self.has_problem, self.has_failed = None, False, fault is not Fault.EXIT
+        self.live, self.has_problem, self.has_failed = None, False, fault in (Fault.CRASH, Fault.KILL)
 
 
 def _stop(process, fault):
@@ -188,5 +217,7 @@ def _stop(process, fault):
     if fault is Fault.KILL:
         process.link.cut()
         process.link.thaw()
-    error = {Fault.CRASH: ZeroDivisionError(), Fault.KILL: SystemExit(137), Fault.EXIT: None}[fault]
+    if fault is Fault.EXIT_WITHOUT_CLOSING:
+        exit_without_closing(process.live)
+    error = {Fault.CRASH: ZeroDivisionError(), Fault.KILL: SystemExit(137), Fault.CANCEL: CancelledError()}.get(fault)
     process.live.__exit__(error and type(error), error, None)

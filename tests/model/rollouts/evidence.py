@@ -6,7 +6,7 @@ Nothing here reads a status, a result or the history. In the few cases between t
 from collections import Counter
 from dataclasses import dataclass, field
 
-from tests.model.rollouts.applications import CHILD_FAILURES, DEPARTURES, Application, Fault
+from tests.model.rollouts.applications import CHILD_FAILURES, DEPARTURES, UNCLEAN_DEPARTURES, Application, Fault
 
 
 @dataclass
@@ -47,11 +47,11 @@ class Evidence:
             return  # It does not have the value yet, so the value is not the cause.
         if fault in DEPARTURES:
             self._departed.add(application)
-        if fault in (Fault.CRASH, Fault.KILL, Fault.REPORT_PROBLEM, *CHILD_FAILURES):
+        if fault in (*UNCLEAN_DEPARTURES, Fault.REPORT_PROBLEM, *CHILD_FAILURES):
             self._incidents.append(f"{application}: {fault.name}")
         if fault is Fault.CHILD_EXITS:
             self._recycling.add(application)
-        if fault is Fault.EXIT:
+        if fault in (Fault.EXIT, Fault.OVERLAPPING_RESTART):
             self._clean_exits[application] += 1
             if self._clean_exits[application] > 1:
                 self._incidents.append(f"{application} exited more than once")

@@ -15,6 +15,8 @@ SEQUENCES = (
     (Fault.EXIT, Fault.RETURN),
     (Fault.CRASH, Fault.RETURN),
     (Fault.KILL, Fault.RETURN),
+    (Fault.CANCEL, Fault.RETURN),
+    (Fault.EXIT_WITHOUT_CLOSING, Fault.RETURN),
     (Fault.RETURN, Fault.CRASH),
     (Fault.RETURN, Fault.EXIT),
     (Fault.RETURN, Fault.HANG),
@@ -27,6 +29,7 @@ POOL_SEQUENCES = (
     (Fault.CHILD_EXITS, Fault.CHILD_STARTS),
     (Fault.CHILD_EXITS, Fault.CHILD_EXITS, Fault.CHILD_STARTS, Fault.CHILD_STARTS),
     (Fault.CHILD_CRASHES, Fault.CHILD_STARTS),
+    (Fault.CHILD_NEVER_CLOSES, Fault.CHILD_STARTS),
     (Fault.CHILD_IS_KILLED, Fault.CHILD_STARTS),
 )
 MAX_REQUESTS = 14

@@ -34,6 +34,9 @@ FATAL = {
     "crash and restart": ({}, {WEST_ENDS: hit("west-1", Fault.CRASH, Fault.RETURN)}),
     "kill in an earlier stage": ({}, {EAST_ENDS: hit("west-1", Fault.KILL)}),
     "two clean exits": ({}, {WEST_BEGINS: hit("west-1", Fault.EXIT, Fault.RETURN, Fault.EXIT, Fault.RETURN)}),
+    "cancellation and restart": ({}, {WEST_ENDS: hit("west-1", Fault.CANCEL, Fault.RETURN)}),
+    "restart without closing": ({}, {WEST_ENDS: hit("west-1", Fault.EXIT_WITHOUT_CLOSING, Fault.RETURN)}),
+    "child never closes": (POOL, {WEST_ENDS: hit("west-1", Fault.CHILD_NEVER_CLOSES, Fault.CHILD_STARTS)}),
     "hang": ({}, {WEST_ENDS: hit("west", Fault.HANG)}),
     "hang before the stage": ({}, {WEST_ENDS: hit("east-1", Fault.HANG)}),
     "one silent canary": ({}, {EAST_ENDS: hit("east-2", Fault.GO_SILENT)}),
@@ -57,6 +60,9 @@ FATAL = {
 HARMLESS = {
     "nothing": ({}, Script()),
     "one clean exit": ({}, west_only({WEST_BEGINS: hit("west-1", Fault.EXIT), WEST_ENDS: hit("west-1", Fault.RETURN)})),
+    "overlapping restart": ({}, west_only({WEST_MIDDLE: hit("west-1", Fault.OVERLAPPING_RESTART)})),
+    "jobs": ({}, west_only({WEST_MIDDLE: hit("west-1", Fault.RUN_JOB, Fault.RUN_JOB)})),
+    "job and restart": ({}, west_only({WEST_MIDDLE: hit("west-1", Fault.RUN_JOB, Fault.EXIT, Fault.RETURN)})),
     "hang that ends": ({}, west_only({WEST_BEGINS: hit("west", Fault.HANG), WEST_ENDS: hit("west", Fault.RETURN)})),
     "one lost query": ({}, west_only({WEST_ENDS: hit("west", Fault.LOSE_ONE_QUERY)})),
     "silence before the stage": (
