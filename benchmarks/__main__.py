@@ -15,7 +15,7 @@ from tempfile import TemporaryDirectory
 from benchmarks.report import Options, format_report
 
 RESULTS = Path(__file__).parent / "results.rst"
-PARTS = ("latency", "network", "processes", "scale", "metered")
+PARTS = ("latency", "network", "processes", "application", "scale", "metered")
 PROGRAMS = ("etcd", "etcdctl", "mosquitto", "openssl")
 INSTALL = """Install the programs from Debian or conda-forge:
     sudo apt install etcd-server etcd-client mosquitto openssl

@@ -12,8 +12,8 @@ from packaging.utils import canonicalize_name
 from packaging.version import Version
 
 ROOT = Path(__file__).parents[2]
-EXTRA_OF = {"cli": "cli", "ui": "ui", "testing/plugin.py": "test"}
-"""The extra whose packages a part of the library may also import. Only pytest loads the plugin."""
+EXTRA_OF = {"cli": "cli", "ui": "ui", "testing/plugin.py": "test", "integrations/celery.py": "test"}
+"""The extra whose packages a part of the library may also import. Only its users load a plugin or an integration."""
 
 REPAIRED = [
     ("PyNaCl", "1.6.2", "CVE-2025-69277"),
