@@ -177,3 +177,28 @@ def test_a_crash_is_remembered_although_atexit_closes_the_worker(operator: Fleet
     operator.push("api", {"rate": 3}, force=True, timeout_s=0)
     with join(Api) as live:
         assert has_waited_after_a_crash(live) is is_crash
+
+
+def test_a_callback_that_raises_during_the_exit_fails_the_push(operator, start):
+    code = """
+import threading
+from tars_settings.live import worker
+from tars_settings.connection import client
+
+worker.LAST_CALL_WAIT_S = client.CLOSE_TIMEOUT_S = 30
+stop = threading.Event()
+
+def fail(change):
+    stop.set()
+    wait_for_state(live, lambda: live._worker.client.is_closed)
+    raise ValueError
+
+with join(Api) as live:
+    live.wait_until_ready()
+    live.on_change(fail)
+    print("ready", flush=True)
+    stop.wait()
+"""
+    start(code)
+    result = operator.push("api", {"rate": 2})
+    assert (result.applied, [failure.worker for failure in result.failed]) == ((), list(WORKER))
