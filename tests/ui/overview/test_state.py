@@ -341,3 +341,14 @@ def test_rejections_with_different_limits_are_different_problems(lamps: InMemory
     lamps.join(StricterLampSettings, instance="b")
     lamps.push("lamp", {"level": 9}, force=True)
     assert [problem.count for problem in home(lamps).worker_problems.listed] == [1, 1]
+
+
+def test_a_crash_has_its_time_and_no_offer_to_undo_the_fix(tars_fleet):
+    live = tars_fleet.join(GatewaySettings)
+    tars_fleet.push("gateway", {"poll_s": 5})
+    live.__exit__(KeyError, KeyError(), None)
+    tars_fleet.settle()
+    assert listed_changes(tars_fleet) == [("gateway", "poll_s")]
+    tars_fleet.roll_back("gateway")
+    [problem] = home(tars_fleet).worker_problems.listed
+    assert (problem.changes, problem.exited_at) == ([], tars_fleet.workers()[0].status.at)

@@ -184,6 +184,19 @@ def test_a_rollout_that_would_be_refused_is_not_offered(page: Page, ben: Fleet) 
     expect(start).to_be_enabled()
 
 
+def test_an_invalid_value_has_no_green_tick(page: Page, ben: Fleet) -> None:
+    def claim_success(route):
+        route.fulfill(json=route.fetch().json() | {"summary": "All workers", "is_complete": True})
+
+    page.route("**/api/preview", claim_success)
+    control(page, "vad_threshold").fill("0.66")
+    expect(page.locator(".impact .complete")).to_be_visible()
+    control(page, "vad_threshold").fill("7")
+    expect(page.get_by_role("form")).to_contain_text("must be at most")
+    expect(page.locator(".impact .complete")).to_have_count(0)
+    page.unroute_all(behavior="ignoreErrors")
+
+
 def test_on_a_phone_the_diff_is_in_view_before_the_button(page: Page) -> None:
     set_screen(page, 390, height=700)
     control(page, "vad_threshold").fill("0.67")
