@@ -76,3 +76,47 @@ def test_without_the_fixture():
 def test_a_push_does_not_hang_under_freezegun(tmp_path: Path) -> None:
     (tmp_path / "test_frozen.py").write_text(FROZEN_TESTS)
     assert "4 passed" in run(tmp_path, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--timeout", "30")
+
+
+ISOLATED_TESTS = """
+import asyncio, unittest
+from functools import cache
+
+import pytest
+from pydantic import BaseModel
+from tars_settings import Settings, fetch, join
+from tars_settings.testing import override
+
+class Audio(BaseModel):
+    gain: int = 1
+
+class App(Settings, service="app"):
+    rate: int = 1
+    audio: Audio = Audio()
+
+settings = fetch(App)
+audio = settings.audio
+get_settings = cache(lambda: fetch(App))
+seen = []
+
+@pytest.mark.parametrize("value", [2, 3])
+def test_a_push(tars_fleet, value):
+    assert (settings.rate, audio.gain, get_settings().rate) == (1, 1, 1)
+    with join(settings), join(get_settings()):
+        tars_fleet.push("app", {"rate": value, "audio.gain": value})
+        assert (settings.rate, audio.gain, get_settings().rate) == (value, value, value)
+
+class TestAsync(unittest.IsolatedAsyncioTestCase):
+    @override(App, rate=7)
+    async def test_an_override(self):
+        await asyncio.sleep(0)
+        seen.append(settings.rate)
+
+def test_afterwards():
+    assert (seen, settings.rate) == ([7], 1)
+"""
+
+
+def test_tests_are_isolated_and_async_ones_really_run(tmp_path):
+    (tmp_path / "test_isolated.py").write_text(ISOLATED_TESTS)
+    assert "4 passed" in run(tmp_path, "-m", "pytest", "-q", "-p", "no:cacheprovider")
