@@ -46,7 +46,7 @@ def test_the_first_release_cannot_override_an_epoch_above_its_limit(old: OldRele
         assert old_push(old, fleet, "en", exit_code=1) == 2**32
 
 
-@pytest.mark.parametrize("old", ["839e3d8"], indirect=True)
+@pytest.mark.parametrize("old", ["0.4.0"], indirect=True)
 def test_a_push_makes_up_the_time_that_a_capped_step_did_not_count(old: OldRelease, tmp_path: Path) -> None:
     with Mosquitto() as broker:
         fleet = BrokerFleet(broker, tmp_path, writers=2, age_s=1000 * DAY_S)

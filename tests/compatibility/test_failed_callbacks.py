@@ -6,13 +6,13 @@ import subprocess
 import pytest
 
 from tests.compatibility.released_fleet import ReleasedFleet
-from tests.compatibility.releases import commits_before
+from tests.compatibility.releases import releases_before
 from tests.compatibility.settings import SttSettings
 from tests.support.old_release import OldRelease
 from tests.support.runtimes import SetRuntime
 
 
-@pytest.mark.parametrize("old", commits_before("461f309"), indirect=True)
+@pytest.mark.parametrize("old", releases_before("0.7.0"), indirect=True)
 def test_an_old_operator_reads_the_status_of_a_worker_whose_callback_failed(
     old: OldRelease, fleet: ReleasedFleet, set_runtime: SetRuntime
 ) -> None:

@@ -7,14 +7,14 @@ import pytest
 
 from tars_settings import Live
 from tests.compatibility.released_fleet import ReleasedFleet
-from tests.compatibility.releases import COMMITS, commits_before, commits_since
+from tests.compatibility.releases import VERSIONS, releases_before, releases_since
 from tests.compatibility.settings import SttSettings
 from tests.support.old_release import OldRelease
 from tests.support.runtimes import change_runtime
 from tests.support.waiting import wait_until
 
 
-@pytest.mark.parametrize("old", commits_before("adde6cc"), indirect=True)
+@pytest.mark.parametrize("old", releases_before("0.5.0"), indirect=True)
 def test_an_old_operator_sees_a_worker_that_exited_cleanly_as_offline(
     old: OldRelease, fleet: ReleasedFleet, new_worker: Live[SttSettings]
 ) -> None:
@@ -31,7 +31,7 @@ def test_an_old_operator_sees_a_worker_that_exited_cleanly_as_offline(
     assert not any(worker.get("problems") for worker in workers)
 
 
-@pytest.mark.parametrize("old", commits_since("adde6cc"), indirect=True)
+@pytest.mark.parametrize("old", releases_since("0.5.0"), indirect=True)
 def test_an_operator_since_0_5_0_sees_that_a_worker_applied_a_push_before_it_exited(
     old: OldRelease, fleet: ReleasedFleet, new_worker: Live[SttSettings]
 ) -> None:
@@ -43,7 +43,7 @@ def test_an_operator_since_0_5_0_sees_that_a_worker_applied_a_push_before_it_exi
     assert (result["applied"], result["left"]) == (["stt-worker@cellar"], [])
 
 
-@pytest.mark.parametrize("old", COMMITS, indirect=True)
+@pytest.mark.parametrize("old", VERSIONS, indirect=True)
 def test_an_old_operator_reads_an_offline_status_that_names_schemas(old, fleet, new_worker):
     new_worker.close()
     wait_until(lambda: "stt-worker@cellar" in old.read(fleet.ben, "push", "stt-worker", "language=en")["offline"])

@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from tars_settings.storage.last_known_good import LastKnownGood
-from tests.compatibility.releases import COMMITS
+from tests.compatibility.releases import VERSIONS
 from tests.support.old_release import OldRelease
 
 KEY = b"k" * 32
@@ -24,7 +24,7 @@ files.save("stt", b"from the old version")
 """
 
 
-@pytest.mark.parametrize("old", COMMITS, indirect=True)
+@pytest.mark.parametrize("old", VERSIONS, indirect=True)
 def test_old_and_new_versions_take_turns_saving(old: OldRelease, tmp_path: Path) -> None:
     directory, expected = tmp_path / "last-known-good", tmp_path / "expected"
     expected.write_bytes(content := Random(1).randbytes(20_000))

@@ -6,12 +6,12 @@ import subprocess
 import pytest
 
 from tests.compatibility.released_fleet import ReleasedFleet
-from tests.compatibility.releases import COMMITS
+from tests.compatibility.releases import VERSIONS
 from tests.compatibility.settings import SttSettings
 from tests.support.old_release import OldRelease, OldWorker
 
 
-@pytest.mark.parametrize("old", COMMITS, indirect=True)
+@pytest.mark.parametrize("old", VERSIONS, indirect=True)
 def test_an_old_operator_reads_a_status_with_local_settings(old: OldRelease, fleet: ReleasedFleet) -> None:
     fleet.workers.join("cellar", SttSettings, STT_LANGUAGE="de")
     assert fleet.ben.read("list", "stt-worker", "language")[0]["set_locally"] == 1

@@ -7,7 +7,7 @@ from tests.compatibility.temporary_unset_settings import StudioSettings
 from tests.support.old_release import OldRelease
 
 
-@pytest.mark.parametrize("old", ["adde6cc"], indirect=True, ids=["0.5.0"])
+@pytest.mark.parametrize("old", ["0.5.0"], indirect=True)
 def test_an_old_worker_keeps_the_entry_only_while_the_unset_lasts(old: OldRelease, fleet: ReleasedFleet) -> None:
     new_worker = fleet.workers.join("cellar", StudioSettings)
     with old.start_worker(StudioSettings, fleet.workers.environment("attic")) as old_worker:

@@ -14,6 +14,7 @@ from tests.simulator import fleet as today
 from tests.simulator import histories
 from tests.simulator.releases import RELEASES, MixedFleet, Release
 from tests.simulator.storm import Farewell, Rush, Storm
+from tests.support.history import VERSIONS
 
 KINDS = {8: Rush, 9: Farewell}
 """By the last digit of the seed. All other storms are of the general kind."""
@@ -44,10 +45,12 @@ def main() -> int:
     parser.add_argument("--storms", type=int, default=10_000)
     parser.add_argument("--first", type=int, default=0, help="the first seed")
     parser.add_argument("--histories", action="store_true", help="try all histories of a small fleet, not storms")
-    parser.add_argument("--with", dest="commits", nargs="+", default=[], help="earlier releases in the same fleet")
+    parser.add_argument(
+        "--with", dest="versions", nargs="+", choices=VERSIONS, default=[], help="earlier releases in the same fleet"
+    )
     arguments = parser.parse_args()
     with TemporaryDirectory() as directory:
-        RELEASES.extend(Release(commit, Path(directory)) for commit in arguments.commits)
+        RELEASES.extend(Release(version, Path(directory)) for version in arguments.versions)
         if arguments.seed is not None:
             run(arguments.seed, arguments.trace)
             return 0
@@ -56,7 +59,7 @@ def main() -> int:
                 problems = list(filter(None, pool.imap(histories.fails, histories.list_histories(), chunksize=50)))
             print(*problems, f"{len(problems)} histories failed", sep="\n")
             return int(len(problems) > 0)
-        started_s, failures, options = time.monotonic(), 0, " ".join(["--with", *arguments.commits] * bool(RELEASES))
+        started_s, failures, options = time.monotonic(), 0, " ".join(["--with", *arguments.versions] * bool(RELEASES))
         seeds = range(arguments.first, arguments.first + arguments.storms)
         with get_context("fork" if RELEASES else None).Pool() as pool:
             for seed, problem in zip(seeds, pool.imap(fails, seeds, chunksize=8), strict=True):

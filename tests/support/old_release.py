@@ -1,6 +1,6 @@
 """An earlier release beside today's. Its source comes from git, its libraries are those of this environment.
 
-old = extract_release(directory, "73ce17e")
+old = extract_release(directory, "0.1.0")
 old.type(ann, "push", "stt-worker", "language=de")      # as `ann.type(...)`, with the old release on Ann's computer
 with old.start_worker(SttSettings, environment) as worker:
     worker.settings                                     # {"language": "de", "vad_threshold": 0.5, ...}
@@ -18,9 +18,8 @@ from typing import Any, Self
 
 from tars_settings import Settings
 from tests.support.command_line import Person
+from tests.support.history import archive
 
-COMMIT = "73ce17e"
-ROOT = Path(__file__).parents[2]
 COMMAND = [sys.executable, "-m", "tars_settings"]
 TIMEOUT_S = 60
 
@@ -37,22 +36,20 @@ with join(model) as live:
 """
 
 
-def extract_release(parent: Path, commit: str) -> "OldRelease":
+def extract_release(parent: Path, version: str) -> "OldRelease":
     """Return a release whose source is in a folder of *parent*. Idempotent, and safe in concurrent processes.
 
-    Raises LookupError if git does not have the source, for example after a shallow clone.
+    Raises MissingHistoryError if git does not have the source, for example after a shallow clone.
     """
-    directory = parent / commit
+    directory = parent / version
     if directory.exists():
         return OldRelease(directory)
-    archive = subprocess.run(["git", "archive", commit, "tars_settings"], cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode:
-        raise LookupError(f"git does not have the release {commit}: {archive.stderr.decode().strip()}")
+    source = archive(version, "tars_settings")
     parent.mkdir(exist_ok=True)
     with TemporaryDirectory(dir=parent) as temporary:
-        extracted = Path(temporary, commit)
+        extracted = Path(temporary, version)
         extracted.mkdir()
-        subprocess.run(["tar", "x", "-C", extracted], input=archive.stdout, check=True)
+        subprocess.run(["tar", "x", "-C", extracted], input=source, check=True)
         try:
             extracted.rename(directory)
         except OSError:

@@ -1,0 +1,32 @@
+"""The released versions, and their source in the git history."""
+
+import subprocess
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+COMMITS = {
+    "0.1.0": "73ce17e",
+    "0.2.0": "bf01797",
+    "0.3.0": "3abfe96",
+    "0.4.0": "839e3d8",
+    "0.5.0": "adde6cc",
+    "0.6.0": "5ded29b",
+    "0.7.0": "461f309",
+}
+VERSIONS = list(COMMITS)
+"""Oldest first."""
+
+
+class MissingHistoryError(LookupError):
+    """It skips a test, except with `--release`."""
+
+
+def archive(version: str, *paths: str) -> bytes:
+    """Return some folders of a release as a tar archive. Raises MissingHistoryError."""
+    command = ["git", "archive", COMMITS[version], *paths]
+    try:
+        return subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout
+    except (FileNotFoundError, subprocess.CalledProcessError) as error:
+        raise MissingHistoryError(
+            "old releases were NOT tested, because the git history is missing: use a full clone"
+        ) from error
