@@ -159,3 +159,11 @@ def test_building_a_schema_calls_no_factory() -> None:
     calls = []
     schema_of(application(Db, Field(default_factory=lambda: calls.append(1))))
     assert not calls
+
+
+def test_the_tag_of_a_default_selects_its_member_of_a_union():
+    def member(tag, port):
+        return Schema("object", properties={"kind": Schema(const=tag), "port": Schema("integer", default=port)})
+
+    union = Schema(any_of=(member("tcp", 1), member("tls", 2)), default={"kind": "tls", "port": 2})
+    assert find_default([Schema("object", properties={"link": union})], "link.port", {}).value == 2

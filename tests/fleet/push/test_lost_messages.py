@@ -243,18 +243,27 @@ def sign_together(monkeypatch: pytest.MonkeyPatch) -> Callable[[], None]:
 
 @pytest.mark.parametrize(("former_bytes", "new_bytes"), [(45_000, 100), (100, 45_000)], ids=["room", "did not fit"])
 def test_two_hosts_that_push_with_one_key_leave_a_message_that_every_broker_keeps(
-    fleet: BrokerFleet, sign_together: Callable[[], None], former_bytes: int, new_bytes: int
+    fleet: BrokerFleet, monkeypatch: pytest.MonkeyPatch, former_bytes: int, new_bytes: int
 ) -> None:
+    """The first host pushes after the second has signed its journal, and before that one is published."""
+    write, accepted = OperatorClient.write, {}
+
     def is_accepted(operator: Fleet, key: str) -> bool:
         try:
             return operator.push("web", {key: random_text(new_bytes)}, force=True).is_stored
         except PushError:
             return False
 
-    with fleet.operator("one") as one, fleet.operator("two") as two, ThreadPoolExecutor() as pool:
+    def write_after_the_first_host(client: OperatorClient, *arguments: Any) -> None:
+        monkeypatch.setattr(OperatorClient, "write", write)
+        accepted["a"] = is_accepted(one, "a")
+        wait_until(lambda: "a" in two.values("web"))
+        write(client, *arguments)
+
+    with fleet.operator("one") as one, fleet.operator("two") as two:
         one.push("web", {"voice": random_text(former_bytes)}, force=True)
-        sign_together()
-        accepted = dict(zip("ab", pool.map(is_accepted, (one, two), "ab"), strict=True))
+        monkeypatch.setattr(OperatorClient, "write", write_after_the_first_host)
+        accepted["b"] = is_accepted(two, "b")
         expected = {"voice", *(key for key in accepted if accepted[key])}
         wait_until(lambda: one.values("web").keys() == expected)
         wait_until(lambda: max(map(len, fleet.broker.retained().values())) <= MAX_JOURNAL_BYTES)

@@ -26,3 +26,17 @@ def test_an_abort_needs_a_known_rollout_and_the_grants_for_its_stages() -> None:
         assert aborted.state == "aborted"
         assert all(part in aborted.outcome for part in ("stopped by", "bob", "oncall", "too slow"))
         assert (live.current.rate, live.current.burst) == (9, 1)
+
+
+def test_an_operator_with_an_outdated_view_finds_the_rollout() -> None:
+    with owned_fleet() as owner:
+        live = owner.join(ApiSettings, instance="hall")
+        with colleague(owner, "oncall") as bob:
+            bob.snapshot("api", "api@hall")
+            with owner.broker.lock:
+                link = owner.broker.connections[-1]
+                link.subscriptions = {topic for topic in link.subscriptions if "/_status/" in topic}
+            abandon_rollout(owner, "api", {"rate": 9}, ["hall"])
+            assert bob.snapshot().rollouts("api") == []
+            assert bob.abort_rollout("api").state == "aborted"
+        assert live.current.rate == 1

@@ -208,4 +208,5 @@ class History:
         world.start("spare", self.release)
         self._check_values("spare")
         world.stop("spare")
-        del world.broker.retained[status]  # `status --forget` would delete the old schemas too.
+        with world.broker.lock:
+            del world.broker.retained[status]  # `status --forget` would delete the old schemas too.

@@ -143,6 +143,8 @@ def test_a_read_only_user_is_told_and_sends_nothing(open_page: OpenPage, ben: Fl
 
 
 def test_a_canary_rollout_starts_from_the_panel(page: Page, ben: Fleet, workers: dict[str, WorkerProcess]) -> None:
+    # Any preview, even one that is already under way, could find the running rollout and disable the button.
+    page.route("**/api/preview", lambda route: route.fulfill(json=route.fetch().json() | {"refusal": ""}))
     control(page, "vad_threshold").fill("0.65")
     page.get_by_role("radio", name="Canary first").check()
     page.get_by_role("button", name="Remove rev-b").click()
@@ -153,8 +155,6 @@ def test_a_canary_rollout_starts_from_the_panel(page: Page, ben: Fleet, workers:
     expect(page.get_by_role("form").locator("code")).to_have_text(command)
     start = page.get_by_role("button", name="Start rollout on rev-b")
     page.route("**/api/rollout", lambda route: (route.fetch(), route.abort()), times=1)
-    # A new preview would find the running rollout, and disable the button before the request is repeated.
-    page.route("**/api/preview", lambda route: route.fulfill(json={}))
     start.click()
     expect(page.get_by_role("status")).to_have_text("No response")
     expect(page.locator(".rollout")).to_be_visible()
@@ -169,6 +169,7 @@ def test_a_canary_rollout_starts_from_the_panel(page: Page, ben: Fleet, workers:
     assert page.locator("progress").last.evaluate("bar => bar.position") == 0, "Firefox fills an indeterminate bar"
     ben.abort_rollout("stt-worker")
     expect(page.get_by_text("Rollout started")).to_have_count(0)
+    page.unroute_all(behavior="ignoreErrors")
 
 
 def test_a_rollout_that_would_be_refused_is_not_offered(page: Page, ben: Fleet) -> None:
