@@ -28,7 +28,7 @@ jobs:
       - name: Let root read the history
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - name: Install micromamba, which provides the other Python versions
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: ./.ci/run

@@ -14,6 +14,8 @@ def find_program(name: str, *alternatives: str) -> str:
     Without any, the test is skipped, or fails if root runs it: root can install programs. CI runs as root, so it skips
     no test.
     """
+    if os.environ.get("TEST_WITHOUT_PROGRAMS"):
+        pytest.skip(f"the quick run does not start {name}")
     names = (name, *alternatives)
     for candidate in names:
         if path := shutil.which(candidate, path=f"{os.environ.get('PATH', '')}:{SYSTEM_DIRECTORIES}"):
