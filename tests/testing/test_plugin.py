@@ -83,7 +83,7 @@ import asyncio, unittest
 from functools import cache
 
 import pytest
-from pydantic import BaseModel
+from pydantic import BaseModel, RootModel
 from tars_settings import Settings, fetch, join
 from tars_settings.testing import override
 
@@ -93,6 +93,7 @@ class Audio(BaseModel):
 class App(Settings, service="app"):
     rate: int = 1
     audio: Audio = Audio()
+    tags: RootModel[list[str]] = RootModel[list[str]]([])
 
 settings = fetch(App)
 audio = settings.audio
@@ -105,6 +106,11 @@ def test_a_push(tars_fleet, value):
     with join(settings), join(get_settings()):
         tars_fleet.push("app", {"rate": value, "audio.gain": value})
         assert (settings.rate, audio.gain, get_settings().rate) == (value, value, value)
+
+def test_a_patched_value(tars_fleet, monkeypatch):
+    monkeypatch.setattr(settings, "rate", 9)
+    with join(settings):
+        tars_fleet.push("app", {"audio.gain": 2})
 
 class TestAsync(unittest.IsolatedAsyncioTestCase):
     @override(App, rate=7)
@@ -119,4 +125,4 @@ def test_afterwards():
 
 def test_tests_are_isolated_and_async_ones_really_run(tmp_path):
     (tmp_path / "test_isolated.py").write_text(ISOLATED_TESTS)
-    assert "4 passed" in run(tmp_path, "-m", "pytest", "-q", "-p", "no:cacheprovider")
+    assert "5 passed" in run(tmp_path, "-m", "pytest", "-q", "-p", "no:cacheprovider")
