@@ -1,9 +1,9 @@
 /** The workers' problems, each with its remedy and the recent changes to the affected workers. */
 
-import { h, quote, time } from "../common/dom.js";
+import { h, quote } from "../common/dom.js";
 import { linkTo, linkWorkers, logAddress, OVERVIEW } from "../common/links.js";
 import { shorten } from "../common/lists.js";
-import { count, digits, shortName } from "../common/text.js";
+import { clockTime, count, digits, shortName } from "../common/text.js";
 import { historyEntry } from "../history/entry.js";
 
 const SHORT_PROBLEMS = 3;
@@ -26,7 +26,7 @@ function problemRow(problem, shown) {
   const { service, text, remedy, changes, exited_at: exitedAt } = problem;
   return h("li", { key: `${service} ${text}` },
     h("p", {}, h("strong", {}, subject(problem, shown), predicate(problem)),
-      exitedAt > 0 && h("span", { class: "soft" }, " · ", time(exitedAt))),
+      exitedAt > 0 && h("span", { class: "soft" }, " · ", clockTime(exitedAt))),
     remedy && h("p", { class: "soft" }, remedy.split("`").map((part, i) => (i % 2 ? h("span", { class: "mono" }, part) : part)), "."),
     changes.length > 0 && changeList(problem, shown === OVERVIEW));
 }
