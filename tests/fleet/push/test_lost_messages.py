@@ -257,7 +257,6 @@ def test_two_hosts_that_push_with_one_key_leave_a_message_that_every_broker_keep
     def write_after_the_first_host(client: OperatorClient, *arguments: Any) -> None:
         monkeypatch.setattr(OperatorClient, "write", write)
         accepted["a"] = is_accepted(one, "a")
-        wait_until(lambda: "a" in two.values("web"))
         write(client, *arguments)
 
     with fleet.operator("one") as one, fleet.operator("two") as two:
