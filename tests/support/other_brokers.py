@@ -15,18 +15,17 @@ from typing import Self
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
 from tars_settings.errors import BrokerError
-from tests.docs.reader import read_file
+from tests.docs.reader import DOCS, read_file
 from tests.support.brokers import free_port
 from tests.support.waiting import wait_until
 
 START_TIMEOUT_S = 90.0
-PAGES = {"nats-1.conf": "reference/brokers.rst", "nats.env": "reference/brokers.rst"}
-"""The page of each configuration file that is not in the high-availability guide."""
 
 
 def read_example(name: str) -> str:
     """Return a configuration file from the documentation."""
-    return read_file(PAGES.get(name, "run/high-availability.rst"), name)
+    example = DOCS / "examples" / name
+    return example.read_text("utf-8") if name.startswith("nats") else read_file("run/high-availability.rst", name)
 
 
 class Server:
