@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tars_settings.protocol.journal import Delta
-from tars_settings.protocol.merge import merge
+from tars_settings.protocol.merge import Assignment, merge, sets_value_at
 from tests.simulator import reference
 from tests.simulator.fleet import CIPHER, COLLEAGUE, FLEET_KEY, NARROW, OPS, sign_deltas
 from tests.simulator.world import SERVICE, TOPICS
@@ -67,3 +67,8 @@ def test_a_push_counts_only_if_its_writer_may_set_all_its_keys() -> None:
     journal = sign_deltas(NARROW, Delta(1, 0, values={"evil.x": 1}), Delta(2, 0, values={"evil": 2, "a": 2}))
     store = new_store(message(TOPICS.journal(SERVICE, NARROW.key_id), [journal]))
     assert merge(store.assignments([SERVICE])) == {"evil": {"x": 1}}
+
+
+@pytest.mark.parametrize(("value", "expected"), [({"b": {"c": 1}}, True), ({"b": None}, True), ({"b": {}}, False)])
+def test_an_object_decides_only_the_entries_that_it_has(value, expected):
+    assert sets_value_at(Assignment("app", "a", value, 1, "", "", 0), "a.b.c") is expected

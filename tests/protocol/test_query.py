@@ -6,7 +6,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from tars_settings.protocol.crypto import ReplyKey
+from tars_settings.protocol.crypto import ReplyKey, seal
 from tars_settings.protocol.query import (
     Answer,
     InUse,
@@ -65,3 +65,7 @@ def test_rejections_are_never_dropped_from_a_response() -> None:
     refusals = tuple(Refusal("stt", 1, "a", LARGE[start : start + 300]) for start in range(0, len(LARGE), 300))
     answer = Answer("1", refused=refusals)
     assert open_answer(seal_answer(answer, REPLY_KEY.address), REPLY_KEY) == answer
+
+
+def test_a_response_that_is_not_compressed_is_ignored():
+    assert open_answer(seal(REPLY_KEY.address, b"garbage"), REPLY_KEY) is None

@@ -207,10 +207,9 @@ def test_two_bad_pushes_are_rolled_back_in_turn(
     apps[0].set_problem("disk", "almost full")
     page.goto(address)
     result = page.get_by_label("Last push")
-    for epoch in second, first:
-        top = page.get_by_label("Health").get_by_role("button").first
-        expect(top).to_have_accessible_name(f"Roll back revision {epoch} of app@porto")
-        top.click()
+    # The alarm does not list a value that a rollback has restored, but the recent changes do.
+    for epoch, region in (second, page.get_by_label("Health")), (first, page.get_by_role("main")):
+        region.get_by_role("button", name=f"Roll back revision {epoch} of app@porto").click()
         confirm = page.get_by_label("Rollback", exact=True).get_by_role("button", name="Roll back")
         expect(confirm).to_be_visible()
         expect(result).to_have_count(0)
