@@ -51,6 +51,7 @@ class Mosquitto:
         certificate: Certificate | None = None,
         options: Sequence[str] = (),
     ) -> None:
+        self._program = find_program("mosquitto")  # First, so that a skipped test leaves no directory.
         self._scheme = scheme
         self._password = password
         self._acl = acl
@@ -92,7 +93,7 @@ class Mosquitto:
         assert self._process is None, "mosquitto is running already"
         starts = self.log.count(HAS_STARTED)
         with (self.directory / "log").open("ab") as log:
-            command = [find_program("mosquitto"), "-c", f"{self.directory}/mosquitto.conf"]
+            command = [self._program, "-c", f"{self.directory}/mosquitto.conf"]
             self._process = process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         wait_until(lambda: self.log.count(HAS_STARTED) > starts or process.poll() is not None)
         assert process.poll() is None, f"mosquitto did not start:\n{self.log}"
