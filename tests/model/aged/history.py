@@ -50,6 +50,7 @@ class History:
             self.take_service_down: 1,
             self.add_operator: 1,
             self.narrow_operator: 1,
+            self.widen_operator: 1,
             self.remove_operator: 1,
             self.rotate_root_key: 1,
             self.rotate_fleet_key: 1,
@@ -158,6 +159,10 @@ class History:
             person, grant = self.random.choice(people), self.random.choice(["app.rate", "app@hall"])
             self._grant(person, grant)
             self._record_takeover(person, set(SCOPES) - {grant})
+
+    def widen_operator(self):
+        if people := [person for person, grant in self.grants.items() if grant != "*"]:
+            self._grant(self.random.choice(people), "*")
 
     def _grant(self, person, grant):
         with self.world.fleet(person) as fleet:
