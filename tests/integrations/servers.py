@@ -28,7 +28,7 @@ FAULTS = """
 import os, signal, time
 
 def work(value, number):
-    if value not in (20, "20"):
+    if value not in (20, "20") and os.environ["FAULT"] != "always":
         return 200
     with open("served", "a") as file:
         print(os.getpid(), file=file)
@@ -39,7 +39,7 @@ def work(value, number):
             raise SystemExit(3)
         case "hang":
             time.sleep(600)
-        case "raise":
+        case "raise" | "always":
             raise ValueError
         case "one of four" if number % 4 == 0:
             raise ValueError
@@ -288,6 +288,11 @@ def kill_group(process: subprocess.Popen[bytes]) -> None:
     with suppress(ProcessLookupError):
         os.killpg(process.pid, signal.SIGKILL)
     process.wait()
+
+
+def count_served() -> int:
+    """Return the number of requests or tasks that have used the pushed value."""
+    return len(Path("served").read_text().split())
 
 
 def served_by() -> set[str]:
