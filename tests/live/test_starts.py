@@ -19,6 +19,7 @@ from tars_settings.connection.mqtt import Connection
 from tars_settings.errors import ConfigurationError
 from tars_settings.protocol.status import FROZEN_MESSAGE
 from tars_settings.storage.last_known_good import LastKnownGood
+from tars_settings.storage.replica import Replica
 from tests.support.brokers import Mosquitto
 from tests.support.expired_waits import record_expired_waits
 from tests.support.fleets import BrokerFleet, WorkerProcess
@@ -106,6 +107,27 @@ def test_with_a_damaged_replica_a_worker_uses_the_last_known_good_values(
     with join(SttSettings) as live:
         assert live.current.vad_threshold == SttSettings().vad_threshold == 0.6
     assert len([line for line in caplog.messages if "was corrupt" in line]) == 1
+
+
+@pytest.mark.parametrize("is_worker", [True, False])
+def test_last_known_good_values_replace_a_damaged_journal_beside_an_intact_one(
+    fleet: BrokerFleet, is_worker: bool
+) -> None:
+    with fleet.operator() as operator:
+        operator.push("_all", {"silence_s": 3}, force=True)
+        operator.push("stt-worker", {"vad_threshold": 0.6}, force=True)
+    fetch(SttSettings, 30)
+    replica = Replica(fleet.replica())
+    (topic,) = (topic for topic in replica.topics() if "/stt-worker/" in topic)
+    replica.save({topic: b"damaged"})
+    fleet.broker.forget(topic)
+    if is_worker:
+        with join(SttSettings) as live:
+            assert live.wait_until_ready(30)
+            settings = live.current
+    else:
+        settings = fetch(SttSettings, 30)
+    assert (settings.vad_threshold, settings.silence_s) == (0.6, 3)
 
 
 def test_a_value_that_makes_the_program_fail_can_be_corrected(operator: Fleet) -> None:
