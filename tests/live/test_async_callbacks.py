@@ -290,3 +290,19 @@ with InMemoryFleet() as fleet, join(Api) as live:
     loop.close()
 """
     assert subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stderr == ""
+
+
+def test_a_slow_coroutine_is_not_taken_for_a_stopped_loop(tars_fleet: InMemoryFleet, live: Live[Api]) -> None:
+    problems = []
+
+    async def reconnect(_: Change[Api]) -> None:
+        await asyncio.sleep(3 * callback_module.POLL_S)
+        problems.append(live.status.problems)
+
+    async def main() -> None:
+        live.on_change(reconnect)
+        await asyncio.to_thread(tars_fleet.push, "api", {"rate": 2})
+        await until(lambda: problems)
+
+    asyncio.run(main())
+    assert problems == [()]

@@ -1,10 +1,18 @@
 """What a worker tells an operator about its values, and about a push that it has not received yet."""
 
+from unittest.mock import patch
+
 import pytest
 from msgspec import UNSET
 from pydantic import Field, SecretStr
+from pydantic_settings import BaseSettings
 
-from tars_settings import PushError, Settings, SettingsConfigDict
+from tars_settings import Fleet, PushError, Settings, SettingsConfigDict
+from tars_settings.fleet import queries
+from tars_settings.live import query_responder
+from tars_settings.protocol.query import Query
+from tars_settings.protocol.trust import Writer
+from tests.support.waiting import wait_until
 
 
 class App(Settings, service="app", env_prefix="APP_"):
@@ -106,3 +114,37 @@ def test_local_inputs_include_files_and_arguments(tars_fleet, tmp_path):
     tars_fleet.join(Files(depth=6))
     inputs = {(key, variable.upper()): value for (_, key, variable), value in local_inputs(tars_fleet).items()}
     assert inputs == {("rate", "RATE"): "4", ("", "STRAY"): UNSET, ("name", "NAME"): UNSET, ("depth", ""): 6}
+
+
+def test_local_inputs_include_the_dotenv_file_of_a_nested_class(tars_fleet, tmp_path):
+    (tmp_path / "env").write_text("DB_PORT=6432\n")
+
+    class Db(BaseSettings, env_file=tmp_path / "env", env_prefix="DB_"):
+        port: int = 5432
+
+    class Shop(Settings, service="app"):
+        db: Db = Field(default_factory=Db)
+
+    tars_fleet.join(Shop)
+    assert [variable.upper() for _, _, variable in local_inputs(tars_fleet, "DB_PORT")] == ["DB_PORT"]
+
+
+@pytest.mark.parametrize(("grant", "is_permitted"), [("app.rate", True), ("other", False)])
+def test_a_worker_validates_and_reveals_nothing_for_an_operator_without_a_grant(tars_fleet, grant, is_permitted):
+    bindings = [tars_fleet.join(App).binding]
+
+    def answer(**fields):
+        query, writer = Query("app@test", "id", address="", **fields), Writer("ben", "ab" * 32, (grant,))
+        return query_responder._build_answer(query, writer, None, bindings, ["_all", "app"])
+
+    assert (answer(scope="app", values={"rate": 2}) is not None) == is_permitted
+    assert (answer(variables=("PATH",)).local is not None) == is_permitted
+
+
+def test_a_query_that_fails_is_logged_and_the_next_one_is_answered(tars_fleet, caplog):
+    tars_fleet.join(App)
+    with Fleet() as other, patch.object(query_responder, "_list_effective_values", side_effect=ZeroDivisionError):
+        queries.ask(other._open_session.observer, other.config.writer_key, other.workers(), timeout_s=0.01)
+        wait_until(lambda: "failed to respond" in caplog.text)
+    caplog.clear()
+    assert ask(tars_fleet)["rate"].value == 1

@@ -194,3 +194,15 @@ def test_the_secret_of_a_nested_class_stays_masked_when_its_file_has_gone(tars_f
         assert settings.vault.dsn == "hunter2"
         assert "hunter2" not in f"{explain(settings, 'vault.dsn')} {explain(live.current, 'vault')}"
         assert "hunter2" not in repr(tars_fleet.ask(tars_fleet.workers("shop"), ["vault.dsn"]))
+
+
+def test_join_keeps_a_vanished_value_two_models_deep(tars_fleet, monkeypatch):
+    class Regional(Shop):
+        replicas: dict[str, Db] = {}
+
+    monkeypatch.setenv("SHOP_REPLICAS__EU__HOST", "db")
+    monkeypatch.setenv("SHOP_REPLICAS__EU__PASSWORD", "sesame")
+    settings = fetch(Regional)
+    monkeypatch.delenv("SHOP_REPLICAS__EU__PASSWORD")
+    with join(settings) as live:
+        assert settings.replicas == live.current.replicas == {"eu": Db(host="db", password="sesame")}

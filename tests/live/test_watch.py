@@ -1,5 +1,7 @@
 """Which differences a watch reports, and how a change is displayed."""
 
+import asyncio
+
 import pytest
 from pydantic import BaseModel, RootModel, SecretStr
 
@@ -38,3 +40,15 @@ def test_a_change_is_safe_to_log(tars_fleet):
     text = repr(next(watch))
     assert "hunter2" not in text
     assert text.index("rate=1") < text.index("rate=2")
+
+
+def test_async_for_yields_a_change_and_ends_with_the_handle(tars_fleet):
+    async def collect(live):
+        watch, ratios = live.watch(), []
+        tars_fleet.push("nested", {"ratio": 0.5})
+        async for change in watch:
+            ratios.append(change.new.ratio)
+            live.close()
+        return ratios
+
+    assert asyncio.run(collect(tars_fleet.join(Nested))) == [0.5]

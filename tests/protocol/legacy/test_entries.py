@@ -13,9 +13,9 @@ from tars_settings.protocol.legacy.entries import (
     values_of_old_worker,
 )
 from tars_settings.protocol.merge import Period
-from tests.simulator.fleet import NARROW, OPS
-from tests.simulator.world import SERVICE
-from tests.support.journals import journals_of, new_store
+from tests.simulator.fleet import NARROW, OPS, sign_deltas
+from tests.simulator.world import SERVICE, TOPICS
+from tests.support.journals import journals_of, message, new_store
 
 ENTRY = {"values": {"q.a-b": 1}}
 
@@ -70,3 +70,13 @@ def test_a_journal_may_predate_entries_without_the_flag_and_without_after_in_its
 )
 def test_entries_count_as_pushed_in_a_dict_only_at_the_given_key(values: dict[str, Any], has_pushed: bool) -> None:
     assert has_pushed_entries_as_dict(journal(Delta(1, 0, values=values)), "m.q") == has_pushed
+
+
+def test_an_older_worker_skips_a_malformed_push_and_a_journal_in_a_newer_format() -> None:
+    newer = replace(sign_deltas(NARROW, Delta(3, 0, values={"evil": 1})), version=3)
+    store = new_store(
+        journals_of(OPS, Delta(1, 0, **ENTRY), Delta("malformed", 0, values={"a": 1})),
+        message(TOPICS.journal(SERVICE, NARROW.key_id), [newer]),
+    )
+    values = values_of_old_worker(SERVICE, store.journals(SERVICE), store.trust.writers, (), reads_entries=True)
+    assert values == {"q": {"a-b": 1}}

@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from tars_settings.protocol.journal import Delta
 from tars_settings.protocol.writing.re_signing import NO_TAKEOVER, Takeover, take_over
-from tests.simulator.fleet import COLLEAGUE, LEAVER, OPS, WRITERS
+from tests.simulator.fleet import COLLEAGUE, LEAVER, NARROW, OPS, WRITERS
 from tests.simulator.world import SERVICE
 from tests.support.journals import Message, journals_of, new_store
 
@@ -40,3 +40,9 @@ def test_a_tombstone_and_its_value_are_not_copied_once_their_dict_is_replaced() 
     for for_s, keys, since in ((0, [("b",)], 3), (60, [("a.x", "b"), ("a.x",)], 0)):
         takeover = takeover_of(own, journals_of(COLLEAGUE, Delta(3, 0, values={"a": {}}, for_s=for_s)))
         assert ([delta.keys for delta in takeover.deltas.values()], takeover.complete_since) == (keys, since)
+
+
+def test_a_takeover_does_not_authorise_a_push_that_its_writer_was_never_granted() -> None:
+    store = new_store(journals_of(NARROW, Delta(1, 0, values={"evil": 1}), Delta(2, 0, values={"ungranted": 1})))
+    takeover = take_over(store, SERVICE, WRITERS[3], replace(WRITERS[3], grants=()), OPS.key_id)
+    assert [delta.values for delta in takeover.deltas.values()] == [{"evil": 1}]
