@@ -23,6 +23,8 @@ class Scope:
     writers: set = field(default_factory=set)
     taken_over_at: int = 0
     """The latest revision when one of the writers last lost permissions."""
+    excluded_at: dict = field(default_factory=dict)
+    """The latest revision when each operator last lost the whole scope."""
 
     def record(self, revision, values):
         self.values = values
@@ -83,6 +85,8 @@ class History:
         print(f"  revision {revision} of {name} by {person.name}: {values}")
         scope.record(revision, scope.values | values)
         scope.writers.add(person)
+        # The host cannot tell whether this journal is the operator's first, or replaces one that was dropped.
+        scope.taken_over_at = max(scope.taken_over_at, scope.excluded_at.get(person, 0))
         if person is not self.world.owner:
             with self.world.fleet(self.world.owner):
                 pass  # The owner's history has every push, so only a takeover can excuse a refusal.
@@ -159,6 +163,9 @@ class History:
             person, grant = self.random.choice(people), self.random.choice(["app.rate", "app@hall"])
             self._grant(person, grant)
             self._record_takeover(person, set(SCOPES) - {grant})
+            if grant == "app@hall":
+                for scope in (self.scopes["app"], self.scopes["app@spare"]):
+                    scope.excluded_at[person] = max(scope.past, default=0)
 
     def widen_operator(self):
         if people := [person for person, grant in self.grants.items() if grant != "*"]:
