@@ -90,7 +90,7 @@ def test_pushes_that_are_taken_over_get_new_numbers_if_another_writer_has_used_o
     leaver = store.trust.document.writer(LEAVER.key_id)
     takeover = take_over(store, SERVICE, leaver, replace(leaver, grants=()), OPS.key_id)
     taken = [(delta.epoch, delta.values, delta.secret, delta.signers) for delta in takeover.deltas.values()]
-    assert taken == [(21, {"a": 1}, (), ("leaver",)), (22, {"b": 2}, ("b",), ("leaver",))]
+    assert taken == [(26, {"a": 1}, (), ("leaver",)), (27, {"b": 2}, ("b",), ("leaver",))]
 
 
 def test_a_push_that_is_much_later_than_all_others_keeps_its_number() -> None:

@@ -46,3 +46,9 @@ def test_a_takeover_does_not_authorise_a_push_that_its_writer_was_never_granted(
     store = new_store(journals_of(NARROW, Delta(1, 0, values={"evil": 1}), Delta(2, 0, values={"ungranted": 1})))
     takeover = take_over(store, SERVICE, WRITERS[3], replace(WRITERS[3], grants=()), OPS.key_id)
     assert [delta.values for delta in takeover.deltas.values()] == [{"evil": 1}]
+
+
+def test_a_repeated_push_does_not_take_a_revision_that_the_writer_has_used() -> None:
+    own = journals_of(LEAVER, *(Delta(epoch, 0, values={"a": epoch}) for epoch in (1, 2, 3)))
+    takeover = takeover_of(own, journals_of(OPS, Delta(1, 0, values={"b": 1})))
+    assert [(delta.epoch, delta.values) for delta in takeover.deltas.values()] == [(4, {"a": 3})]
