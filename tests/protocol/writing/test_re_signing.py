@@ -52,3 +52,9 @@ def test_a_repeated_push_does_not_take_a_revision_that_the_writer_has_used() -> 
     own = journals_of(LEAVER, *(Delta(epoch, 0, values={"a": epoch}) for epoch in (1, 2, 3)))
     takeover = takeover_of(own, journals_of(OPS, Delta(1, 0, values={"b": 1})))
     assert [(delta.epoch, delta.values) for delta in takeover.deltas.values()] == [(4, {"a": 3})]
+
+
+def test_a_repeated_push_does_not_follow_an_epoch_that_is_far_ahead() -> None:
+    own = journals_of(LEAVER, Delta(2**30, 0, values={"a": 1}))
+    takeover = takeover_of(own, journals_of(OPS, Delta(1, 0, values={"b": 1})))
+    assert [(delta.epoch, delta.values) for delta in takeover.deltas.values()] == [(2, {"a": 1})]
