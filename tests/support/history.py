@@ -12,6 +12,7 @@ COMMITS = {
     "0.5.0": "adde6cc",
     "0.6.0": "5ded29b",
     "0.7.0": "461f309",
+    "0.8.0": "2f6e440",
 }
 VERSIONS = list(COMMITS)
 """Oldest first."""
