@@ -9,7 +9,8 @@ from typing import Any
 
 from tars_settings.integrations._failure_rate import FailureRate, allocate_counts
 from tars_settings.live.binding import Binding
-from tars_settings.live.live import MAX_STARTUP_WAIT_S, Live
+from tars_settings.live.ending import MAX_STARTUP_WAIT_S
+from tars_settings.live.live import Live
 from tars_settings.protocol.merge import Assignment
 
 CACHED_WAIT_S = 1.0

@@ -19,6 +19,13 @@ A host's first process then leaves an offline status, which names any crash. Oth
 from enum import Enum, auto
 from typing import NamedTuple
 
+from tars_settings.storage.process_number import Record
+
+MAX_STARTUP_WAIT_S = 5.0
+"""How long startup waits for the broker at most: after a crash, or for a required value."""
+WAIT_AFTER_KILL_S = 1.0
+"""The shorter wait after what may be a native crash, but also the usual end of a job, as by `os._exit`."""
+
 
 class Exit(Enum):
     """The three ways in which a process ends. Only a crash is a problem, and only a clean exit spares a rollout."""
@@ -66,14 +73,6 @@ class Message(Enum):
     DELETION = auto()
 
 
-class Record(Enum):
-    """What the next holder of the name learns. Unless it is `CLOSED`, that process first asks the broker for a fix."""
-
-    CLOSED = auto()
-    STOPPED = auto()
-    CRASHED = auto()
-
-
 class ExitPlan(NamedTuple):
     """The messages to publish, in order, and the record for the next start."""
 
@@ -98,6 +97,19 @@ def plan_exit(ending: Ending, pushes: Pushes, *, is_first: bool) -> ExitPlan:
     if acknowledgement := _ACKNOWLEDGEMENTS.get((ending.exit, pushes)):
         return ExitPlan([acknowledgement, last], record)
     return ExitPlan([last], record)
+
+
+def plan_startup_wait_s(previous: Record | None, *, has_values: bool) -> float:
+    """Return how long a start waits for the broker at most, given the record of the name's *previous* holder.
+
+    A pushed value may have ended that process, and the broker may hold the fix. And only a process that has connected
+    can report a crash that comes at once.
+    """
+    if previous in (None, Record.CLOSED):
+        return 0.0
+    if previous is Record.CRASHED or has_values:
+        return MAX_STARTUP_WAIT_S
+    return WAIT_AFTER_KILL_S if previous is Record.STARTED else 0.0
 
 
 def combine(earlier: Ending, later: Ending) -> Ending:

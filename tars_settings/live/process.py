@@ -6,17 +6,17 @@ from secrets import token_hex
 from tars_settings.config import FleetConfig, record_host
 from tars_settings.connection.runtime import Runtime
 from tars_settings.live.crash_detection import CrashLoop, find_crash
-from tars_settings.live.ending import CLEAN, NEVER_CLOSED, Ending, Message, Pushes, Record, combine, plan_exit
+from tars_settings.live.ending import CLEAN, NEVER_CLOSED, Ending, Message, Pushes, combine, plan_exit
 from tars_settings.live.succession import Succession
 from tars_settings.protocol.names import Topics
 from tars_settings.settings.stored_values import open_last_known_good
-from tars_settings.storage.process_number import ProcessNumber, claim_process_number
+from tars_settings.storage.process_number import ProcessNumber, Record, claim_process_number
 
 
 class LocalProcess:
     """Claims a name such as `api@pi-3~2`, and holds it until `rename` or `release`.
 
-    Any thread may call `record_join` and `record_leave`. The other methods belong to the client's thread.
+    Any thread may call `record_join`, `record_leave` and `leave_name`. The others belong to the client's thread.
     """
 
     def __init__(self, config: FleetConfig, service: str, runtime: Runtime, *, is_forked: bool = False) -> None:
@@ -33,10 +33,10 @@ class LocalProcess:
         # Jobs, reloaders and pools share the other numbers, so those crashes say nothing about this process.
         crashes = self._number.count_crashes() if self.is_first and not is_forked else 0
         self._crash_loop = CrashLoop(crashes, runtime.clock)
-        self.follows_crash = False
-        """Whether the name's previous holder started recently, and did not close its settings."""
+        self.previous_record: Record | None = None
+        """What became of the name's previous holder, if that matters to this process."""
         if self.is_first or not is_forked:  # Most forked children exit without any clean-up.
-            self.follows_crash = self._number.record_start()
+            self.previous_record = self._number.record_start()
 
     @property
     def number(self) -> int:
@@ -67,7 +67,6 @@ class LocalProcess:
         """Record how a class has left."""
         if is_last:
             self._last_ending = ending
-            self.leave_name(self.ending)  # The process may exit while the client's thread is still blocked.
         else:
             self._earlier_endings = combine(self._earlier_endings, ending)
 

@@ -13,6 +13,7 @@ Older versions only check whether the file is empty. For them too, its modificat
 import os
 import time
 from contextlib import suppress
+from enum import Enum, auto
 from pathlib import Path
 from tempfile import gettempdir
 
@@ -29,6 +30,15 @@ _STARTED = b"started"
 _STOPPED = b"stopped"
 _CRASHED = b"crashed "
 _MAX_RECORD_BYTES = 64
+
+
+class Record(Enum):
+    """What the file says about a holder, in the order of the table above."""
+
+    CLOSED = auto()
+    STARTED = auto()
+    STOPPED = auto()
+    CRASHED = auto()
 
 
 class ProcessNumber:
@@ -49,16 +59,26 @@ class ProcessNumber:
         count = record.removeprefix(_CRASHED)
         return int(count) if record.startswith(_CRASHED) and count.isdigit() else 0
 
-    def record_start(self) -> bool:
-        """Record a start. Return whether the number's previous holder started recently and exited uncleanly."""
+    def record_start(self) -> Record | None:
+        """Record a start. Return the previous holder's record, or None if it is unreadable or has expired.
+
+        A crash does not expire, because a scheduled job can crash at each start, however rarely it runs.
+        """
         if self._lock is None:
-            return False
+            return None
+        record = self._read()
         try:
             last = os.fstat(self._lock)
             _overwrite(self._lock, _STARTED)
         except OSError:
-            return False
-        return last.st_size > 0 and abs(time.time() - last.st_mtime) < MAX_RESTART_S
+            return None
+        if not record:
+            return Record.CLOSED
+        if record.startswith(_CRASHED):
+            return Record.CRASHED
+        if abs(time.time() - last.st_mtime) >= MAX_RESTART_S:
+            return None
+        return Record.STOPPED if record == _STOPPED else Record.STARTED
 
     def record_exit(self) -> None:
         """Record a graceful shutdown."""

@@ -10,10 +10,10 @@ from tars_settings.live.ending import (
     Exit,
     Message,
     Pushes,
-    Record,
     combine,
     plan_exit,
 )
+from tars_settings.storage.process_number import Record
 
 CRASHED = Ending(Exit.CRASHED, "ValueError")
 FINAL, WITHOUT_NEWS, HELD = [Message.FINAL_STATUS], [Message.FINAL_STATUS_WITHOUT_NEWS], [Message.HELD_STATUS]

@@ -9,13 +9,13 @@ import pytest
 
 from tars_settings.storage import locks, process_number
 from tars_settings.storage.locks import exclusive
-from tars_settings.storage.process_number import MAX_RESTART_S, ProcessNumber, claim_process_number
+from tars_settings.storage.process_number import MAX_RESTART_S, ProcessNumber, Record, claim_process_number
 
 
 def run(directory, *, is_clean):
     """Start and end a process. Return whether it found that its predecessor had crashed."""
     process = claim_process_number(directory, "stt")
-    has_crashed = process.record_start()
+    has_crashed = process.record_start() is Record.STARTED
     if is_clean:
         process.record_exit()
     process.release()
@@ -41,6 +41,15 @@ def crash(directory):
     process.record_crash(count + 1)
     process.release()
     return count
+
+
+def test_the_record_of_an_exception_does_not_expire(tmp_path):
+    crash(tmp_path)
+    [path] = tmp_path.iterdir()
+    os.utime(path, (time.time() - 86_400,) * 2)
+    process = claim_process_number(tmp_path, "stt")
+    assert process.record_start() is Record.CRASHED
+    process.release()
 
 
 def test_crashes_are_counted_until_a_process_ends_in_another_way(tmp_path):
@@ -70,7 +79,7 @@ def test_after_a_crash_the_file_is_not_empty_and_has_the_time_of_the_start(tmp_p
 def test_a_number_without_a_usable_lock_file_records_nothing(tmp_path):
     (path := tmp_path / "lock").write_text("started")
     for process in (ProcessNumber(7, None), ProcessNumber(7, os.open(path, os.O_RDONLY))):
-        assert process.record_start() is False
+        assert process.record_start() is None
         process.record_exit()
         assert process.is_deleted() is False
         process.release()

@@ -57,7 +57,7 @@ def get_cipher(live: Live[Any]) -> Cipher:
 
 def has_waited_after_a_crash(live: Live[Any]) -> bool:
     """Return whether the worker's start waited for the broker, because the previous process crashed."""
-    return live._worker.must_catch_up_first
+    return live._worker.startup_wait_s > 0
 
 
 def get_next_timer_s(live: Live[Any]) -> float:
