@@ -1,8 +1,11 @@
 """What tests need from inside an operator's session."""
 
+import threading
+
 from tars_settings import Fleet
 from tars_settings.fleet.observer import Departure
 from tars_settings.fleet.push.signing import write_journal
+from tars_settings.protocol.events import CatchUpRequested, TimerElapsed
 from tars_settings.protocol.journal import Delta
 
 
@@ -17,3 +20,29 @@ def publish_deltas(fleet: Fleet, scope: str, *deltas: Delta) -> None:
 def departures(fleet: Fleet) -> list[Departure]:
     """Return the workers that the operator has seen go offline or restart, oldest first."""
     return fleet._session.observer.departures(0.0)
+
+
+def finish_an_earlier_catch_up_first(client) -> None:
+    """Leave a client's next events queued until the caller waits for something, and another catch-up has ended."""
+    is_holding, is_caller_waiting = threading.Event(), threading.Event()
+    real_wait = client.signal.wait
+
+    def wait(*arguments):
+        is_caller_waiting.set()
+        return real_wait(*arguments)
+
+    def other_events():
+        is_holding.set()
+        client.signal.notify()
+        assert is_caller_waiting.wait(60)
+        completed = client.peer.completed_catch_ups
+        yield [CatchUpRequested(())]
+        while client.peer.completed_catch_ups == completed:
+            yield client.transport.poll(1) or [TimerElapsed()]
+        del client._wait_for_events
+        yield client.transport.poll(0.1)
+
+    client.signal.wait = wait
+    client._wait_for_events = other_events().__next__
+    client.wake()
+    assert real_wait(is_holding.is_set, 60)

@@ -121,6 +121,8 @@ class PendingPush:
             write_journal(self._observer, self._signer, self._scope, ())
         except PushError as error:
             self._push_previous_values()
+            # Otherwise `catch_up` could return at the end of an earlier pass, before the rollback is sent.
+            self._client.signal.wait(lambda: not self._client.has_queued_events, REPUBLISH_AFTER_S)
             with suppress(BrokerError, PushError):  # The other host may be rolling back concurrently.
                 self._client.catch_up(REPUBLISH_AFTER_S)
                 if self._is_message_too_large():

@@ -8,6 +8,7 @@ import signal
 import socket
 import threading
 from base64 import b64encode
+from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
@@ -26,6 +27,7 @@ from tars_settings.limits import MAX_JOURNAL_BYTES
 from tests.support.brokers import Mosquitto
 from tests.support.clocks import fixed_clock
 from tests.support.fleets import BrokerFleet, WorkerProcess
+from tests.support.operators import finish_an_earlier_catch_up_first
 from tests.support.processes import run_in_child
 from tests.support.servers import ignore_wildcards, lose_messages, serve
 from tests.support.waiting import wait_until
@@ -267,6 +269,38 @@ def test_two_hosts_that_push_with_one_key_leave_a_message_that_every_broker_keep
         wait_until(lambda: one.values("web").keys() == expected)
         wait_until(lambda: max(map(len, fleet.broker.retained().values())) <= MAX_JOURNAL_BYTES)
     assert all(accepted.values()) == (new_bytes < former_bytes)
+
+
+def test_two_pushes_that_are_both_rolled_back_leave_a_message_that_every_broker_keeps(fleet, monkeypatch):
+    """Each rollback still has the other host's value, so the later host must merge the two."""
+    write, writes = OperatorClient.write, Counter()
+    both, first_is_done = threading.Barrier(2, timeout=60), threading.Event()
+
+    def write_in_step(client, *arguments):
+        writes[client] += 1
+        is_push, is_rollback = writes[client] == 1, writes[client] == 2
+        is_later = (is_push or is_rollback) and both.wait() == 1
+        if is_rollback and is_later:
+            assert first_is_done.wait(60)
+            client.catch_up(60)
+            finish_an_earlier_catch_up_first(client)
+        write(client, *arguments)
+        if is_push:
+            assert client.signal.wait(lambda: len(client.peer.store.journals("web")) == 2, 60)
+
+    def push_too_much(operator, key):
+        with pytest.raises(PushError, match="rolled back"):
+            operator.push("web", {key: random_text(45_000)}, force=True)
+        first_is_done.set()
+
+    with fleet.operator("one") as one, fleet.operator("two") as two, ThreadPoolExecutor() as pool:
+        one.push("web", {"volume": 6}, force=True)
+        monkeypatch.setattr(OperatorClient, "write", write_in_step)
+        monkeypatch.setattr(push, "REPUBLISH_AFTER_S", 60)
+        list(pool.map(push_too_much, (one, two), "ab"))
+        wait_until(lambda: one.values("web") == two.values("web") == {"volume": 6})
+        wait_until(lambda: len(one.snapshot().pushes.store.journals("web")) == 1)
+        wait_until(lambda: max(map(len, fleet.broker.retained().values())) <= MAX_JOURNAL_BYTES)
 
 
 def test_of_two_hosts_that_push_one_setting_with_one_key_the_loser_learns_which_value_applies(
