@@ -30,10 +30,22 @@ def preflight(
 ) -> tuple[WorkerKey, ...]:
     """Validate a push on one worker of each kind. Return what was not validated, as in `PushResult.unvalidated`.
 
-    Raises ObjectionError if a worker rejects the push, or disconnects while validating it. An objection to a value that
-    the worker overrides is returned instead.
+    Raises ObjectionError if a worker rejects the push, or may have crashed while validating it. An objection to a value
+    that the worker overrides is returned instead. If a worker exits cleanly, validation starts over, but only once.
     """
-    return _Preflight(observer, signer, scope, values, tuple(unset)).run()
+    new_attempt = partial(_Preflight, observer, signer, scope, values, tuple(unset))
+    try:
+        return new_attempt().run()
+    except _WorkerLeftError as error:
+        exited = error.worker
+    second = new_attempt()
+    try:
+        unvalidated = second.run()
+    except _WorkerLeftError as error:
+        raise _blame_departure(error.worker) from None
+    if second.has_response_for(exited):
+        return unvalidated
+    return (WorkerKey(exited.name, "", "exited before it responded"), *unvalidated)
 
 
 def skip_preflight(snapshot: FleetSnapshot, scope: str, values: Mapping[str, Any]) -> tuple[WorkerKey, ...]:
@@ -41,6 +53,13 @@ def skip_preflight(snapshot: FleetSnapshot, scope: str, values: Mapping[str, Any
     online = {it.status.schemas: it for it in reversed(snapshot.report(scope).find_workers(values)) if it.is_online}
     reason = "not queried, because this requires a writer key that may make the push"
     return tuple(WorkerKey(worker.name, "", reason) for worker in sorted(online.values()))
+
+
+class _WorkerLeftError(Exception):
+    """A worker has missed its query, because it has exited cleanly or had already left."""
+
+    def __init__(self, worker: Worker) -> None:
+        self.worker = worker
 
 
 class _Preflight:
@@ -82,8 +101,12 @@ class _Preflight:
             return (WorkerKey(timed_out.name, "", "no response"), *skipped, *rest, *self._overridden())
         # In a fleet with many kinds, those that were queried are a sample for the others with the same classes.
         reason = f"not queried, because the limit is {plural(MAX_ASKED, 'worker')}"
-        rest = [WorkerKey(it.name, "", reason) for it in unqueried if it.status.schemas not in self._validated]
+        rest = [WorkerKey(it.name, "", reason) for it in unqueried if not self.has_response_for(it)]
         return (*skipped, *rest, *self._overridden())
+
+    def has_response_for(self, worker: Worker) -> bool:
+        """Return whether any worker with the same classes as this one has responded."""
+        return worker.status.schemas in self._validated
 
     def _query_kinds(self, queue: deque[list[Worker]]) -> Worker | None:
         """Take kinds from the queue and query their first workers. Return the worker that timed out, if any."""
@@ -120,7 +143,10 @@ class _Preflight:
         return None
 
     def _query(self, worker: Worker, scope: str) -> Answer | None:
-        """Return a worker's response to a simulated push to *scope*, or None on a timeout. Raises ObjectionError."""
+        """Return a worker's response to a simulated push to *scope*, or None on a timeout.
+
+        Raises ObjectionError or _WorkerLeftError.
+        """
         observer, runtime, start_s = self._observer, self._observer.client.runtime, time.monotonic()
         is_overdue = _is_overdue(self._snapshot, worker)
         timeout_s = max(runtime.query_timeout_s, 0 if is_overdue else runtime.preflight_timeout_s)
@@ -128,16 +154,38 @@ class _Preflight:
         ask = partial(exchange, observer, self._signer, [worker], timeout_s, PREFLIGHT_ID, fields)
         transport = observer.client.transport
         answer = ask().get(worker)
-        if answer is None and self._has_failed_over(transport):  # The query may never have reached the worker.
+        if answer is None and (self._has_failed_over(transport) or self._may_have_reconnected(worker)):
+            # The query may never have reached the worker.
             with observer.client.signal.lock:
                 observer.unresponsive = {id_: it for id_, it in observer.unresponsive.items() if it != worker}
             answer = ask().get(worker)
-        if answer is None and any(other.name == worker.name for other in observer.left_since(start_s)):
-            raise ObjectionError(f"{worker.name} went offline or restarted while validating the new values")
-        if answer and answer.refused:
+        if answer is None:
+            self._require_running(worker, start_s)
+        elif answer.refused:
             subject = worker.name if scope == self._scope else f"without its override, {worker.name}"
             raise ObjectionError(f"{subject} would reject {_describe_rejection(answer, self._report, self._values)}")
         return answer
+
+    def _require_running(self, worker: Worker, queried_s: float) -> None:
+        """Raise ObjectionError if its query may have ended a worker, or _WorkerLeftError if it has left otherwise."""
+        is_running = self._find_running(worker) is not None  # First, so that no departure falls between the two reads.
+        for departure in self._observer.departures(queried_s):
+            if departure.worker.name == worker.name and not departure.is_clean:
+                raise _blame_departure(worker)
+        if not is_running:
+            raise _WorkerLeftError(worker)
+
+    def _may_have_reconnected(self, worker: Worker) -> bool:
+        """Return whether a worker's process has published another status, which is the only sign of a reconnect."""
+        current = self._find_running(worker)
+        return current is not None and current.status != worker.status
+
+    def _find_running(self, worker: Worker) -> Worker | None:
+        """Return a worker with its latest status, or None if that process is no longer online."""
+        for current in self._observer.snapshot().workers(worker.service):
+            if current.name == worker.name and current.is_online and current.status.run == worker.status.run:
+                return current
+        return None
 
     def _has_failed_over(self, transport: Transport | None) -> bool:
         """Block until one of several servers responds. Return whether that is no longer the one of *transport*."""
@@ -201,6 +249,10 @@ class _Preflight:
         if not worker.status.local:
             return set()
         return set(filter(self._snapshot.worker_views.of(worker).overriding_source, self._values))
+
+
+def _blame_departure(worker: Worker) -> ObjectionError:
+    return ObjectionError(f"{worker.name} went offline or restarted while validating the new values")
 
 
 def _explain_no_candidate(kind: list[Worker]) -> WorkerKey:

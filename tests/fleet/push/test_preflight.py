@@ -5,6 +5,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any
 from unittest.mock import patch
 
@@ -22,6 +23,7 @@ from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, TtsSettings, invent_worker
 from tests.support.runtimes import SetRuntime, change_runtime
 from tests.support.waiting import wait_until
+from tests.support.worker_mishaps import exit_without_closing, stop_completely
 
 SERVICE = "stt-worker"
 ATTIC = "stt-worker@attic"
@@ -269,3 +271,68 @@ def test_check_says_that_it_queried_nobody_for_an_operator_without_permission(
         assert [it.worker for it in reader.check(SERVICE, {"model": "huge"})] == [ATTIC]
         assert reader.check(SERVICE, {"model": "huge"}, ask=False) == ()
     assert asked == []
+
+
+def lose_queries(monkeypatch, *mishaps):
+    """Replace each of the next pre-flight queries with a mishap. It must block until the operator has seen it."""
+    exchange, remaining = preflight.exchange, list(mishaps)
+
+    def lose(*arguments):
+        if not remaining:
+            return exchange(*arguments)
+        remaining.pop(0)()
+        return {}
+
+    monkeypatch.setattr(preflight, "exchange", lose)
+
+
+def and_be_noticed(fleet, action, live):
+    """Return a mishap for `lose_queries` that changes a worker's status."""
+
+    def mishap():
+        before = fleet.workers()
+        action(live)
+        wait_until(lambda: fleet.workers() != before)
+
+    return mishap
+
+
+def report_again(live):
+    """Publish a new status without having gone offline, as after the reconnect for a second class."""
+    live.set_problem("microphone", "not connected")
+
+
+@pytest.mark.parametrize(("action", "validator"), [(stop_completely, "hall"), (report_again, "attic")])
+@pytest.mark.parametrize("model", ["large", "huge"])
+def test_a_query_that_a_healthy_worker_has_missed_is_repeated(
+    join, fleet, asked, monkeypatch, action, validator, model
+):
+    attic, hall = join("attic", ModelSettings), join("hall", ModelSettings)
+    wait_for(fleet, 2)
+    lose_queries(monkeypatch, and_be_noticed(fleet, action, attic))
+    if model == "large":
+        assert (fleet.push(SERVICE, {"model": model}).unvalidated, hall.current.model) == ((), model)
+    else:
+        with pytest.raises(PushError, match=f"{validator} would reject"):
+            fleet.push(SERVICE, {"model": model})
+        assert fleet.history(SERVICE) == []
+    assert [name for name, _ in asked] == [validator]
+
+
+def test_the_clean_exit_of_the_only_worker_leaves_a_push_unvalidated(join, fleet, monkeypatch):
+    attic = join("attic", ModelSettings)
+    wait_for(fleet, 1)
+    lose_queries(monkeypatch, and_be_noticed(fleet, stop_completely, attic))
+    assert [it.worker for it in fleet.push(SERVICE, {"model": "huge"}).unvalidated] == [ATTIC]
+
+
+@pytest.mark.parametrize(
+    "actions", [[exit_without_closing], [stop_completely, stop_completely], [stop_completely, exit_without_closing]]
+)
+def test_a_value_that_may_have_ended_workers_is_not_tried_on_another(join, fleet, asked, monkeypatch, actions):
+    workers = [join(name, ModelSettings) for name in ("attic", "hall", "shed")]
+    wait_for(fleet, 3)
+    lose_queries(monkeypatch, *map(partial(and_be_noticed, fleet), actions, workers))
+    with pytest.raises(PushError, match="went offline or restarted while validating"):
+        fleet.push(SERVICE, {"model": "large"})
+    assert (asked, fleet.history(SERVICE)) == ([], [])
