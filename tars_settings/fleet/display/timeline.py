@@ -4,9 +4,10 @@ It covers the scope, the scopes that it inherits from, and those that override i
 membership and the service's settings are today's, because workers do not report their past.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property, partial
+from functools import cache, cached_property, partial
+from itertools import groupby
 from operator import attrgetter
 from typing import Any, Literal, NamedTuple
 
@@ -14,7 +15,8 @@ from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
 from tars_settings.fleet.display.differences import DEFAULT, Difference, find_differences
-from tars_settings.fleet.display.past_differences import DEFAULT_OR_INHERITED, UNKNOWN, PastView, compare_views
+from tars_settings.fleet.display.past_view import DEFAULT_OR_INHERITED, UNKNOWN, PastChange
+from tars_settings.fleet.display.push_differences import compare_views
 from tars_settings.fleet.display.reasons import format_reason
 from tars_settings.fleet.display.timeline_entries import TimelineEntry, list_texts
 from tars_settings.fleet.history.past_pushes import PastPush
@@ -25,7 +27,7 @@ from tars_settings.fleet.snapshot.pushes_by_class import Application
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.legacy.markers import without_marker
 from tars_settings.protocol.merge import Assignment
-from tars_settings.protocol.names import ALL, keys_above, overlap, service_of, top_level_field
+from tars_settings.protocol.names import ALL, keys_above, service_of, top_level_field
 from tars_settings.protocol.reasons import is_canary, rollback_of
 from tars_settings.protocol.temporary import CANCEL_TTL_S
 from tars_settings.schema.aliases import find_names
@@ -237,16 +239,19 @@ class Timeline:
     def _describe_push(self, action: _Action, scope: str, *, is_cancellation: bool) -> TimelineEntry:
         """Return the entry for the push that represents an action, as a change to *scope*."""
         push = action.push
-        keys = self._own_keys(push)
+        keys = set(self._own_keys(push))
         values = {}
-        differences: list[Difference] = []
+        compared_keys = []
         for key in sorted(keys):
             if key in push.values:
                 is_secret = self._is_marked_secret(action, scope, key)
                 values[key] = self._mask(scope, key, push.values[key], is_secret=is_secret)
             is_within_other_key = any(upper != key and upper in keys for upper in keys_above(key))
             if not is_cancellation and not is_within_other_key:
-                differences += self._find_differences(action, scope, key)
+                compared_keys.append(key)
+        differences: list[Difference] = []
+        for _, keys_of_field in groupby(compared_keys, top_level_field):
+            differences += self._find_differences(action, scope, list(keys_of_field))
         return TimelineEntry(
             kind=_kind_of(push),
             scope=scope,
@@ -267,41 +272,47 @@ class Timeline:
             rollout=None,
         )
 
-    def _find_differences(self, action: _Action, scope: str, key: str) -> list[Difference]:
-        """Return how an action changed the value that *scope* had at a key."""
+    def _find_differences(self, action: _Action, scope: str, keys: Sequence[str]) -> Iterator[Difference]:
+        """Yield how an action changed the values that *scope* had at some keys of one top-level field."""
         push = action.push
         report = self._snapshot.report(service_of(scope))
-        is_secret = self._is_marked_secret(action, scope, key)
-        old = push.former.get(key, UNSET)
-        new = push.values.get(key, UNSET)
         is_old_known = push.scope == scope and self._history(scope).is_complete_at(push.epoch - 1)
-        is_single_name = len(self._names_of(scope, key)) == 1
-        is_scalar = not any(value is UNSET or isinstance(value, dict) for value in (old, new))
-        if is_old_known and is_single_name and is_scalar:
-            # Only a missing value or a dict lets defaults and inherited values show through.
-            mask = partial(self._mask, scope, key, is_secret=is_secret)
-            differences = find_differences(key, old, new, mask, report.find(key))
-        else:
-            differences = self._compare_with_past(action, scope, key, is_secret=is_secret)
-        if is_secret or report.find(key):
-            return differences
-        # A setting that no class defines is masked as a precaution, and is not known to be a secret.
-        return [replace(it, is_secret=False, is_masked=it.is_masked or it.is_secret) for it in differences]
+        load_change = cache(partial(self._load_change, action, scope))
+        for key in keys:
+            is_secret = self._is_marked_secret(action, scope, key)
+            old = push.former.get(key, UNSET)
+            new = push.values.get(key, UNSET)
+            is_single_name = len(self._names_of(scope, key)) == 1
+            is_scalar = not any(value is UNSET or isinstance(value, dict) for value in (old, new))
+            if is_old_known and is_single_name and is_scalar:
+                # Only a missing value or a dict lets defaults and inherited values show through.
+                mask = partial(self._mask, scope, key, is_secret=is_secret)
+                differences = find_differences(key, old, new, mask, report.find(key))
+            else:
+                # The default of a nested field depends on the other fields of its models. Entries of a dict are
+                # independent, but several share one copy of it. Only a key of its own finds an entry's renamed field.
+                field = top_level_field(key)
+                stands_alone = field in report.settings and (len(keys) == 1 or not is_single_name)
+                change = load_change(key if stands_alone else field)
+                differences = self._compare_with_past(change, scope, key, is_secret=is_secret)
+            if is_secret or report.find(key):
+                yield from differences
+            else:  # A setting that no class defines is masked as a precaution, and is not known to be a secret.
+                yield from (replace(it, is_secret=False, is_masked=it.is_masked or it.is_secret) for it in differences)
 
-    def _compare_with_past(self, action: _Action, scope: str, key: str, *, is_secret: bool) -> list[Difference]:
-        """Like `_find_differences`, but rebuild both values from the scope's history, its parents and the defaults."""
-        push = action.push
+    def _load_change(self, action: _Action, scope: str, key: str) -> PastChange:
+        """Return what an action did at, above and below a key."""
         report = self._snapshot.report(service_of(scope))
-        # The default of a nested field depends on the other fields of its models. Entries of a dict are independent.
-        top_level = top_level_field(key)
-        context = key if top_level in report.settings else top_level
-        before, fallback = self._assignments_before(action, scope, context)
-        after = [*before, *(replace(assignment, scope=scope) for assignment in assignments_of(push, context))]
-        involved = [assignment for assignment in before if overlap(assignment.key, key) and not assignment.is_unset]
+        before, fallback = self._assignments_before(action, scope, key)
+        pushed = [replace(assignment, scope=scope) for assignment in assignments_of(action.push, key)]
+        return PastChange(report, scope, before, pushed, fallback=fallback)
+
+    def _compare_with_past(self, change: PastChange, scope: str, key: str, *, is_secret: bool) -> list[Difference]:
+        """Return the differences at a key, with both values rebuilt from the history, the parents and the defaults."""
+        involved = change.find_secret_or_inherited(key)
         is_secret = is_secret or any(assignment.is_secret for assignment in involved)
         sources = {assignment.scope for assignment in involved} - {scope}
-        old_view = PastView(report, scope, before, fallback=fallback, is_secret=is_secret)
-        new_view = PastView(report, scope, after, fallback=fallback, is_secret=is_secret)
+        old_view, new_view = change.views(is_secret=is_secret)
         mask = partial(self._mask_inherited, scope, sources, is_secret=is_secret)
         return list(compare_views(key, old_view, new_view, mask))
 

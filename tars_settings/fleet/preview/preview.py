@@ -1,13 +1,13 @@
 """The preview of a push: its differences and its impact, computed from a snapshot that contains the planned push."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from itertools import chain
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from tars_settings.fleet.changes import Changes
-from tars_settings.fleet.display.differences import DEFAULT, Difference, find_differences, key_of_part
+from tars_settings.fleet.display.differences import Difference
 from tars_settings.fleet.display.setting_keys import with_typed_labels
 from tars_settings.fleet.preview.impact import Impact, find_impact
 from tars_settings.fleet.preview.values import Outcome
@@ -50,43 +50,15 @@ def preview_plan(snapshot: FleetSnapshot, plan: PlannedPush, together_with: Iter
     keys = dict.fromkeys(map(snapshot.application_of(scope).own_name, plan.changes.keys))
     roots = [key for key in keys if keys.keys().isdisjoint(keys_above(key)[1:])]
     outcome = Outcome(snapshot, after, scope, roots)
-    differences = {key: [*found, *_pinned_defaults(outcome, key)] for key, found in outcome.differences.items()}
     impact = find_impact(outcome, own)
     if plan.objections:  # No worker is known to accept the values.
         impact = replace(impact, online=0, offline=0)
     return Preview(
         scope,
-        with_typed_labels(snapshot, scope, chain.from_iterable(differences.values())),
-        tuple(key for key in roots if not differences[key]),
+        with_typed_labels(snapshot, scope, chain.from_iterable(outcome.differences.values())),
+        tuple(key for key in roots if not outcome.differences[key]),
         impact,
     )
-
-
-def _pinned_defaults(outcome: Outcome, key: str) -> Iterator[Difference]:
-    """Yield the entries of a dict that keep their value, but no longer follow the default."""
-    before, scope, found = outcome.before, outcome.scope, outcome.differences[key]
-    if not any(difference.path for difference in found):
-        return
-    old, new = outcome.old, outcome.new
-    value = new.get(key)
-    if not isinstance(value, dict):
-        return
-    changed, schemas = KeySet(map(key_of_part, found)), before.report(service_of(scope)).find(key)
-    for entry in find_differences(key, {}, value, lambda it: outcome.mask(key, it), schemas):
-        part = key_of_part(entry)
-        if changed.overlaps(part):
-            continue
-        if old.source(part) == DEFAULT and new.source(part) != DEFAULT:
-            yield Difference(
-                key=key,
-                label=entry.label,
-                kind="changed",
-                path=entry.path,
-                old=entry.new,
-                new=entry.new,
-                old_source=DEFAULT,
-                new_source=new.source(part),
-            )
 
 
 def with_plan(snapshot: FleetSnapshot, plan: PlannedPush) -> FleetSnapshot:

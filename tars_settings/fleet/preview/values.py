@@ -1,13 +1,12 @@
 """The effective values of a scope or of one kind of worker, and the differences between two such views."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from functools import partial
 from typing import Any, NamedTuple
 
 from msgspec import UNSET
-from msgspec.structs import replace
 
-from tars_settings.fleet.display.differences import DEFAULT, TEMPORARY, Difference, find_differences, key_of_part
+from tars_settings.fleet.display.differences import DEFAULT, TEMPORARY, key_of_part
+from tars_settings.fleet.display.push_differences import compare_views
 from tars_settings.fleet.snapshot.desired_state import is_same
 from tars_settings.fleet.snapshot.formatting import mask_secrets
 from tars_settings.fleet.snapshot.holdings import WorkerView
@@ -15,7 +14,7 @@ from tars_settings.fleet.snapshot.pushes_by_class import Application
 from tars_settings.fleet.snapshot.settings import Setting, build_settings
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.merge import Assignment, build_origins, effective, look_up, merge, origins_at, overlay, put
-from tars_settings.protocol.names import ALL, KeySet, keys_above, quote_name, service_of
+from tars_settings.protocol.names import ALL, KeySet, keys_above, service_of
 from tars_settings.schema.model import SettingInfo
 
 
@@ -28,7 +27,7 @@ class ScopeValues:
     def __init__(self, scope: str, application: Application, pushed: Iterable[Assignment], keys: Iterable[str]) -> None:
         self._scope = scope
         self._own_name = application.own_name
-        self._classes = application.classes
+        self.report = application.classes
         current = effective(pushed)
         self._pushed = merge(current)
         self._origins = build_origins(current)
@@ -51,14 +50,14 @@ class ScopeValues:
     def _add_setting(self, known: dict[str, Any], setting: Setting) -> None:
         """Put the value of a setting into the tree of *known* values, or note why it has none."""
         key = setting.info.key
-        if setting.info.differs or self._classes.omits_default(key, self._pushed):
+        if setting.info.differs or self.report.omits_default(key, self._pushed):
             self._unpublished.add(key)
-        missing_model = self._classes.find_missing_model(key, self._pushed)
+        missing_model = self.report.find_missing_model(key, self._pushed)
         if missing_model:
             put(known, missing_model, None)
             self._absent.add(key)
             return
-        has_known_default = key not in self._unpublished and not self._classes.is_required(key)
+        has_known_default = key not in self._unpublished and not self.report.is_required(key)
         if setting.assignment or has_known_default:
             put(known, key, setting.value)
 
@@ -122,7 +121,7 @@ class Outcome:
         self.inherited = before.scopes_above(scope)
         self.application = before.application_of(scope)
         self.old, self.new = self._scope_values(before, keys), self._scope_values(after, keys)
-        self.differences = {key: list(self._compare(key, self.old, self.new)) for key in keys}
+        self.differences = {key: list(compare_views(key, self.old, self.new, self.mask)) for key in keys}
 
     def _scope_values(self, snapshot: FleetSnapshot, keys: Sequence[str]) -> ScopeValues:
         application = self.application
@@ -137,35 +136,6 @@ class Outcome:
         for snapshot in (self.before, self.after):
             value = mask_secrets(snapshot, scope or self.scope, key, value)
         return value
-
-    def _compare(self, key: str, old: ScopeValues, new: ScopeValues) -> Iterator[Difference]:
-        """Yield the differences at a key. A nested model is compared by field, or one secret would mask all of it."""
-        old_names = old.field_names(key)
-        new_names = new.field_names(key)
-        if old_names is not None and new_names is not None and (old_names or new_names):
-            for name in dict.fromkeys([*old_names, *new_names]):
-                yield from self._compare(f"{key}.{quote_name(name)}", old, new)
-        else:
-            yield from self._compare_whole(key, old, new)
-
-    def _compare_whole(self, key: str, old: ScopeValues, new: ScopeValues) -> Iterator[Difference]:
-        """Yield the differences within one value, including a value that changes only its source."""
-        before = old.get(key)
-        after = new.get(key)
-        mask = partial(self.mask, key)
-        found = find_differences(key, before, after, mask, self.application.classes.find(key))
-        if not found and old.source(key) != new.source(key) and before is not UNSET:
-            found = [Difference(key=key, label=key, kind="changed", old=mask(before), new=mask(after))]
-        for difference in found:
-            part = key_of_part(difference)
-            is_in_list = any(isinstance(step, int) for step in difference.path)
-            is_added_item = is_in_list and difference.old is UNSET
-            is_dropped_item = is_in_list and difference.new is UNSET
-            yield replace(
-                difference,
-                old_source="" if is_added_item else old.source(part),
-                new_source="" if is_dropped_item else new.source(part),
-            )
 
     def deviations(self, before: WorkerView, after: WorkerView, explained: KeySet) -> Iterator[Deviation]:
         """Yield where a worker's other scopes or own classes make it deviate from `differences`.
@@ -206,5 +176,5 @@ class Outcome:
 
     def _differing(self, key: str, one: ScopeValues, other: ScopeValues) -> list[str]:
         """Return the keys of the parts whose values differ. They come from the diff, so they contain no secret."""
-        parts = dict.fromkeys(map(key_of_part, self._compare(key, one, other)))
+        parts = dict.fromkeys(map(key_of_part, compare_views(key, one, other, self.mask)))
         return [part for part in parts if other.get(part) is UNSET or not is_same(one.get(part), other.get(part))]

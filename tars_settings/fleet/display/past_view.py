@@ -1,16 +1,16 @@
-"""The diff of a past push, including the defaults and inherited values that it replaced or uncovered.
+"""The values before and after a past push, including the defaults and inherited values that it replaced or uncovered.
 
-It is the diff that the preview showed, as far as that can still be known. Workers publish only today's classes, so a
+They are those that the preview showed, as far as they can still be known. Workers publish only today's classes, so a
 default has a value only if all of them agree on it and it holds no secret.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 from msgspec import UNSET
-from msgspec.structs import replace
 
-from tars_settings.fleet.display.differences import DEFAULT, Difference, find_differences, key_of_part
+from tars_settings.fleet.display.differences import DEFAULT
 from tars_settings.fleet.snapshot.schemas import ScopeSchema
 from tars_settings.mask import MASK
 from tars_settings.protocol.merge import (
@@ -24,15 +24,12 @@ from tars_settings.protocol.merge import (
     put,
     whole_keys_of,
 )
-from tars_settings.protocol.names import KeySet, is_at_or_above, keys_above, quote_name
+from tars_settings.protocol.names import is_at_or_above, keys_above, overlap
 from tars_settings.schema.defaults import Default, find_default, merge_with_default
 
 DEFAULT_OR_INHERITED = "default or inherited"
 UNKNOWN = "unknown"
 """The sources of a `Difference` where this host's history has a gap."""
-
-Mask = Callable[[str, Any], Any]
-"""Takes a key and its value, and returns the value with its secrets masked."""
 
 
 class PastView:
@@ -57,12 +54,20 @@ class PastView:
         self._pushed = merge(assignments)
         self._origins = build_origins(assignments)
         self._whole_keys = whole_keys_of(effective(assignments))
+        # Both are cached by setting, because a diff asks about each entry of a dict.
+        self._trees: dict[str, dict[str, Any]] = {}
+        self._shown_defaults: dict[str, Any] = {}
 
     def get(self, key: str) -> Any:
         """Return the unmasked value at a key, or UNSET if there is none or it is unknown."""
         setting = self._setting_of(key)
         if setting is None:
             return self._get_model(key)
+        if setting not in self._trees:
+            self._trees[setting] = self._build_tree(setting)
+        return look_up(self._trees[setting], key)
+
+    def _build_tree(self, setting: str) -> dict[str, Any]:
         value = merge_with_default(
             self.report.schemas,
             setting,
@@ -72,7 +77,7 @@ class PastView:
         )
         tree: dict[str, Any] = {}
         put(tree, setting, value)
-        return look_up(tree, key)
+        return tree
 
     def source(self, key: str) -> str:
         """Return the source of the value at a key, as in `Difference.old_source`."""
@@ -123,6 +128,11 @@ class PastView:
         return find_default(self.report.schemas, setting, self._pushed)
 
     def _shown_default(self, setting: str) -> Any:
+        if setting not in self._shown_defaults:
+            self._shown_defaults[setting] = self._find_shown_default(setting)
+        return self._shown_defaults[setting]
+
+    def _find_shown_default(self, setting: str) -> Any:
         if self._fallback != DEFAULT or self._is_secret:
             return UNSET
         default = self._default_of(setting)
@@ -141,45 +151,29 @@ class PastView:
         return DEFAULT
 
 
-def compare_views(key: str, old: PastView, new: PastView, mask: Mask) -> Iterator[Difference]:
-    """Yield the differences at a key, including a value that changes only its source."""
-    old_names = old.field_names(key)
-    new_names = new.field_names(key)
-    if old_names is not None and new_names is not None:
-        for name in dict.fromkeys([*old_names, *new_names]):
-            yield from compare_views(f"{key}.{quote_name(name)}", old, new, mask)
-        return
+class PastChange:
+    """What one push did to one part of a scope, such as a dict. The diffs of all pushed keys in that part share it.
 
-    for difference in _compare_values(key, old, new, mask):
-        part = key_of_part(difference)
-        # An absent list item has no source. `part` is the key of the whole list, which has one.
-        is_in_list = any(isinstance(step, int) for step in difference.path)
-        yield replace(
-            difference,
-            old_source="" if is_in_list and difference.old is UNSET else old.source(part),
-            new_source="" if is_in_list and difference.new is UNSET else new.source(part),
-        )
+    *before* are the earlier assignments to that part, and *pushed* the new ones. The rest is as in `PastView`.
+    """
 
+    def __init__(
+        self, report: ScopeSchema, scope: str, before: list[Assignment], pushed: list[Assignment], *, fallback: str
+    ) -> None:
+        self._new_view = partial(PastView, report, scope, fallback=fallback)
+        self._before = before
+        self._after = before + pushed
+        self._secret_or_inherited = [it for it in before if (it.is_secret or it.scope != scope) and not it.is_unset]
+        self._views: dict[bool, tuple[PastView, PastView]] = {}
 
-def _compare_values(key: str, old: PastView, new: PastView, mask: Mask) -> list[Difference]:
-    """Return the differences at a key that is not compared field by field. Their sources are not filled in."""
-    before = old.get(key)
-    after = new.get(key)
-    found = find_differences(key, before, after, lambda value: mask(key, value), old.report.find(key))
-    if not found and before is not UNSET and old.source(key) != new.source(key):
-        return [Difference(key, key, "changed", old=mask(key, before), new=mask(key, after))]
-    if isinstance(after, dict) and any(difference.path for difference in found):
-        changed = [key_of_part(difference) for difference in found]
-        found += _find_pinned_defaults(key, old, new, mask, changed=changed)
-    return found
+    def find_secret_or_inherited(self, key: str) -> list[Assignment]:
+        """Return the earlier values at, above or below a key that can require more masking than the new one."""
+        return [assignment for assignment in self._secret_or_inherited if overlap(assignment.key, key)]
 
-
-def _find_pinned_defaults(
-    key: str, old: PastView, new: PastView, mask: Mask, *, changed: Sequence[str]
-) -> Iterator[Difference]:
-    """Yield the entries of a dict that keep their value, but no longer follow the default."""
-    changed_keys = KeySet(changed)
-    for entry in find_differences(key, {}, new.get(key), lambda value: mask(key, value), old.report.find(key)):
-        part = key_of_part(entry)
-        if not changed_keys.overlaps(part) and old.source(part) == DEFAULT and new.source(part) != DEFAULT:
-            yield Difference(key, entry.label, "changed", entry.path, old=entry.new, new=entry.new)
+    def views(self, *, is_secret: bool) -> tuple[PastView, PastView]:
+        """Return the values before and after the push."""
+        if is_secret not in self._views:
+            old = self._new_view(self._before, is_secret=is_secret)
+            new = self._new_view(self._after, is_secret=is_secret)
+            self._views[is_secret] = old, new
+        return self._views[is_secret]

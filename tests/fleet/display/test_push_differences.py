@@ -4,7 +4,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from pydantic import BaseModel, Field, SecretStr
+from pydantic import AliasChoices, BaseModel, Field, SecretStr
 
 from tars_settings import Settings
 from tars_settings.fleet.changes import Changes
@@ -25,12 +25,17 @@ class Db(BaseModel):
     port: int = 1
 
 
+class Cache(BaseModel):
+    sizes: dict[str, int] = {"a": 1, "b": 2}
+
+
 class App(Settings, service="app"):
     rate: int = 1
     tools: list[Tool] = [Tool(name="mail"), Tool(name="door")]
     limits: dict[str, int] = {"a": 1, "b": 2}
     prompt: str = "You are a careful assistant. Never unlock the front door for a stranger."
     db: Db = Db(host="db.example")
+    cache: Cache = Cache()
     replica: Db | None = None
     token: int = Field(default_factory=int)
     pin: SecretStr = SecretStr("hunter2")
@@ -57,6 +62,8 @@ def to_lines(differences: tuple[Difference, ...]) -> list[str]:
 @pytest.mark.parametrize(
     "steps",
     [
+        [("app", {"cache": {"sizes": {"a": 1, "b": 3}}}), ("app", {"cache.sizes.b": 4, "cache.sizes.c": 5})],
+        [("_all", {"limits.c": 3}), ("app", {"limits.a": 4, "limits.c": 5}), ("app", ["limits.a", "limits.c"])],
         [("app", {"rate": 1}), ("app@porto", {"rate": 1}), ("app", ["rate"]), ("app@porto", ["rate"])],
         [("app", {"prompt": App().prompt.replace("Never", "Always")}), ("app", ["prompt"])],
         [("app", {"tools": tools("door")}), ("app@porto", {"tools": tools("mail")}), ("app@porto", ["tools"])],
@@ -76,6 +83,19 @@ def test_the_history_shows_the_diff_of_the_preview(tars_fleet: InMemoryFleet, st
         preview = preview_push(tars_fleet.snapshot(), scope, Changes(values, unset))
         tars_fleet.push(scope, values, unset=unset)
         assert to_lines(latest_differences(tars_fleet, scope)) == to_lines(preview.differences) != []
+
+
+def test_entries_that_are_pushed_together_keep_the_old_values_of_a_renamed_field(tars_fleet):
+    class Room(BaseModel):
+        level: int = Field(1, validation_alias=AliasChoices("level", "volume"))
+
+    class House(Settings, service="app"):
+        rooms: dict[str, Room] = {}
+
+    tars_fleet.push("app", {"rooms.a.volume": 2, "rooms.b.volume": 3})
+    tars_fleet.join(House)
+    tars_fleet.push("app", {"rooms.a.level": 4, "rooms.b.level": 5})
+    assert {(2, 4), (3, 5)} <= {(it.old, it.new) for it in latest_differences(tars_fleet, "app")}
 
 
 def test_a_field_of_a_model_that_is_none_has_no_value(tars_fleet: InMemoryFleet) -> None:
