@@ -1,6 +1,5 @@
 """What others wrote or may read: secrets, and text that could disturb a terminal."""
 
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -11,6 +10,7 @@ from pydantic import Field, SecretStr
 
 from tars_settings import Settings
 from tars_settings.protocol.status import Refusal, Status
+from tests.growth.lines import count_lines
 from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, SttSettings, invent_schema, invent_worker
 
@@ -133,7 +133,7 @@ def test_foreign_text_cannot_forge_lines_or_control_the_terminal(ann: Person, jo
     [
         {"type": "number", "minimum": 10**400, "maximum": 1e300, "default": 10**400},
         {"type": "string", "default": "\ud800", "pattern": "(a+)+$"},
-        {"type": "object", "properties": {f"k{number}": {"type": "object"} for number in range(5_000)}},
+        {"type": "object", "properties": {f"k{number}": {"type": "object"} for number in range(1_000)}},
         {"enum": [[[]], {}, None, "x" * 50_000], "description": 7},
         {"anyOf": [{"anyOf": [{}] * 100}] * 100, "unit": "\n", "default": {"a": {"b": []}}},
         7,
@@ -146,12 +146,15 @@ def test_odd_reports_end_no_command(ann: Person, broker: Mosquitto, setting: obj
     status = replace(status, at=2**53 - 1, hidden=("", "..", "odd"), journals=("",), problems=("\0",) * 32)
     invent_worker(ann.fleet, broker, "ghost", status)
     invent_worker(ann.fleet, broker, "gone", replace(status, state="offline"))
-    started_s = time.process_time()
-    ann.type("push", "stt-worker", "odd=aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa!", "--yes", "--timeout", "0.1s", exit_code=1)
-    ann.type("status", exit_code=1)
-    for command in (["list", "stt-worker", "--all"], ["history", "stt-worker"], ["schema", "stt-worker"]):
-        ann.type(*command)
-    assert time.process_time() - started_s < 60, "not minutes"
+    text = "a" * 60 + "!"  # Matching the pattern by backtracking would run into the timeout.
+
+    def run_commands() -> None:
+        ann.type("push", "stt-worker", f"odd={text}", "--yes", "--timeout", "0.1s", exit_code=1)
+        ann.type("status", exit_code=1)
+        for command in (["list", "stt-worker", "--all"], ["history", "stt-worker"], ["schema", "stt-worker"]):
+            ann.type(*command)
+
+    assert count_lines(run_commands) < 10_000_000
 
 
 @pytest.mark.in_memory

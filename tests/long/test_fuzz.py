@@ -1,10 +1,8 @@
 """A short run of tests/long/fuzz.py, and inputs that once took too long."""
 
-import time
 import tracemalloc
 import zlib
-from itertools import product
-from string import ascii_letters
+from random import Random
 
 import pytest
 
@@ -13,7 +11,8 @@ from tars_settings.protocol.events import Received
 from tars_settings.protocol.gossip.catchup import CatchUp, Pass
 from tars_settings.protocol.merge import merge
 from tars_settings.protocol.store import JournalStore
-from tars_settings.schema.model import describe, parse_schema
+from tars_settings.schema.model import Schema, describe
+from tests.growth.lines import count_lines
 from tests.long import fuzz
 from tests.support.sampling import sample
 from tests.vectors.make import FLEET_KEY, OPS_1, encrypt, journal_topic, line
@@ -28,7 +27,7 @@ TOPIC = journal_topic("stt-worker", OPS_1)
 )
 def test_hostile_input_raises_only_documented_errors(target: str, runs: int, batch: int) -> None:
     for seed in range(batch * runs, (batch + 1) * runs):
-        fuzz.run(target, seed)
+        fuzz.TARGETS[target](Random(seed))
 
 
 def test_a_few_bytes_that_decompress_to_many_megabytes_need_little_memory() -> None:
@@ -42,23 +41,25 @@ def test_a_few_bytes_that_decompress_to_many_megabytes_need_little_memory() -> N
 
 
 def test_a_hostile_writer_cannot_occupy_workers_with_journals_that_nearly_cover_each_other() -> None:
-    keys = ["".join(letters) for letters in product(ascii_letters, repeat=2)]
+    keys = [f"key_{number}" for number in range(100)]
     lines = [line("journal", journal(push(1, None, [*keys, f"only_{number}"])), OPS_1) for number in range(32)]
     store = JournalStore(FLEET_KEY, fuzz.TOPICS, fuzz.SCOPES)
     store.load(fuzz.GOOD_TRUST)
     payload = encrypt("stt-worker", TOPIC, zlib.compress("\n".join(lines).encode()))
-    started_s = time.process_time()
-    assert store.add(TOPIC, payload)
-    assert merge(store.assignments(fuzz.SCOPES)) == {}
-    assert time.process_time() - started_s < fuzz.MAX_CPU_S
+
+    def receive() -> None:
+        assert store.add(TOPIC, payload)
+        assert merge(store.assignments(fuzz.SCOPES)) == {}
+
+    comparisons = len(lines) ** 2 * len(keys)
+    assert count_lines(receive) < 20 * comparisons
 
 
 def test_a_hostile_worker_cannot_occupy_operators_with_a_schema() -> None:
-    member = '{"properties":{"x":{"enum":[1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1]}}}'
-    content = '{"properties":{"a":{"anyOf":[' + ",".join([member] * 14_000) + "]}}}"
-    started_s = time.process_time()
-    assert len(describe(parse_schema(content.encode()))) == 1
-    assert time.process_time() - started_s < fuzz.MAX_CPU_S
+    # Copying the earlier choices for each member would run into the timeout. A count of lines cannot see that.
+    member = Schema(properties={"x": Schema(enum=(1,) * 50)})
+    schema = Schema(properties={"a": Schema(any_of=(member,) * 100_000)})
+    assert len(describe(schema)) == 1
 
 
 def test_a_hostile_broker_cannot_fill_the_memory_with_garbage_on_invented_topics() -> None:

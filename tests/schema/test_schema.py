@@ -1,7 +1,6 @@
 """The schema that workers publish, and values that operators type."""
 
 import json
-import time
 from collections.abc import Callable
 from datetime import datetime, timedelta
 from decimal import Decimal
@@ -24,6 +23,7 @@ from tars_settings.schema.validation import ValueValidator
 from tars_settings.settings.model import read_local_values
 from tars_settings.settings.schema_builder import encode_schema
 from tars_settings.settings.validation.snapshot import build_snapshot
+from tests.growth.lines import count_lines
 from tests.settings.conftest import no_fleet  # noqa: F401 - an autouse fixture
 from tests.support.assignments import push
 
@@ -261,10 +261,13 @@ def _nest(levels: int, wrap: Callable[[Any], Any]) -> Any:
 def test_a_hostile_schema_is_harmless(content: bytes) -> None:
     schema = parse_schema(content)
     assert {info.key for info in describe(schema)} <= {"x"}
-    started_s = time.process_time()
-    for text in ("a" * 30, ",".join("b" * 1000), "[" * 100_000):
-        find_error(schema, "x", parse_text(schema, "x", text))
-    assert time.process_time() - started_s < 20, "not minutes"
+    near_match = "a" * 60 + "!"  # Matching the pattern by backtracking would run into the timeout.
+
+    def check_texts() -> None:
+        for text in (near_match, ",".join("b" * 1000), "[" * 100_000):
+            find_error(schema, "x", parse_text(schema, "x", text))
+
+    assert count_lines(check_texts) < 1_200_000
 
 
 _JSON = st.recursive(

@@ -1,7 +1,6 @@
 """`export` and `import`."""
 
 import json
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -178,10 +177,9 @@ def test_a_file_of_another_fleet_is_refused(ann: Person, broker: Mosquitto, tmp_
 
 
 def test_a_file_of_blank_lines_is_refused_quickly(tmp_path: Path) -> None:
-    (tmp_path / "backup").write_text("\n" * 200_000)
-    start_s = time.process_time()
+    blank_line = " " * 20 + "\n"
+    (tmp_path / "backup").write_text(blank_line * 200_000)  # A quadratic search would run into the timeout.
     assert "is empty" in Person("bob", tmp_path).type("import", tmp_path / "backup", exit_code=3)
-    assert time.process_time() - start_s < 5
 
 
 def test_an_empty_backup_is_refused(tmp_path: Path) -> None:
