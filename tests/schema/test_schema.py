@@ -10,7 +10,7 @@ from typing import Any, Literal
 
 import msgspec
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic import BaseModel, ConfigDict, Field, Secret, SecretStr
 
@@ -278,9 +278,14 @@ _JSON = st.recursive(
 )
 
 
-@given(schema=_JSON, value=_JSON, text=st.text(max_size=9))
-def test_any_schema_and_value_can_be_checked(schema: Any, value: Any, text: str) -> None:
-    parsed = parse_schema(msgspec.json.encode({"properties": {"x": schema}}))
-    describe(parsed)
-    assert isinstance(find_error(parsed, "x", value), str | None)
-    parse_text(parsed, "x", text)
+@pytest.mark.parametrize("examples", [20, pytest.param(100, marks=pytest.mark.release)])
+def test_any_schema_and_value_can_be_checked(examples: int) -> None:
+    @settings(max_examples=examples)
+    @given(schema=_JSON, value=_JSON, text=st.text(max_size=9))
+    def check(schema: Any, value: Any, text: str) -> None:
+        parsed = parse_schema(msgspec.json.encode({"properties": {"x": schema}}))
+        describe(parsed)
+        assert isinstance(find_error(parsed, "x", value), str | None)
+        parse_text(parsed, "x", text)
+
+    check()
