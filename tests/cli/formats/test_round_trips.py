@@ -205,7 +205,8 @@ def world(tars_fleet: InMemoryFleet, tmp_path: Path) -> Iterator[World]:
 random_values = settings(
     derandomize=True,
     phases=[Phase.generate, Phase.shrink],  # Explaining a failure could take longer than a test may.
-    suppress_health_check=[HealthCheck.function_scoped_fixture],  # All examples of a test change one fleet.
+    # All examples of a test change one fleet.
+    suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],
 )
 with_examples = pytest.mark.parametrize("examples", [12, pytest.param(30, marks=pytest.mark.release)])
 

@@ -97,7 +97,11 @@ def test_every_python_encodes_a_name_in_the_same_way(key: str, stored: str) -> N
 
 
 @given(names=st.lists(NAMES, min_size=1, max_size=4, unique=True))
-@settings(max_examples=6, phases=[Phase.generate], suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(
+    max_examples=6,
+    phases=[Phase.generate],
+    suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],
+)
 def test_each_way_to_set_and_show_an_entry_takes_any_name(
     names: list[str], worker: Live[AppSettings], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
