@@ -132,13 +132,14 @@ def test_foreign_text_cannot_forge_lines_or_control_the_terminal(ann: Person, jo
     "setting",
     [
         {"type": "number", "minimum": 10**400, "maximum": 1e300, "default": 10**400},
-        {"type": "string", "default": "\ud800", "pattern": "(a+)+$"},
+        {"type": "string", "default": "\ud800"},
+        {"type": "string", "pattern": "(a+)+$"},
         {"type": "object", "properties": {f"k{number}": {"type": "object"} for number in range(1_000)}},
         {"enum": [[[]], {}, None, "x" * 50_000], "description": 7},
         {"anyOf": [{"anyOf": [{}] * 100}] * 100, "unit": "\n", "default": {"a": {"b": []}}},
         7,
     ],
-    ids=["huge numbers", "surrogates", "many", "choices", "unions", "no schema"],
+    ids=["huge numbers", "surrogates", "pattern", "many", "choices", "unions", "no schema"],
 )
 def test_odd_reports_end_no_command(ann: Person, broker: Mosquitto, setting: object) -> None:
     """S4."""
