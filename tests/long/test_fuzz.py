@@ -52,7 +52,7 @@ def test_a_hostile_writer_cannot_occupy_workers_with_journals_that_nearly_cover_
         assert merge(store.assignments(fuzz.SCOPES)) == {}
 
     comparisons = len(lines) ** 2 * len(keys)
-    assert count_lines(receive) < 20 * comparisons
+    assert count_lines(receive) < 15 * comparisons
 
 
 def test_a_hostile_worker_cannot_occupy_operators_with_a_schema() -> None:
