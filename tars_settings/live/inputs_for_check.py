@@ -6,7 +6,6 @@ from typing import Any
 from msgspec import UNSET
 from msgspec.structs import replace
 from pydantic_settings import DotEnvSettingsSource
-from pydantic_settings.sources import DefaultSettingsSource
 
 from tars_settings.config import PREFIX
 from tars_settings.live.binding import Binding
@@ -18,7 +17,14 @@ from tars_settings.settings.fields import (
     variable_keys,
 )
 from tars_settings.settings.model import Settings
-from tars_settings.settings.provenance import DOTENV, ENVIRONMENT, SECRETS_DIR, SOURCE_NAMES, LocalValues
+from tars_settings.settings.provenance import (
+    DEFAULTS_SOURCE,
+    DOTENV,
+    ENVIRONMENT,
+    SECRETS_DIR,
+    SOURCE_NAMES,
+    LocalValues,
+)
 from tars_settings.settings.redact import Redactor, is_secret_input, to_json_data
 
 
@@ -123,7 +129,7 @@ def _iter_other_inputs(model: type[Settings], local: LocalValues) -> Iterator[Lo
     """Yield the values from sources that have no variables, such as constructor arguments or a TOML file."""
     for class_name, values in local.by_source.items():
         source = SOURCE_NAMES.get(class_name, class_name)
-        if source in (ENVIRONMENT, DOTENV, SECRETS_DIR, DefaultSettingsSource.__name__):
+        if source in (ENVIRONMENT, DOTENV, SECRETS_DIR, DEFAULTS_SOURCE):
             continue
         for field in fields_of(model).values():
             if not field.inputs:

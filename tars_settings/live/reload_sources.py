@@ -16,10 +16,10 @@ from tars_settings.protocol.names import quote_name
 from tars_settings.settings.fields import fields_of, variables
 from tars_settings.settings.model import Settings, config_of, read_local_values
 from tars_settings.settings.nested_secrets import NestedSecrets
-from tars_settings.settings.provenance import LocalValues, local_values_of
+from tars_settings.settings.provenance import DEFAULTS_SOURCE, LocalValues, local_values_of
 
 _FLEET = "FleetSettingsSource"
-_NEVER_KEPT = ("InitSettingsSource", "DefaultSettingsSource", _FLEET)
+_NEVER_KEPT = ("InitSettingsSource", DEFAULTS_SOURCE, _FLEET)
 """The arguments are passed again, except to a copy, which does not inherit them."""
 
 

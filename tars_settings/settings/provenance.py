@@ -24,6 +24,8 @@ SOURCE_NAMES = {
     "DotEnvSettingsSource": DOTENV,
     "SecretsSettingsSource": SECRETS_DIR,
 }
+DEFAULTS_SOURCE = "DefaultSettingsSource"
+"""The key in `LocalValues.by_source` of the defaults that `nested_model_default_partial_update` copies."""
 
 
 class Assigned(NamedTuple):

@@ -30,7 +30,7 @@ from tars_settings.settings.fields import (
     variable_keys,
 )
 from tars_settings.settings.model import FleetSettingsSource, Settings
-from tars_settings.settings.provenance import DOTENV, ENVIRONMENT, SOURCE_NAMES, LocalValues
+from tars_settings.settings.provenance import DEFAULTS_SOURCE, DOTENV, ENVIRONMENT, SOURCE_NAMES, LocalValues
 from tars_settings.settings.validation.aliases import resolve_shared_names, use_field_names
 from tars_settings.settings.validation.attempt import Attempt, run_attempt
 from tars_settings.settings.validation.resolver import Resolver
@@ -38,7 +38,7 @@ from tars_settings.settings.validation.snapshot import Snapshot, select
 
 UNKNOWN_SOURCE = "unknown"
 """The source of a local value that overrides the fleet, if nothing else is known about it."""
-_REPRODUCED = ("InitSettingsSource", "EnvSettingsSource", "DotEnvSettingsSource", "DefaultSettingsSource")
+_REPRODUCED = ("InitSettingsSource", "EnvSettingsSource", "DotEnvSettingsSource", DEFAULTS_SOURCE)
 _HOST_ARGUMENTS = ("_env_file", "_secrets_dir", "_cli_")
 """The prefixes of the constructor arguments that would read this host's files or command line."""
 _URLS = [f"{scheme}://user:placeholder@example.com/0" for scheme in ("https", "postgresql", "redis", "mysql", "amqp")]

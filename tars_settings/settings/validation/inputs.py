@@ -12,7 +12,7 @@ from pydantic_settings import BaseSettings
 from tars_settings.protocol.merge import overlay, put
 from tars_settings.protocol.names import join_names, quote_name
 from tars_settings.settings.fields import ModelField, fields_of, find_field, has_keys, types_in
-from tars_settings.settings.provenance import LocalValues
+from tars_settings.settings.provenance import DEFAULTS_SOURCE, LocalValues
 from tars_settings.settings.state.object_tree import MISSING, AttributePath, value_at
 from tars_settings.settings.testing_state import overrides
 from tars_settings.settings.validation.partial_update import update_object, with_pushed_names
@@ -110,13 +110,40 @@ def build_input(
     result = ValidationInput(model, whole_keys, requested=fleet)
     above = local.values if local.above is None else local.above
     placed = _place(_Level(types=[model], fleet=fleet, base=local.values, above=above), result)
-    result.values = overlay(local.values, placed)
+    result.values = overlay(_without_copied_defaults(model, local, placed), placed)
     for overridden, values in tuple(overrides):
         if issubclass(model, overridden):
             result.override(values)
             result.requested = overlay(result.requested, values)
             result.overridden = overlay(result.overridden, values)
     return result
+
+
+def _without_copied_defaults(
+    model: type[BaseSettings], local: LocalValues, placed: Mapping[str, Any]
+) -> dict[str, Any]:
+    """Return the local values to merge below the *placed* ones.
+
+    With `nested_model_default_partial_update`, they include copies of defaults. A placed object already has the parts
+    of its default that stay, so only real sources may add to it.
+    """
+    values = dict(local.values)
+    sources = dict(local.by_source)
+    defaults = sources.pop(DEFAULTS_SOURCE, None)
+    if not defaults:
+        return values
+    for field_ in fields_of(model).values():
+        if defaults.keys().isdisjoint(field_.inputs):
+            continue
+        name = field_.input_in(values)
+        if not (isinstance(values.get(name), dict) and isinstance(placed.get(name), dict)):
+            continue
+        values[name] = placed[name]  # First, so that it decides the order of the entries.
+        for source in reversed(sources.values()):
+            given = source.get(field_.input_in(source))
+            if isinstance(given, dict):
+                values[name] = overlay(values[name], given)
+    return values
 
 
 def _place(level: _Level, result: ValidationInput) -> dict[str, Any]:
@@ -175,6 +202,8 @@ def _place_object(outer: _Level, field_: ModelField, key: str, value: dict[str, 
     )
     if value and not changes and not is_whole:
         return PydanticUndefined
+    if is_replaced:  # Local entries stay, even if pydantic-settings has dropped them for being equal to the default.
+        return overlay(above, changes)
     return update_object(base, changes, members)
 
 

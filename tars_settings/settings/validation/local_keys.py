@@ -15,7 +15,14 @@ from tars_settings.limits import MAX_LOCAL_LENGTH, MAX_STATUS_ITEMS, MAX_STATUS_
 from tars_settings.protocol.names import join_names, keys_above
 from tars_settings.protocol.status import LocalKeys
 from tars_settings.settings.fields import ModelField, fields_of, path_to, types_in, variables
-from tars_settings.settings.provenance import ASSIGNMENT, DOTENV, ENVIRONMENT, SOURCE_NAMES, LocalValues
+from tars_settings.settings.provenance import (
+    ASSIGNMENT,
+    DEFAULTS_SOURCE,
+    DOTENV,
+    ENVIRONMENT,
+    SOURCE_NAMES,
+    LocalValues,
+)
 from tars_settings.settings.state.object_tree import AttributePath, are_equal
 
 
@@ -58,14 +65,14 @@ def _find_cause(model: type[BaseModel], local: LocalValues, found: Iterable[Loca
         if parent in keys_above(sibling.key):
             return sibling.source
     for source, values in local.by_source.items():  # An empty object sets no key.
-        if source != "DefaultSettingsSource" and (key, parent) in _lost_defaults([model], values):
+        if source != DEFAULTS_SOURCE and (key, parent) in _lost_defaults([model], values):
             return SOURCE_NAMES.get(source, source)
     return ""
 
 
 def _keys_from(model: type[BaseModel], local: LocalValues, source: str) -> Iterable[str]:
     """Return the keys that one source sets. Defaults do not count as set."""
-    if source == "DefaultSettingsSource":
+    if source == DEFAULTS_SOURCE:
         return ()
     return _keys_in([model], local.by_source[source])
 

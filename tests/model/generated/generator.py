@@ -9,6 +9,7 @@ from pydantic.alias_generators import to_camel
 
 from tests.model.generated.declarations import (
     TAG,
+    Call,
     Dict,
     Field,
     Kind,
@@ -96,12 +97,14 @@ def _fill_in(self):
 """They choose a field's value from a flag, unless the field was given."""
 FILLED = "filled"
 """How the name of such a field starts."""
+PARTIAL_UPDATE = "nested_model_default_partial_update"
 
 
 def generate_shape(seed):
     """Return the shape of a new class. Its `source` is the code of that class."""
     generator = _Generator(random.Random(seed))
     root = generator.root()
+    environment = generator.add_partial_update(root) or generator.environment(root)
     source = "\n\n".join([*map(render_class, generator.models), render_class(root, "base")])
     keys = generator.keys(root)
     return Shape(
@@ -109,7 +112,7 @@ def generate_shape(seed):
         define=partial(run_source, source),
         keys=keys,
         derived=tuple(key for key in keys if key.rpartition(".")[2].startswith(FILLED)),
-        environment=generator.environment(root),
+        environment=environment,
         is_frozen="frozen" in root.config,
         has_union=generator.has_union,
         source=source,
@@ -119,13 +122,27 @@ def generate_shape(seed):
 
 
 def _to_arguments(root, model, pushed, environment):
-    """Return the arguments with which the plain class has the pushed values. A variable replaces a whole default."""
-    root = _without_defaults(root, environment)
+    """Return the arguments with which the plain class has the pushed values."""
+    if PARTIAL_UPDATE in root.config:
+        root = _with_explicit_defaults(root, environment)
+    else:
+        root = _without_defaults(root, environment)
     arguments = root.merge(None, overlay(pushed, environment)).arguments
     return {name: evaluate(model, code) for name, code in root.render_arguments(arguments).items()}
 
 
+def _with_explicit_defaults(root, environment):
+    """With partial updates, a variable makes all fields of the default around it count as set."""
+    fields = dict(root.fields)
+    for name in environment:
+        model, arguments, _ = fields[name].default
+        defaults = {field.name: field.default for field in model.fields.values()}
+        fields[name] = replace(fields[name], default=Call(model, defaults | arguments))
+    return replace(root, fields=fields)
+
+
 def _without_defaults(model, environment):
+    """Without partial updates, a variable replaces the whole default around it."""
     fields = dict(model.fields)
     for name, inner in environment.items():
         if isinstance(inner, dict):
@@ -146,6 +163,24 @@ class _Generator:
         root = Model("App", Kind.SETTINGS, self._fields(Kind.SETTINGS, types))
         self._add_options(root, extras=["forbid", "ignore", "allow"])
         return root
+
+    def add_partial_update(self, root):
+        """Sometimes turn that option on, and add a model with a dict. Return an environment that sets its number.
+
+        The model is plain, because pydantic-settings dumps its default, which loses aliases and subclasses.
+        """
+        if "alias_generator" in root.config or not self._chance(0.3):
+            return {}
+        entries = Dict(*self._random.choice(ENTRY_NAMES), self._leaf(may_convert=False))
+        if self._chance(0.3):
+            entries = Dict(*self._random.choice(ENTRY_NAMES), entries)
+        fields = [Field("port", INTEGER, "1"), Field("pools", entries, entries.example(self._random))]
+        model = Model("Database", Kind.MODEL, {field.name: field for field in fields})
+        self.models.append(model)
+        root.fields["database"] = Field("database", model, model.example(self._random))
+        # The plain class gets the pushed values as arguments, which the option would merge with the defaults.
+        root.config[PARTIAL_UPDATE] = "'service' in base.model_config"
+        return {"database": {"port": 7}}
 
     def keys(self, root):
         """Return the patterns of the values to push by key, in random order."""
