@@ -21,18 +21,18 @@ from tars_settings.settings.state.object_tree import (
     MISSING,
     AttributePath,
     PathSet,
+    Tree,
     are_equal,
     cached_names,
     children,
     detached,
     detached_attribute,
-    differences,
     has_type,
     is_cached_property,
     is_immutable,
     is_owner,
     is_private,
-    leaves,
+    tree_differences,
 )
 from tars_settings.settings.validation.attempt import run_attempt
 from tars_settings.settings.validation.resolver import Purpose
@@ -173,11 +173,11 @@ class _Update:
 
     def __init__(self, seen: Settings, before: Settings, new: Settings, replaced: Set[AttributePath]) -> None:
         differing = new.__provenance__.differing
-        updated = differences(leaves(before, differing), leaves(new, differing))
+        updated = tree_differences(Tree(before, differing), Tree(new, differing))
         self._updated = PathSet(updated | replaced)
         """Where the new snapshot has something new. Other differences are the application's own doing."""
         names = {path[0] for path in self._updated.paths}
-        self._outdated = PathSet(differences(leaves(seen, names), leaves(new, names)))
+        self._outdated = PathSet(tree_differences(Tree(seen, names), Tree(new, names)))
         """Where the application's object differs from the new snapshot, in the attributes that have something new."""
         self._replaced = replaced
         self._recomputed = new.__provenance__.recomputed

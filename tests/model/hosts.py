@@ -52,6 +52,8 @@ class State:
     """The name of each value's class, by key."""
     probe: Any
     generated: dict
+    orders: dict
+    """The names of each dict's entries in their order, by key."""
 
     @property
     def comparable(self):
@@ -134,6 +136,7 @@ class Host:
             in_place = {key: state.fields_set[key] for key in _models_updated_in_place(self.settings)}
             state = replace(state, fields_set=current.fields_set | in_place)
             assert state.comparable == current.comparable, f"live.current differs: {state.differences(current)}"
+            assert state.orders == current.orders, "live.current has its entries in another order"
             assert not _mutable_parts(self.settings) & _mutable_parts(self.live.current), "mutable state is shared"
         return state
 
@@ -163,11 +166,13 @@ class Host:
 
     def _observe(self, settings):
         old_names = {new: old for old, new in self.shape.renames.items()}
-        fields_set, types = {}, {}
+        fields_set, types, orders = {}, {}, {}
 
         def dump(value, key):
             if key:
                 types[key] = type(value).__name__
+            if isinstance(value, dict):
+                orders[key] = [str(_as_pushed(name)) for name in value]
             if isinstance(value, BaseModel):
                 fields_set[key] = {old_names.get(name, name) for name in value.model_fields_set}
                 names = [*type(value).model_fields, *(value.model_extra or ())]
@@ -186,7 +191,7 @@ class Host:
         generated = {key: reduce(getattr, key, settings) for key in map(to_key, self.shape.generated)}
         is_pushed = {key for key, value in generated.items() if isinstance(value, str) and value.startswith("text")}
         generated = {key: value for key, value in generated.items() if key not in is_pushed}
-        return State(tree, fields_set, types, self.shape.probe(settings), generated)
+        return State(tree, fields_set, types, self.shape.probe(settings), generated, orders)
 
 
 def _as_pushed(value):

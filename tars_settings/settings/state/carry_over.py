@@ -40,7 +40,9 @@ from tars_settings.settings.state.object_tree import (
     is_immutable,
     is_private,
     leaves,
+    reorderings,
     set_child,
+    tree_differences,
     value_at,
 )
 
@@ -117,7 +119,8 @@ def carry_over(
         if outcome.kept:
             final = Tree(settings)
         _keep_cached_properties(comparison.old, final, cached, comparison.pushed)
-    differing = {path[0] for path in comparison.differing} if settings is new else None
+    differing_paths = comparison.differing | reorderings(comparison.old, final)
+    differing = {path[0] for path in differing_paths} if settings is new else None
     displaced = _displaced_after(comparison, outcome)
     provenance = replace(after, displaced=displaced, recomputed=outcome.recomputed, differing=differing)
     object.__setattr__(settings, "__provenance__", provenance)
@@ -345,7 +348,7 @@ def _cached_paths(tree: Tree) -> list[AttributePath]:
 def _keep_cached_properties(old: Tree, new: Tree, candidates: Iterable[AttributePath], pushed: PathSet) -> None:
     """Copy the cached properties that no change has made stale from the *old* object to the *new* one."""
     cached = [path for path in candidates if type(new.owners.get(path[:-1])) is type(old.owners[path[:-1]])]
-    changed = PathSet(differences(old.leaves, new.leaves) | pushed.paths)
+    changed = PathSet(tree_differences(old, new) | pushed.paths)
     # Validation has already computed some, and may have modified the result, as in `self.client.timeout = ...`.
     for path in cached:
         is_computed = path[-1] in vars(new.owners[path[:-1]])

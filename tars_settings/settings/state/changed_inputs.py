@@ -11,7 +11,15 @@ from pydantic import BaseModel
 from tars_settings.protocol.names import join_names, keys_above
 from tars_settings.settings.fields import fields_of_types, input_at, path_to, types_in
 from tars_settings.settings.provenance import LocalValues, Provenance
-from tars_settings.settings.state.object_tree import MISSING, AttributePath, differences, leaves
+from tars_settings.settings.state.object_tree import (
+    MISSING,
+    ORDER,
+    AttributePath,
+    Tree,
+    differences,
+    leaves,
+    reorderings,
+)
 
 
 def changed_inputs(model: type[BaseModel], before: Provenance, after: Provenance) -> set[AttributePath]:
@@ -22,7 +30,7 @@ def changed_inputs(model: type[BaseModel], before: Provenance, after: Provenance
     if is_read_again(before.local, after.local):
         changed |= differences(_values_in(before.local.values), _values_in(after.local.values))
         changed |= differences(_values_in(before.local.above or {}), _values_in(after.local.above or {}))
-    return {_by_field_names(model, path) for path in changed}
+    return {_by_field_names(model, path) for path in changed} | _reordered_dicts(model, before, after)
 
 
 def has_input(model: type[BaseModel], provenance: Provenance, path: AttributePath) -> bool:
@@ -57,6 +65,16 @@ def _replaced_dicts(model: type[BaseModel], whole_keys: Iterable[str]) -> set[At
         if fields and not fields_of_types(types_in(fields[-1].annotation)):
             paths.add(tuple(field.name for field in fields))
     return paths
+
+
+def _reordered_dicts(model: type[BaseModel], before: Provenance, after: Provenance) -> set[AttributePath]:
+    """Return the `ORDER` path of each whole dict whose order has changed. That of a model's fields means nothing."""
+    whole_keys = before.whole_keys & after.whole_keys
+    if not whole_keys:
+        return set()
+    paths = reorderings(Tree(before.requested), Tree(after.requested))
+    keys = whole_keys.intersection(join_names(path[:-1]) for path in paths)
+    return {(*path, ORDER) for path in _replaced_dicts(model, keys)}
 
 
 def _assigned(provenance: Provenance) -> dict[AttributePath, Any]:

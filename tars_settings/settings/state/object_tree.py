@@ -28,6 +28,8 @@ AttributePath = tuple[str, ...]
 T = TypeVar("T")
 
 MISSING: Any = PydanticUndefined
+ORDER = "<order>"
+"""Ends the path of a dict's order. That path overlaps the dict, but none of its entries."""
 _SCALARS = frozenset(
     {str, int, float, bool, bytes, type(None), Decimal, UUID, date, datetime, time, timedelta, PosixPath, SecretStr}
 )
@@ -141,6 +143,8 @@ class Tree:
         self.leaves: dict[AttributePath, Any] = {}
         self.owners: dict[AttributePath, Any] = {}
         self.owner_ids: set[int] = set()
+        self.orders: dict[AttributePath, list[str]] = {}
+        """The names in each dict that is a node."""
         values = children(root)
         self._add(root, values if names is None else {name: values[name] for name in values.keys() & names}, (), ())
 
@@ -150,6 +154,8 @@ class Tree:
         if has_attributes:
             self.owners[path] = node
             self.owner_ids.add(id(node))
+        else:
+            self.orders[path] = list(values)
         for name, value in values.items():
             is_leaf = type(value) in _SCALARS or id(value) in above or (has_attributes and is_private(name))
             inner = None if is_leaf else children(value)
@@ -203,6 +209,21 @@ def differences(old: Mapping[AttributePath, Any], new: Mapping[AttributePath, An
             changed.add(path)
     removed = old.keys() - new.keys()
     return changed | removed
+
+
+def reorderings(old: Tree, new: Tree) -> set[AttributePath]:
+    """Return a path that ends in `ORDER` for each dict that has the same names in another order."""
+    paths = set()
+    for path, names in new.orders.items():
+        previous = old.orders.get(path, names)
+        if previous != names and set(previous) == set(names):
+            paths.add((*path, ORDER))
+    return paths
+
+
+def tree_differences(old: Tree, new: Tree) -> set[AttributePath]:
+    """Return the paths at which two objects differ, in a leaf or in the order of a dict."""
+    return differences(old.leaves, new.leaves) | reorderings(old, new)
 
 
 def value_at(value: Any, path: AttributePath) -> Any:

@@ -237,7 +237,11 @@ class Dict:
         return {name: self.value.example(random) for name in list(self.names)[: random.choice([0, 1, 2, 2])]}
 
     def patterns(self, random):
-        return [{random.choice(list(self.names)): random.choice(self.value.patterns(random))}, {}]
+        patterns = []
+        for size in (1, 0, 2):
+            names = random.sample(list(self.names), size)
+            patterns.append({name: random.choice(self.value.patterns(random)) for name in names})
+        return patterns
 
     def parts(self):
         return {name: [self.value] for name in self.names}

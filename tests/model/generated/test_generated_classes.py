@@ -1,5 +1,6 @@
 """The model test with generated classes. `MODEL_CLASSES` sets their number, and `MODEL_SEED` chooses other ones."""
 
+import asyncio
 import os
 import random
 from contextlib import contextmanager
@@ -12,7 +13,7 @@ from hypothesis.stateful import run_state_machine_as_test
 
 from tests.model.generated.generator import generate_shape
 from tests.model.generated.reads import check_reads
-from tests.model.hosts import Host, to_key
+from tests.model.hosts import Host, holds, to_key
 from tests.model.machine import CHOICES, SMALL_HOST, FleetMachine
 from tests.support.command_line import Person
 
@@ -53,6 +54,22 @@ class Episodes(FleetMachine):
             self._push(scope, [(keys.index(field), None, 0)], 0, force=True)
         assert {name: state.comparable for name, state in self.states.items()} == before, "an unset did not restore"
 
+    def replace_and_reorder(self, text):
+        """Push a dict of two entries as a whole, and then the same entries in reverse order."""
+        number, key = list(self.shape.keys).index(text), to_key(text)
+        self._push("app", [(number, 1, -1)], 0, force=True)
+        [pushed] = self.scopes["app"].pushes[-1].entries
+        holders = [host for host in self.hosts if holds(host.state(), key, pushed.value)]  # A union can ignore it.
+        watches = [host.live.watch(key[0]) for host in holders]
+        reverse = dict(reversed(pushed.value.items()))
+        result = self.fleet.push("app", {text: reverse}, force=True)
+        self.scopes["app"].push(result.epoch, [pushed._replace(value=reverse)])
+        self._check_push("app", result)
+        for host, watch in zip(holders, watches, strict=True):
+            assert host.state().orders[key] == list(reverse), f"{host.name} has the old order"
+            assert asyncio.run(asyncio.wait_for(anext(watch), 30)).new is host.live.current
+        self._push("app", [(number, None, 0)], 0, force=True)
+
     def _check_new_worker(self):
         new = Host(self.shape, "new", ("east",), SMALL_HOST, joins_instance=False)
         new.start(self.fleet)
@@ -70,6 +87,18 @@ def test_a_push_changes_what_it_names_and_nothing_else(class_seed, tmp_path):
             choose = random.Random(class_seed)
             for _ in range(EPISODES):
                 machine.run(choose, operator)
+        finally:
+            machine.teardown()
+
+
+@pytest.mark.parametrize("class_seed", SEEDS)
+def test_a_whole_dict_replaces_the_entries_and_their_order(class_seed):
+    with generated(class_seed) as shape:
+        machine = Episodes(shape)
+        dicts = [text for text, patterns in shape.keys.items() if {} in patterns]
+        try:
+            for text in sorted(dicts)[:EPISODES]:
+                machine.replace_and_reorder(text)
         finally:
             machine.teardown()
 
