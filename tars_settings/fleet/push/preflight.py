@@ -43,9 +43,9 @@ def preflight(
         unvalidated = second.run()
     except _WorkerLeftError as error:
         raise _blame_departure(error.worker) from None
-    if second.has_response_for(exited):
-        return unvalidated
-    return (WorkerKey(exited.name, "", "exited before it responded"), *unvalidated)
+    if not second.has_response_from(exited.service):
+        raise _blame_departure(exited)  # It may be restarting, and would then get a value that nobody has validated.
+    return unvalidated
 
 
 def skip_preflight(snapshot: FleetSnapshot, scope: str, values: Mapping[str, Any]) -> tuple[WorkerKey, ...]:
@@ -101,12 +101,12 @@ class _Preflight:
             return (WorkerKey(timed_out.name, "", "no response"), *skipped, *rest, *self._overridden())
         # In a fleet with many kinds, those that were queried are a sample for the others with the same classes.
         reason = f"not queried, because the limit is {plural(MAX_ASKED, 'worker')}"
-        rest = [WorkerKey(it.name, "", reason) for it in unqueried if not self.has_response_for(it)]
+        rest = [WorkerKey(it.name, "", reason) for it in unqueried if it.status.schemas not in self._validated]
         return (*skipped, *rest, *self._overridden())
 
-    def has_response_for(self, worker: Worker) -> bool:
-        """Return whether any worker with the same classes as this one has responded."""
-        return worker.status.schemas in self._validated
+    def has_response_from(self, service: str) -> bool:
+        """Return whether any worker of a service has responded."""
+        return any(worker.service == service for worker, _ in self._answers)
 
     def _query_kinds(self, queue: deque[list[Worker]]) -> Worker | None:
         """Take kinds from the queue and query their first workers. Return the worker that timed out, if any."""

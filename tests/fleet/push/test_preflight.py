@@ -319,11 +319,13 @@ def test_a_query_that_a_healthy_worker_has_missed_is_repeated(
     assert [name for name, _ in asked] == [validator]
 
 
-def test_the_clean_exit_of_the_only_worker_leaves_a_push_unvalidated(join, fleet, monkeypatch):
+def test_the_clean_exit_of_the_only_worker_lets_no_value_through(join, fleet, monkeypatch):
     attic = join("attic", ModelSettings)
     wait_for(fleet, 1)
     lose_queries(monkeypatch, and_be_noticed(fleet, stop_completely, attic))
-    assert [it.worker for it in fleet.push(SERVICE, {"model": "huge"}).unvalidated] == [ATTIC]
+    with pytest.raises(PushError, match="went offline or restarted while validating"):
+        fleet.push(SERVICE, {"model": "huge"})
+    assert fleet.history(SERVICE) == []
 
 
 @pytest.mark.parametrize(
