@@ -11,6 +11,7 @@ import pytest
 from pydantic import AfterValidator, BaseModel, Field, RootModel
 
 from tars_settings import Settings
+from tests.support.command_line import Person
 from tests.support.worker_internals import catch_up, reconnect, reload_and_wait
 
 FORWARD, REVERSE = {"1": 5, "2": 6}, {"2": 6, "1": 5}
@@ -139,3 +140,15 @@ def test_a_reload_applies_a_new_order(tars_fleet, tmp_path):
     path.write_text('ROUTES={"b":2,"a":1}')
     reload_and_wait(live)
     assert settings.router.names == live.current.router.names == ["b", "a"]
+
+
+def test_a_rollout_and_its_rollback_do_not_take_a_new_order_for_no_change(tars_fleet, tmp_path):
+    ann = Person("ann", tmp_path)
+    live = tars_fleet.join(Api, groups=["canary"])
+    rollout = "push", "api", "--canary", "canary", "--bake", "1s"
+    ann.type("push", "api", 'routes={"b":1}')
+    assert "keep the order" not in ann.type(*rollout, 'routes={"b":1,"a":2}')
+    assert "keep the order of routes" in ann.type(*rollout, 'routes={"a":2,"b":1}')
+    assert list(live.current.routes) == ["a", "b"]
+    assert "No values changed" not in ann.type("rollback", "api")
+    assert list(live.current.routes) == ["b", "a"]

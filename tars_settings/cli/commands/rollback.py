@@ -12,7 +12,7 @@ from tars_settings.cli.shared_options import (
 from tars_settings.cli.terminal.output import UNCHANGED, Result, confirm, is_interactive, warn
 from tars_settings.cli.usage import UsageError
 from tars_settings.fleet.history import PastPush
-from tars_settings.fleet.snapshot import FleetSnapshot
+from tars_settings.fleet.snapshot import FleetSnapshot, has_other_order
 
 
 @command("rollback", example="tars-settings rollback stt-worker")
@@ -69,11 +69,19 @@ def _warn_if_ineffective(fleet: tars_settings.Fleet, scope: str, *, before: Flee
             f"The latest revision, {latest.epoch}, is already a rollback. To undo it, run: "
             f"tars-settings rollback {scope} {latest.epoch}"
         )
-    elif _values(fleet.snapshot(scope), scope) == _values(before, scope):
+    elif not _has_changed(before, fleet.snapshot(scope), scope):
         warn(
             "No values changed, because the latest revision had no effect. To roll back another revision, "
             f"pass its number from `tars-settings history {scope}`."
         )
+
+
+def _has_changed(before: FleetSnapshot, after: FleetSnapshot, scope: str) -> bool:
+    """Return whether a scope has other values, or a dict in another order."""
+    if _values(before, scope) != _values(after, scope):
+        return True
+    pairs = zip(before.settings(scope), after.settings(scope), strict=True)
+    return any(has_other_order(old.value, new.value) for old, new in pairs)
 
 
 def _values(snapshot: FleetSnapshot, scope: str) -> object:

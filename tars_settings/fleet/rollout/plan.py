@@ -14,11 +14,12 @@ from tars_settings.fleet.history.past_pushes import CANARY_MARGIN_S
 from tars_settings.fleet.history.rollouts import GRACE_S
 from tars_settings.fleet.push.publisher import TIMEOUT_S
 from tars_settings.fleet.push.renames import Renames
+from tars_settings.fleet.snapshot.desired_state import has_other_order
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.protocol.legacy.markers import canary_marker, with_note
-from tars_settings.protocol.merge import look_up, whole_keys_of
-from tars_settings.protocol.names import ALL, KeySet, overlap, quote_name
+from tars_settings.protocol.merge import look_up, put, whole_keys_of
+from tars_settings.protocol.names import ALL, KeySet, keys_above, overlap, quote_name
 from tars_settings.protocol.reasons import RolloutStep
 from tars_settings.schema.encoding import encode_value
 
@@ -75,7 +76,7 @@ def parse_groups(service: str, canary: Iterable[str]) -> tuple[str, ...]:
 def would_change(snapshot: FleetSnapshot, service: str, values: Mapping[str, Any]) -> bool:
     """Return whether pushing *values* to a service can change what its workers are given."""
     renames = Renames(snapshot, service)
-    if renames.diff(values):
+    if renames.diff(values) or _find_reordered(snapshot, service, values):
         return True
     assignments = snapshot.assignments(service)
     temporary_keys = KeySet(it.key for it in assignments if it.for_s)
@@ -88,6 +89,17 @@ def would_change(snapshot: FleetSnapshot, service: str, values: Mapping[str, Any
         if not any(_is_already_whole(name, encoded, whole_keys) for name in names):  # The push drops default entries.
             return True
     return False
+
+
+def _find_reordered(snapshot: FleetSnapshot, service: str, values: Mapping[str, Any]) -> list[str]:
+    """Return the dict settings whose pushed entries would change their order."""
+    present = snapshot.values(service)
+    new: dict[str, Any] = {}
+    for key, value in values.items():
+        put(new, key, encode_value(key, value))
+    # Entries that are pushed one by one state no order.
+    whole = [key for key in snapshot.report(service).settings if not values.keys().isdisjoint(keys_above(key))]
+    return [key for key in whole if has_other_order(look_up(present, key), look_up(new, key))]
 
 
 def _is_already_whole(key: str, value: Any, whole_keys: Collection[str]) -> bool:
@@ -138,13 +150,16 @@ def check_stages(snapshot: FleetSnapshot, plan: Plan) -> None:
 
 
 def describe_untested(snapshot: FleetSnapshot, service: str, values: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return a warning if only the final push removes dict entries. A group's dict is merged with the service's."""
+    """Return warnings on what only the final push does to dicts. A group's dict is merged with the service's."""
     present = snapshot.values(service)
     dropped = []
     for key, new in values.items():
         old = look_up(present, key)
         if isinstance(old, dict) and isinstance(new, dict):
             dropped += [f"{key}.{quote_name(name)}" for name in old if name not in new]
-    if not dropped:
-        return ()
-    return (f"The canary stages keep {', '.join(dropped)}: only the final push removes dict entries.",)
+    warnings = []
+    if dropped:
+        warnings.append(f"The canary stages keep {', '.join(dropped)}: only the final push removes dict entries.")
+    if reordered := _find_reordered(snapshot, service, values):
+        warnings.append(f"The canary stages keep the order of {', '.join(reordered)}: only the final push changes it.")
+    return tuple(warnings)

@@ -62,6 +62,16 @@ def values_to_save(assignments: Sequence[Assignment], schemas: Iterable[Schema])
     return {key: value for key, value in keys_to_prune(assignments, ()).items() if not names.is_replaced(key, pushed)}
 
 
+def has_other_order(old: Any, new: Any) -> bool:
+    """Return whether the names that two JSON objects share come in another order, at any depth of objects."""
+    if not (isinstance(old, dict) and isinstance(new, dict)):
+        return False
+    shared = [name for name in old if name in new]
+    if shared != [name for name in new if name in old]:
+        return True
+    return any(has_other_order(old[name], new[name]) for name in shared)
+
+
 def is_same(current: Any, value: Any) -> bool:
     """Return whether two values are equal as JSON. Unlike `==`, this distinguishes `1` from `True`."""
     encode = msgspec.json.Encoder(order="sorted").encode
