@@ -89,12 +89,19 @@ def test_entries_that_are_pushed_together_keep_the_old_values_of_a_renamed_field
     class Room(BaseModel):
         level: int = Field(1, validation_alias=AliasChoices("level", "volume"))
 
+    class OldRoom(BaseModel):
+        volume: int = 1
+
+    class OldHouse(Settings, service="app"):
+        rooms: dict[str, OldRoom] = {}
+
     class House(Settings, service="app"):
         rooms: dict[str, Room] = {}
 
     tars_fleet.push("app", {"rooms.a.volume": 2, "rooms.b.volume": 3})
-    tars_fleet.join(House)
     tars_fleet.push("app", {"rooms.a.level": 4, "rooms.b.level": 5})
+    tars_fleet.join(House)
+    tars_fleet.join(OldHouse, instance="old")  # While it runs, the history keeps both names.
     assert {(2, 4), (3, 5)} <= {(it.old, it.new) for it in latest_differences(tars_fleet, "app")}
 
 
