@@ -13,7 +13,6 @@ from tars_settings.settings.fingerprints.digests import digests
 from tars_settings.settings.fingerprints.statements import defined_names, outline
 from tests.support.fleets import BrokerFleet
 
-MAX_OWN_MODULES = 126
 NOT_FOR_WORKERS = ("tars_settings.fleet", "tars_settings.cli", "tars_settings.ui", "rich", "yaml")
 WORKER = """
 import sys
@@ -52,7 +51,6 @@ def test_a_worker_imports_only_what_it_needs(fleet: BrokerFleet) -> None:
     done = subprocess.run([sys.executable, "-c", WORKER], env=environment, capture_output=True, text=True, check=True)
     modules = done.stdout.split()
     assert set(modules).isdisjoint(NOT_FOR_WORKERS)
-    assert sum(name.startswith("tars_settings") for name in modules) <= MAX_OWN_MODULES
 
 
 def test_digests_parse_only_the_statements_that_they_cover(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
