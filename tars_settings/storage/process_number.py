@@ -50,8 +50,19 @@ class ProcessNumber:
 
     def __init__(self, number: int, lock: int | None, path: Path | None = None) -> None:
         self.number = number
-        self._lock = lock
+        self._descriptor = lock
+        self._identity = None if lock is None else os.fstat(lock)
         self._path = path
+
+    @property
+    def _lock(self) -> int | None:
+        """The lock file's descriptor, while it is ours. After daemonising, its number can be the application's."""
+        if self._descriptor is None or self._identity is None:
+            return None
+        try:
+            return self._descriptor if os.path.samestat(os.fstat(self._descriptor), self._identity) else None
+        except OSError:
+            return None
 
     def count_crashes(self) -> int:
         """Return how many previous holders in a row crashed soon after their start. `record_start` resets this."""
@@ -64,12 +75,12 @@ class ProcessNumber:
 
         A crash does not expire, because a scheduled job can crash at each start, however rarely it runs.
         """
-        if self._lock is None:
+        if (lock := self._lock) is None:
             return None
         record = self._read()
         try:
-            last = os.fstat(self._lock)
-            _overwrite(self._lock, _STARTED)
+            last = os.fstat(lock)
+            _overwrite(lock, _STARTED)
         except OSError:
             return None
         if not record:
@@ -82,9 +93,9 @@ class ProcessNumber:
 
     def record_exit(self) -> None:
         """Record a graceful shutdown."""
-        if self._lock is not None:
+        if (lock := self._lock) is not None:
             with suppress(OSError):
-                os.ftruncate(self._lock, 0)
+                os.ftruncate(lock, 0)
 
     def record_crash(self, count: int) -> None:
         """Record that this process is the last of *count* in a row that crashed soon after their start."""
@@ -116,32 +127,34 @@ class ProcessNumber:
         return None
 
     def _read(self) -> bytes:
-        if self._lock is not None:
+        if (lock := self._lock) is not None:
             with suppress(OSError):
-                os.lseek(self._lock, 0, os.SEEK_SET)
-                return os.read(self._lock, _MAX_RECORD_BYTES)
+                os.lseek(lock, 0, os.SEEK_SET)
+                return os.read(lock, _MAX_RECORD_BYTES)
         return b""
 
     def _amend(self, record: bytes) -> None:
         """Replace the record of this process's start, if it still stands, and keep its time."""
-        if self._lock is None or self._path is None or self._read() != _STARTED:
+        lock = self._lock
+        if lock is None or self._path is None or self._read() != _STARTED:
             return
         with suppress(OSError):
-            start = os.fstat(self._lock)
-            _overwrite(self._lock, record)
-            file = self._lock if os.utime in os.supports_fd else self._path  # Windows needs the path.
+            start = os.fstat(lock)
+            _overwrite(lock, record)
+            file = lock if os.utime in os.supports_fd else self._path  # Windows needs the path.
             os.utime(file, ns=(start.st_atime_ns, start.st_mtime_ns))
 
     def is_deleted(self) -> bool:
         """Return whether the lock file was deleted, in which case another process can claim the same number."""
-        return self._lock is not None and os.fstat(self._lock).st_nlink == 0
+        lock = self._lock
+        return lock is not None and os.fstat(lock).st_nlink == 0
 
     def release(self) -> None:
         """Release the number. Idempotent."""
-        if self._lock is not None:
+        if (lock := self._lock) is not None:
             # Closing is enough. Unlocking in a forked child would release the parent's lock.
-            os.close(self._lock)
-            self._lock = None
+            os.close(lock)
+        self._descriptor = None
 
 
 def _first_path(path: Path) -> Path:
