@@ -76,3 +76,6 @@ class NotReady:
 
     def __getattr__(self, name: str) -> Any:
         raise AttributeError(self._advice)
+
+    def __getitem__(self, name: str) -> Any:
+        raise RuntimeError(self._advice)  # Django's and Jinja's templates try this too, and hide an AttributeError.

@@ -10,7 +10,9 @@ from typing import Any
 from tars_settings.integrations._failure_rate import FailureRate, allocate_counts
 from tars_settings.live.binding import Binding
 from tars_settings.live.ending import MAX_STARTUP_WAIT_S
+from tars_settings.live.holders import Starter
 from tars_settings.live.live import Live
+from tars_settings.live.watch import find_running_loop
 from tars_settings.protocol.merge import Assignment
 
 CACHED_WAIT_S = 1.0
@@ -44,17 +46,23 @@ class Monitor:
         """Whether `start` was called, and the handle has not been closed since."""
         return self._binding is not None and not self._binding.is_closed
 
-    def start(self) -> None:
+    def start(self, starter: Starter = Starter.CALL) -> None:
         """Start the handle unless it is running, and report through it. Blocks briefly. Raises as `Live.start` does."""
         live = self._live
-        if not live._is_running:
-            live._start_again()
-            if live.binding is None:
-                return  # `check` imports the application, and lets a start fail silently.
+        was_running = live._is_running
+        live._start(starter, find_running_loop())
+        if live._is_running and not was_running:  # `check` imports the application, and lets a start fail silently.
             has_values = live._instance is not None or live.status.trust
             live.wait_until_ready(CACHED_WAIT_S if has_values else MAX_STARTUP_WAIT_S)
         atexit.unregister(live.close)
         atexit.register(live.close)  # For a server that does not say when it stops.
+        self.follow()
+
+    def follow(self) -> None:
+        """Report through the handle's current run, if there is one. The application may have started it again."""
+        live = self._live
+        if self.is_started or not live._is_running:
+            return
         self._binding = live.binding
         self._pushed = self._read_pushed()
         if self._max_failure_rate is not None:

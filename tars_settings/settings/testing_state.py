@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from typing import Any
-from weakref import WeakSet, WeakValueDictionary
+from weakref import WeakValueDictionary
 
 from pydantic import BaseModel
 
@@ -12,6 +12,3 @@ subclasses, and later entries win."""
 
 objects: WeakValueDictionary[int, Any] = WeakValueDictionary()
 """All instances created by calling a settings class or `fetch`, by `id()`."""
-
-lives: WeakSet[Any] = WeakSet()
-"""All `Live` handles that have been started, including closed ones."""

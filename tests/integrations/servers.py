@@ -97,6 +97,7 @@ def work(number):
 def write_recipes(page):
     for block in read_blocks(page):
         if block.language == "python":
+            Path(block.caption).parent.mkdir(parents=True, exist_ok=True)
             Path(block.caption).write_text(block.text)
 
 

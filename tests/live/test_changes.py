@@ -135,11 +135,6 @@ def test_live_settings_cannot_be_assigned(fleet: BrokerFleet) -> None:
 def test_settings_that_were_not_started_yet_explain_how_to_start_them(fleet: BrokerFleet) -> None:
     with pytest.raises(AttributeError, match="with join"):
         join(SttSettings).current.vad_threshold  # noqa: B018
-    live = join(SttSettings)
-    with live:
-        pass
-    with pytest.raises(RuntimeError, match="call join"):
-        live.start()
 
 
 @pytest.mark.parametrize("wait", [Live.watch, Live.wait_until_ready], ids=lambda function: function.__name__)

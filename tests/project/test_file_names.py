@@ -8,7 +8,7 @@ FOLDERS = (".ci", "benchmarks", "docs", "tars_settings", "tests")
 TEXTS = ("", ".cfg", ".ini", ".py", ".rst", ".toml")
 NAME = re.compile(r"(?<![\w/.~-])(?:[\w-]+/)+[\w-]+\.(?:py|rst)\b")
 """A path of two or more parts, such as `docs/quickstart.rst`."""
-OTHER_PROJECTS = re.compile(r"mysite/|tests/test_(docs|settings)\.py")
+OTHER_PROJECTS = re.compile(r"mysite/|shop/|tests/test_(docs|settings)\.py")
 """Files of the reader's Django project, and of pydantic-settings."""
 
 

@@ -134,7 +134,7 @@ class Child:
     def _intercept_construction(self) -> None:
         """Let the module create or join its settings even though this host lacks the workers' values."""
         initialise = Settings.__init__
-        start = Live.start
+        start = Live._start
 
         def initialise_settings(settings: Settings, /, **values: Any) -> None:
             model = type(settings)
@@ -149,15 +149,14 @@ class Child:
                 if not self._fill(settings, release):
                     raise
 
-        def start_live(live: Live[Any]) -> Live[Any]:
+        def start_live(live: Live[Any], *arguments: Any) -> None:
             try:
-                return start(live)
+                start(live, *arguments)
             except Exception:  # Validators can raise anything.
                 live.load_without_joining()
-                return live
 
         setattr(Settings, "__init__", initialise_settings)  # noqa: B010 - type checkers forbid assigning a method
-        setattr(Live, "start", start_live)  # noqa: B010
+        setattr(Live, "_start", start_live)  # noqa: B010
 
     def _fill(self, settings: Settings, release: Release) -> bool:
         """Give an object the values that it would have on a worker. Return False if there are none."""

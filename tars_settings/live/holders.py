@@ -1,0 +1,72 @@
+"""Who holds a handle, and so when it closes. `Live`'s docstring states the rule. This module does no I/O.
+
+A *run* lasts from a start until the next close. Blocks and listeners are counted across runs, because each still ends
+if the application closes the handle in between.
+"""
+
+from enum import Enum, auto
+
+
+class Starter(Enum):
+    """What has started a run."""
+
+    CALL = auto()
+    """`start`, or a server as it starts."""
+    BLOCK = auto()
+    REQUEST = auto()
+    """A request that found the handle closed, as under a test client without a lifespan."""
+
+
+class Holders:
+    """The `with` blocks and the listeners of servers that use one handle. Not thread-safe."""
+
+    def __init__(self) -> None:
+        self._starter: Starter | None = None
+        self._open_blocks = 0
+        self._listeners: set[object] = set()
+        self.awaits_request = False
+        """Whether a test's fleet has closed the handle. Only then may a WSGI request start it again, because a server
+        that is draining must not undo the application's `close`."""
+
+    def record_start(self, starter: Starter) -> None:
+        """Record that a run has begun."""
+        self._starter, self.awaits_request = starter, False
+
+    def record_close(self) -> None:
+        """Record that no run is in progress."""
+        self._starter, self.awaits_request = None, False
+
+    def enter_block(self) -> None:
+        """Record that a `with` block has begun."""
+        self._open_blocks += 1
+
+    def leave_block(self) -> bool:
+        """Record that a `with` block has ended, and return whether that closes the handle."""
+        if self._open_blocks == 0:
+            return True  # `ExitStack.push` ends a block that it has not entered, in order to close the handle.
+        self._open_blocks -= 1
+        return self._open_blocks == 0 and self._starter is Starter.BLOCK
+
+    def add_listener(self, listener: object) -> None:
+        """Record that a server has begun to listen."""
+        self._listeners.add(listener)
+
+    def remove_listener(self, listener: object) -> bool:
+        """Record that a listener has stopped, and return whether that closes the handle. Idempotent.
+
+        An open block does not keep the handle running: after SIGTERM, uvicorn never returns to a block around it.
+        """
+        if listener not in self._listeners:
+            return False
+        self._listeners.remove(listener)
+        return not self._listeners
+
+    @property
+    def has_listeners(self) -> bool:
+        """Whether any server is listening."""
+        return bool(self._listeners)
+
+    @property
+    def is_left_by_request(self) -> bool:
+        """Whether a request has started this run, and nothing that holds it could end it."""
+        return self._starter is Starter.REQUEST and not self._listeners and not self._open_blocks
