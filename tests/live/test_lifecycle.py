@@ -16,7 +16,7 @@ from pydantic import field_validator
 
 from tars_settings import Settings, fetch, join
 from tars_settings.integrations.asgi import SettingsMiddleware
-from tars_settings.testing import override
+from tars_settings.testing import InMemoryFleet, override
 from tests.support.waiting import wait_until
 
 STEPS = 30
@@ -226,6 +226,17 @@ def test_a_start_that_changes_nothing_calls_no_callback(tars_fleet):
     live.start().close()
     with live, override(Api, rate=9):
         assert changes.get(timeout=30).new.rate == 9
+
+
+@pytest.mark.parametrize("is_instance", [False, True])
+def test_a_handle_that_a_test_has_moved_into_its_fleet_runs_on_without_the_pushes(is_instance):
+    settings = fetch(Api)
+    with closing(join(settings if is_instance else Api).start()) as live:
+        with InMemoryFleet() as fleet:
+            live.close()
+            live.start()
+            assert fleet.push("api", {"rate": 5}, force=True).applied
+        assert (live.current.rate, settings.rate, is_running(live)) == (1, 1, True)
 
 
 def test_an_unknown_key_is_refused_before_the_start(live):
