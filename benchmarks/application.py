@@ -1,24 +1,22 @@
 """What the library costs inside a running application."""
 
-import asyncio
 import subprocess
 import sys
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Any
 
 from benchmarks.report import Figures, Options, Row, take_turns
-from tars_settings import Settings
-from tars_settings.integrations import asgi, wsgi
-from tars_settings.testing import InMemoryFleet
 from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet
+from tests.support.old_release import extract_release
 from tests.support.waiting import wait_for_worker
 
-REQUESTS = 20_000
+EARLIER_RELEASE = "0.8.0"
 SETTINGS = 72
 DOTENV_LINES = 600
 SETTLE_S = 0.3
@@ -35,13 +33,9 @@ with join(create_model("Speech", __base__=Base, **{{f"option_{{n}}": (int, 0) fo
 """
 
 
-class WebSettings(Settings, service="web"):
-    rate: int = 1
-
-
 def measure(directory: Path, options: Options) -> list[Row]:
     rounds = 1 if options.is_quick else 15
-    return [_measure_query(directory, rounds), _measure_middleware(rounds)]
+    return [_measure_query(directory, rounds), *_measure_requests(directory, rounds)]
 
 
 def _measure_query(directory: Path, rounds: int) -> Row:
@@ -77,40 +71,32 @@ def _worker_cpu_ms(worker: Any, action: Callable[[], None]) -> Figures:
     return [(float(worker.stdout.readline()) - before_s) * 1000]
 
 
-def _measure_middleware(rounds: int) -> Row:
-    with InMemoryFleet() as fleet:
-        live = fleet.join(WebSettings)
-        cases = {
-            "ours": partial(_serve, wsgi.SettingsMiddleware(_wsgi_app, live), asgi.SettingsMiddleware(_asgi_app, live)),
-            "bare": partial(_serve, _wsgi_app, _asgi_app),
-        }
+def _measure_requests(directory: Path, rounds: int) -> list[Row]:
+    """Compare the counting of work with an earlier release, whose middleware fed only the alarm."""
+    versions = {"ours": {"text": True}, "earlier": extract_release(directory, EARLIER_RELEASE).python_options({})}
+    with ExitStack() as stack:
+        cases = {}
+        for name, options in versions.items():
+            command, pipe = [sys.executable, str(Path(__file__).with_name("request_cost.py"))], subprocess.PIPE
+            process = stack.enter_context(subprocess.Popen(command, stdin=pipe, stdout=pipe, **options))
+            cases[name] = partial(_serve_round, process)
         times = take_turns(cases, rounds)
-    metric = "CPU per request through the WSGI / ASGI middleware"
-    return Row(metric, "µs", times["ours"], (), times["bare"], "the empty application")
+    wsgi_us, asgi_us, track_us = times["ours"]
+    earlier = times["earlier"]
+    metric = "CPU per request in a canary stage, through the WSGI / ASGI middleware"
+    return [
+        Row(metric, "µs", [wsgi_us, asgi_us], (), earlier, f"version {EARLIER_RELEASE}"),
+        Row(
+            "The same for ``live.track``",
+            "µs",
+            [track_us],
+            (),
+            earlier[:1],
+            f"the WSGI middleware of {EARLIER_RELEASE}",
+        ),
+    ]
 
 
-def _wsgi_app(environ: Any, start_response: Any) -> list[bytes]:
-    start_response("200 OK", [])
-    return [b""]
-
-
-async def _asgi_app(scope: Any, receive: Any, send: Any) -> None:
-    await send({"type": "http.response.start", "status": 200})
-    await send({"type": "http.response.body"})
-
-
-def _serve(wsgi_app: Any, asgi_app: Any) -> Figures:
-    start_s = time.thread_time()
-    for _ in range(REQUESTS):
-        wsgi_app({}, lambda *_: None)
-    middle_s = time.thread_time()
-    asyncio.run(_serve_asgi(asgi_app))
-    return [seconds / REQUESTS * 1e6 for seconds in (middle_s - start_s, time.thread_time() - middle_s)]
-
-
-async def _serve_asgi(app: Any) -> None:
-    async def send(message: Any) -> None:
-        pass
-
-    for _ in range(REQUESTS):
-        await app({"type": "http"}, None, send)
+def _serve_round(process: Any) -> Figures:
+    print(file=process.stdin, flush=True)
+    return [float(word) for word in process.stdout.readline().split()]

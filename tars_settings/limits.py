@@ -57,6 +57,16 @@ MAX_SETTINGS = 10_000
 MAX_OPTIONS = 20
 """The maximum number of union members that are inspected."""
 
+# Counts of work in the response to a query (PROTOCOL rule Q7)
+
+MAX_SUBJECTS = 16
+"""The maximum number of subjects of one handle."""
+MAX_SUBJECT_BYTES = 64
+MAX_WORK_ITEMS = 64
+"""The maximum number of subjects in a response, from all handles of the process."""
+MAX_COUNTED_ROLLOUTS = 16
+"""The maximum number of rollouts that a worker counts for at a time."""
+
 # Files in the state directory
 
 MAX_PROCESSES = 1_000

@@ -11,6 +11,7 @@ from math import ceil
 from shutil import get_terminal_size
 from typing import Any, NoReturn
 
+from msgspec import to_builtins
 from msgspec.structs import replace
 
 from tars_settings.cli.command import emit, is_json
@@ -27,7 +28,7 @@ from tars_settings.fleet.display import WorkerNames, format_user
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history import Rollout
 from tars_settings.fleet.push import Changes, PlannedPush, PushResult, describe_unvalidated
-from tars_settings.fleet.rollout import RolloutResult, find_rollout, plan_abort
+from tars_settings.fleet.rollout import RolloutResult, StageWork, find_rollout, format_work, plan_abort
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.progress import use_display
 from tars_settings.protocol.reasons import marked_rollback
@@ -62,13 +63,13 @@ def run_rollout(
             raise
         # It was too late to abort, so the interrupt only ends the wait for acknowledgements.
         note = f"Stopped waiting. Revision {push.epoch} of {service} is published and stays in effect."
-        yield _with_rollout(fleet, report(push, note, snapshot=fleet.snapshot(service)), rollout)
+        yield display.with_progress(report(push, note, snapshot=fleet.snapshot(service)), rollout)
         return
 
-    display.warn(result.warnings)
+    display.record(result)
     display.finish(result.rollout, result.push)
     for outcome in _report_outcome(fleet, promotion, result):
-        yield _with_rollout(fleet, outcome, result.rollout)
+        yield display.with_progress(outcome, result.rollout)
 
 
 def _follow_promotion(fleet: Fleet, rollout: Rollout) -> PushResult | None:
@@ -146,6 +147,7 @@ class _Display:
         """The number of terminal rows that the next update replaces."""
         self._announced: set[str] = set()
         self._warnings: set[str] = set()
+        self._work: tuple[StageWork, ...] = ()
         self._counts: dict[str, tuple[int | None, int]] = {}
         """The workers of each stage while its values were last in effect."""
 
@@ -169,10 +171,25 @@ class _Display:
                 self._draw([])
                 warn(warning)
 
+    def record(self, progress: RolloutResult) -> None:
+        """Print new warnings. Without live lines, also print what a stage has tested when its bake time has ended."""
+        if not self._is_live and not is_json():
+            for work in progress.work[len(self._work) :]:
+                emit(Result(None, [f"Canary {work.scope}: {format_work(work)}."]))
+        self._work = progress.work
+        self.warn(progress.warnings)
+
+    def with_progress(self, result: Result, rollout: Rollout) -> Result:
+        """Return a result whose `--json` also has the rollout, and what its stages have tested so far."""
+        assert isinstance(result.data, dict)
+        return _with_rollout(
+            self._fleet, replace(result, data=result.data | {"work": to_builtins(self._work)}), rollout
+        )
+
     def __call__(self, progress: RolloutResult) -> None:
         self.latest = progress
         rollout = progress.rollout
-        self.warn(progress.warnings)
+        self.record(progress)
         for stage in rollout.stages:
             if stage.applied is not None:
                 self._counts[stage.scope] = stage.applied, stage.total
@@ -184,7 +201,7 @@ class _Display:
                 *canaries, last = rollout.stages
                 rollout = replace(rollout, stages=(*canaries, replace(last, state="running")))
             hint = "Press Ctrl-C to stop waiting." if is_promoted else "Press Ctrl-C to abort and roll back."
-            lines = format_stages(rollout, time.time(), progress.bake_left_s, sys.stdout)
+            lines = format_stages(rollout, time.time(), progress.bake_left_s, sys.stdout, self._work)
             self._draw([*lines, Line(), Line(Span(hint, "dim"))])
 
     def finish(self, rollout: Rollout | None, push: PushResult | None = None) -> None:
@@ -202,7 +219,7 @@ class _Display:
                 stages.append(replace(stage, applied=applied, total=total))
             counted = replace(rollout, stages=tuple(stages))
             with suppress(OSError):  # After SIGHUP, the terminal is gone.
-                self._draw([*format_stages(counted, time.time(), None, sys.stdout), Line()])
+                self._draw([*format_stages(counted, time.time(), None, sys.stdout, self._work), Line()])
 
     def _announce(self, rollout: Rollout, push: PushResult, *, is_baking: bool) -> None:
         """Print the result of a canary stage's push, once."""
@@ -216,7 +233,7 @@ class _Display:
         text = f"Canary {push.scope}: {push.summary}. Baking for {format_duration(rollout.bake_s)}. Next: {following}."
         lines = [text] if is_baking and not self._is_live else []
         self._draw([])
-        emit(_with_rollout(self._fleet, Result(push.to_dict(), lines, describe_unvalidated(push.unvalidated)), rollout))
+        emit(self.with_progress(Result(push.to_dict(), lines, describe_unvalidated(push.unvalidated)), rollout))
 
     def _draw(self, lines: Sequence[Line]) -> None:
         if not (lines or self._height):

@@ -27,7 +27,7 @@ CHECK_TIMEOUT_S = 10.0
 """How long the pre-deployment check waits for a response. A busy worker should not fail a CI job."""
 PING_ATTEMPTS = 2
 PING_KEY = "_ping"
-"""No setting can have this name, so the response is empty, and none of the application's code runs."""
+"""No setting can have this name, so the response has no values, and none of the application's code runs."""
 
 
 class WorkerResponse(NamedTuple):
@@ -149,19 +149,24 @@ def exchange(
     return answers
 
 
-def find_unresponsive(
-    observer: Observer, signer: Signer, workers: Iterable[Worker], timeout_s: float = 0.0
-) -> list[Worker]:
-    """Query all *workers*, and return those that miss every attempt. *timeout_s* can extend each attempt."""
+def find_unresponsive(observer: Observer, signer: Signer, workers: Sequence[Worker]) -> list[Worker]:
+    """Query all *workers*, and return those that miss every attempt."""
+    answers = ping(observer, signer, workers)
+    return [worker for worker in workers if worker not in answers]
+
+
+def ping(observer: Observer, signer: Signer, workers: Iterable[Worker], timeout_s: float = 0.0) -> dict[Worker, Answer]:
+    """Query all *workers*, again if necessary, and return their responses. *timeout_s* can extend each attempt."""
     runtime = observer.client.runtime
     timeout_s = max(timeout_s, runtime.query_timeout_s, runtime.preflight_timeout_s)  # A slow link is not a failure.
     missing = list(workers)
+    answers: dict[Worker, Answer] = {}
     for _ in range(PING_ATTEMPTS):
         if not missing:
             break
-        answers = exchange(observer, signer, missing, timeout_s, "", {"keys": (PING_KEY,)})
+        answers |= exchange(observer, signer, missing, timeout_s, "", {"keys": (PING_KEY,)})
         missing = [worker for worker in missing if worker not in answers]
-    return missing
+    return answers
 
 
 def ask_local_inputs(

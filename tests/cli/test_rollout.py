@@ -14,10 +14,11 @@ from unittest.mock import patch
 import pytest
 from pydantic import field_validator
 
-from tars_settings import Fleet, Live, PastPush, PushError, PushResult, join
+from tars_settings import Fleet, Live, PastPush, PushError, PushResult, Tally, Work, join
 from tars_settings.fleet.changes import Changes
 from tars_settings.fleet.pipeline import PushPipeline
 from tars_settings.fleet.rollout.plan import Plan
+from tars_settings.live.work.tracker import Tracker
 from tars_settings.protocol.reasons import is_canary
 from tars_settings.protocol.status import Status
 from tars_settings.testing import InMemoryFleet
@@ -410,7 +411,49 @@ def test_sigterm_aborts_it(ann: Person, canary: Live[Any], start: Callable[..., 
 def test_a_terminal_shows_a_line_per_stage(ann: Person, canary: Live[Any], hall: Live[Any]) -> None:
     shown = ann.type_on_terminal("push", "stt-worker", VALUE, "--canary", "canary", "--bake", "1s", answers={})
     assert re.search(r"canary +1/1 worker .*s left\n. all +2 workers +at ", shown), shown
-    assert re.search(r"canary +1/1 worker +no new problems in 1s\n. all +2/2 workers +promoted", shown), shown
+    assert re.search(
+        r"canary +1/1 worker +no new problems in 1s, no work counted\n. all +2/2 workers +promoted", shown
+    ), shown
+
+
+def serve(live: Live[Any], subject: str = "requests", *, good: int = 0, bad: int = 0) -> None:
+    for divisor in [1] * good + [0] * bad:
+        with contextlib.suppress(ZeroDivisionError), live.track(subject):
+            1 / divisor
+
+
+@pytest.mark.parametrize(
+    ("good", "bad", "text", "exit_code"),
+    [(1200, 1, "1,201 requests, 1 failed", 0), (0, 9, "9 requests, 9 failed", 1), (0, 0, "no traffic", 0)],
+)
+def test_a_stage_says_what_it_has_tested(
+    ann: Person, canary: Live[Any], good: int, bad: int, text: str, exit_code: int
+) -> None:
+    serve(canary, good=1)
+    with during_the_bake_time(lambda: serve(canary, good=good, bad=bad)):
+        output = ann.type("push", "stt-worker", VALUE, "--canary", "canary", exit_code=exit_code)
+    assert output.count(f"Canary stt-worker@canary: {text}.\n") == 1
+    assert ("has passed untested" in output) == (good + bad == 0)
+    assert ("requests: 9 of 9 failed or hung in this stage" in output) == bool(exit_code)
+
+
+def test_the_json_of_a_rollout_has_the_counts_and_no_further_object(ann: Person, canary: Live[Any]) -> None:
+    with during_the_bake_time(lambda: serve(canary, good=3)):
+        output = ann.type("push", "stt-worker", VALUE, "--canary", "canary", "--json")
+    counts = {"requests": {"succeeded": 3, "failed": 0, "cancelled": 0}}
+    work = {"scope": "stt-worker@canary", "subjects": counts, "counted_hosts": 1, "hosts": 1}
+    assert [json.loads(line)["work"] for line in output.splitlines()] == [[], [work]]
+
+
+def test_absurd_counts_and_subjects_stay_text_in_a_terminal(ann: Person, canary: Live[Any]) -> None:
+    def forge(self: Tracker) -> list[Work]:
+        tallies = {value.rollout.id: Tally(2**53 - 1, 2**53 - 1) for value in canary.binding.snapshot.assignments}
+        return [Work("\x1b[2J{0}\n", str(number), 5e-324, "", tallies) for number in range(64)]
+
+    serve(canary, good=1)
+    with patch.object(Tracker, "report", forge):
+        shown = ann.type_on_terminal("push", "stt-worker", VALUE, "--canary", "canary", "--bake", "1s", answers={})
+    assert f"aborted: {128 * (2**53 - 1):,} \\x1b[2J{{0}}\\n, {64 * (2**53 - 1):,} failed" in shown
 
 
 def test_a_program_can_report_a_problem_and_take_it_back(ann: Person, canary: Live[Any], broker: Mosquitto) -> None:

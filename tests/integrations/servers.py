@@ -41,6 +41,8 @@ def work(value, number):
             time.sleep(600)
         case "raise" | "always":
             raise ValueError
+        case "once" if number == 5:
+            raise ValueError
         case "one of four" if number % 4 == 0:
             raise ValueError
         case "noise" if number % 100 == 50:
@@ -96,7 +98,7 @@ def work(number):
 
 def write_recipes(page):
     for block in read_blocks(page):
-        if block.language == "python":
+        if block.language == "python" and block.caption:
             Path(block.caption).parent.mkdir(parents=True, exist_ok=True)
             Path(block.caption).write_text(block.text)
 
@@ -183,6 +185,14 @@ class Server:
 
     def problems(self) -> list[str]:
         return [problem for worker in self.operator.workers(self.service) for problem in worker.status.problems]
+
+    def count_work(self) -> int:
+        """Return how much work the pools have finished under a rollout. A task ends some time after it is served."""
+        totals = {}
+        for answer in self.operator.ask(self.operator.workers(self.service)).values():
+            for work in answer.work:
+                totals[work.pool, work.subject] = sum(tally.total for tally in work.rollouts.values())
+        return sum(totals.values())
 
     def roll_out(self, bake_s: float, *, bake_until: Callable[[], bool] = lambda: True) -> RolloutResult:
         """Roll out the values under load. On a slow machine, the end of the bake time waits for *bake_until*."""

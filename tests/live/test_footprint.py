@@ -13,7 +13,14 @@ from tars_settings.settings.fingerprints.digests import digests
 from tars_settings.settings.fingerprints.statements import defined_names, outline
 from tests.support.fleets import BrokerFleet
 
-NOT_FOR_WORKERS = ("tars_settings.fleet", "tars_settings.cli", "tars_settings.ui", "rich", "yaml")
+NOT_FOR_WORKERS = (
+    "tars_settings.fleet",
+    "tars_settings.cli",
+    "tars_settings.ui",
+    "tars_settings.live.work",
+    "rich",
+    "yaml",
+)
 WORKER = """
 import sys
 from tars_settings import Settings, join

@@ -15,7 +15,7 @@ from typing import Any
 from nacl.bindings import crypto_aead_chacha20poly1305_ietf_encrypt
 
 from tars_settings.protocol.crypto import FleetKey, Signer
-from tests.vectors import since
+from tests.vectors import since, work
 from tests.vectors.compaction import compactions
 from tests.vectors.scopes import CASES, EPOCHS, KNOWN_SINCE, LATE_CLOCK, LATER_EPOCHS, NOW, Json, journal, one, push
 
@@ -423,6 +423,7 @@ def make() -> dict[str, str]:
         "epochs": next_epochs(),
         "compaction": compactions(),
         "since": {"epochs": since.epochs(), "revisions": since.revisions()},
+        "work": {"responses": work.responses(), "stages": work.stages()},
     }
     texts = {f"{name}.json": readable(data) + "\n" for name, data in files.items()}
     # JSON can name the characters that stand for single bytes, although UTF-8 has none of them.

@@ -4,8 +4,10 @@ import dataclasses
 import os
 import shutil
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from unittest.mock import patch
 
 import msgspec
@@ -29,7 +31,8 @@ from tars_settings.testing.fleet import InMemoryFleet
 from tars_settings.testing.voice_assistant import MIN_USABLE_VAD_THRESHOLD, SERVICES, SttSettings
 
 TIMEOUT_S = 20
-BAKE_S = 60
+BAKE_S = 3
+UTTERANCE_INTERVAL_S = 0.1
 SERVICE = "stt-worker"
 GROUPS_BY_ROOM = {
     "kitchen": ["downstairs"],
@@ -72,9 +75,9 @@ def demo(ui: bool, browser: bool) -> Iterator[Result]:
         from tars_settings.ui.local_server import serve  # Requires the `ui` extra.
 
         with DemoFleet() as fleet:
-            start_assistant(fleet)
+            workers = start_assistant(fleet)
             push_sample_changes(fleet)
-            with fleet.add_operator("operator") as visitor:
+            with fleet.add_operator("operator") as visitor, _listening(workers):
                 serve(visitor, open_browser=browser)
         return
     if not browser:
@@ -94,19 +97,37 @@ def start_assistant(fleet: InMemoryFleet) -> Workers:
 
 
 def _start_stt_worker(fleet: InMemoryFleet, room: str) -> Live[SttSettings]:
-    """Start a worker with a health check. The attic runs an older version, and the hall has an environment override."""
+    """Start a worker. The attic runs an older version, and the hall has an environment override."""
     model = OldSttSettings if room == "attic" else SttSettings
     environment = {"STT_LANGUAGE": "de"} if room == "hall" else {}
     with patch.dict(os.environ, environment):
-        worker = fleet.join(model, instance=room, groups=GROUPS_BY_ROOM[room])
-    worker.on_change(lambda _: _check_health(worker), "vad_threshold")
-    return worker
+        return fleet.join(model, instance=room, groups=GROUPS_BY_ROOM[room])
 
 
-def _check_health(worker: Live[SttSettings]) -> None:
-    """Stand in for an application's own metrics, which notice a value that is valid but harmful."""
-    hears_noise = worker.current.vad_threshold < MIN_USABLE_VAD_THRESHOLD
-    worker.set_problem("transcripts", "background noise is transcribed as speech" if hears_noise else None)
+@contextmanager
+def _listening(workers: Workers) -> Iterator[None]:
+    """Stand in for the workers' message loops during the block."""
+    is_done = threading.Event()
+
+    def listen() -> None:
+        while not is_done.wait(UTTERANCE_INTERVAL_S):
+            for worker in workers.values():
+                _transcribe(worker)
+
+    thread = threading.Thread(target=listen, daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        is_done.set()
+        thread.join()
+
+
+def _transcribe(worker: Live[SttSettings]) -> None:
+    """Do one unit of work, which fails under a value that is valid but harmful."""
+    with suppress(ValueError), worker.track("transcripts"):
+        if worker.current.vad_threshold < MIN_USABLE_VAD_THRESHOLD:
+            raise ValueError("this is background noise")
 
 
 def push_sample_changes(fleet: DemoFleet) -> None:
@@ -146,9 +167,10 @@ def play() -> Iterator[Result]:
 
         yield _say(
             "0.1 is valid but harmful. Try it on the canary group, which holds the office.",
-            "push stt-worker vad_threshold=0.1 --canary canary --bake 1m",
+            f"push stt-worker vad_threshold=0.1 --canary canary --bake {BAKE_S}s",
         )
-        yield from _roll_out_harmful_value(fleet, 0.1)
+        with _listening(workers):
+            yield from _roll_out_harmful_value(fleet, 0.1)
         yield _show(workers, 0.6)
 
         yield _say("An attacker forges a push of 0.3 with a worker's key. The workers ignore it.")

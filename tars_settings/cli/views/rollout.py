@@ -13,6 +13,7 @@ from tars_settings.cli.views.common import format_cell
 from tars_settings.durations import format_duration
 from tars_settings.fleet.display import format_key, format_user, mask_rollout
 from tars_settings.fleet.history import Rollout, Stage, StageState
+from tars_settings.fleet.rollout import StageWork, format_work
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.reasons import is_canary
 from tars_settings.text import plural
@@ -47,7 +48,9 @@ def describe_rollout(snapshot: FleetSnapshot, rollout: Rollout) -> dict[str, Any
     return dict(to_builtins(mask_rollout(snapshot, rollout)))
 
 
-def format_stages(rollout: Rollout, now_unix_s: float, bake_left_s: float | None, stream: TextIO) -> list[Line]:
+def format_stages(
+    rollout: Rollout, now_unix_s: float, bake_left_s: float | None, stream: TextIO, work: Sequence[StageWork] = ()
+) -> list[Line]:
     """Return one line per stage. *bake_left_s* is None while the running stage is not baking.
 
     Symbols and a bar appear only on a terminal. The bar takes only the space that is left.
@@ -57,6 +60,7 @@ def format_stages(rollout: Rollout, now_unix_s: float, bake_left_s: float | None
     name_width = max(map(len, names))
     count_width = max(map(len, counts))
     next_start_unix_s = now_unix_s + (rollout.bake_s if bake_left_s is None else bake_left_s)
+    work_by_scope = {tested.scope: tested for tested in work}
     lines = []
     for stage, name, count in zip(rollout.stages, names, counts, strict=True):
         look = _LOOKS[stage.state]
@@ -68,6 +72,8 @@ def format_stages(rollout: Rollout, now_unix_s: float, bake_left_s: float | None
         )
         if stage.state == "running" and bake_left_s is not None:
             progress = _format_baking(rollout, bake_left_s, stream, used_width=len(str(start)))
+        elif stage.state in ("done", "aborted") and stage.scope in work_by_scope:
+            progress = _format_tested(stage, rollout, work_by_scope[stage.scope])
         elif stage.state == "pending" and bake_left_s == 0:  # The stage is overdue, and may never start.
             progress = styled("not started", look.text_style)
         else:
@@ -107,6 +113,14 @@ def _format_baking(rollout: Rollout, bake_left_s: float, stream: TextIO, *, used
     done = 1 - bake_left_s / max(1, rollout.bake_s)
     filled = round(width * min(1, max(0, done)))
     return Line(Span("━" * filled, "active"), Span("─" * (width - filled), "dim"), "  ", time_left)
+
+
+def _format_tested(stage: Stage, rollout: Rollout, work: StageWork) -> Line:
+    if stage.state == "aborted":
+        return styled(f"aborted: {format_work(work)}", "bad")
+    if not work.subjects:
+        return Line(f"no new problems in {format_duration(rollout.bake_s)}, {format_work(work)}")
+    return styled(format_work(work), "warning" if work.lacks_traffic else "plain")
 
 
 def _describe(stage: Stage, rollout: Rollout, starts_at: float) -> str:

@@ -6,6 +6,7 @@ Each stage is a push with a TTL to a group's scope, so it expires even if the op
 import time
 from collections.abc import Callable, Iterable
 from functools import partial
+from itertools import chain
 from typing import Literal, NoReturn, Self
 
 from tars_settings.errors import BrokerError, ObjectionError, PushError, TarsSettingsError
@@ -15,7 +16,7 @@ from tars_settings.fleet.pipeline import PushPipeline
 from tars_settings.fleet.push.plan import Validation
 from tars_settings.fleet.push.renames import Renames
 from tars_settings.fleet.push.result import PushResult
-from tars_settings.fleet.queries import find_unresponsive
+from tars_settings.fleet.queries import accepts_queries, ping
 from tars_settings.fleet.rollout.ending import describe_failures, end_stages, find_rollout
 from tars_settings.fleet.rollout.evidence import (
     Holders,
@@ -27,6 +28,8 @@ from tars_settings.fleet.rollout.evidence import (
 from tars_settings.fleet.rollout.exemptions import Exemptions
 from tars_settings.fleet.rollout.monitor import Monitor
 from tars_settings.fleet.rollout.plan import Plan, require_testable
+from tars_settings.fleet.rollout.stage_work import StageWork, format_work
+from tars_settings.fleet.rollout.verdict import judge_stage
 from tars_settings.fleet.session import Session
 from tars_settings.fleet.snapshot.notes import Note, status_notes
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
@@ -34,12 +37,15 @@ from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.legacy.markers import promotion_note
 from tars_settings.protocol.merge import Assignment, PushId
 from tars_settings.protocol.names import KeySet
+from tars_settings.protocol.query import Answer
 from tars_settings.schema.shared_names import SharedNames
 from tars_settings.text import author
 
 PROGRESS_INTERVAL_S = 1.0
 REPLACEMENT_TIMEOUT_S = 20.0
 """How long a stage waits after its bake time for a pool to replace a process. Less than it takes to look stalled."""
+COUNT_ATTEMPTS = 3
+"""How often a stage is queried if all queried processes of a host have just been recycled."""
 
 
 class Canaries:
@@ -59,6 +65,8 @@ class Canaries:
         self._exemptions = Exemptions()
         self.warnings: list[str] = []
         """What the rollout does not check, and what else the operator should know, in the order of discovery."""
+        self.work: dict[str, StageWork] = {}
+        """What each stage has tested by the end of the latest bake time, by scope."""
         self._failures: list[Note] = []
         """Rejections and exceptions from the push results, which a worker's problems may not show.
 
@@ -109,7 +117,9 @@ class Canaries:
         self.warnings += map(str, self._exemptions.grant(workers))
         keys = [snapshot.current_names(self._service, [key]).get(key, key) for key in self._plan.changes.values]
         if retried := find_retried_keys(snapshot.pushes, rollouts, keys):
-            require_recovery(snapshot, workers, retried)
+            troubled = [worker for worker in workers if worker.status.problems and accepts_queries(worker)]
+            answers = self._query(troubled) if self._pipeline.config.writer_key else {}
+            require_recovery(snapshot, workers, retried, answers)
 
     def _check_group(self, scope: str) -> None:
         snapshot = self._session.require_snapshot(scope)
@@ -255,7 +265,7 @@ class Canaries:
             news = self._session.wait_for_news(news, min(remaining_s, PROGRESS_INTERVAL_S))
         return []
 
-    def _judge_stages(self) -> list[Note]:
+    def _judge_stages(self, attempts: int = COUNT_ATTEMPTS) -> list[Note]:
         """Return the problems that keep the stages so far from passing. Blocks while it queries their workers."""
         self._session.refresh()  # The connection may have dropped during the bake time.
         ended_s = time.monotonic()
@@ -267,15 +277,30 @@ class Canaries:
 
         for scope, epoch in self._stages.items():
             holders = self._require_holders(snapshot, scope, epoch)
-            missing = self._query(choose_sample(holders, snapshot.workers(scope)))
+            sample = choose_sample(holders, snapshot.workers(scope))
+            answers = self._query(sample)
+            missing = [worker for worker in sample if worker not in answers]
             # The queries took time, and a status may explain a missing response.
             if problems := self._find_failures(self.require_stages_active(), ended_s):
                 return problems
             # A clean exit shows as well as a response does that the process was alive.
             if unresponsive := [worker for worker in missing if not self._monitor.was_recycled(worker)]:
                 return [Note(worker.name, "unresponsive") for worker in unresponsive]
+            unheard_hosts = {worker.instance for worker in missing} - {worker.instance for worker in answers}
+            if unheard_hosts and attempts > 1:  # The replacements have the pool's counts.
+                return self._judge_stages(attempts - 1)
+            if problems := self._judge_work(scope, holders, answers):
+                return problems
         self.warnings += map(str, self._exemptions.grant_unqueried(_workers_of(snapshot, self._stages)))
         return []
+
+    def _judge_work(self, scope: str, holders: Holders, answers: dict[Worker, Answer]) -> list[Note]:
+        """Record what a stage has tested, and return the problems of the work that has failed too often."""
+        work, problems = judge_stage(scope, self._plan.id, list(chain(*holders.values())), answers)
+        if work.lacks_traffic and not problems and scope not in self.work:
+            self.warnings.append(f"{scope} has passed untested: {format_work(work)} during the bake time.")
+        self.work[scope] = work
+        return problems
 
     def _wait_for_replacements(self, ended_s: float) -> list[Note]:
         """Block until the processes that were recycled by *ended_s* are replaced, or overdue. Return new problems."""
@@ -316,10 +341,10 @@ class Canaries:
                 problems += [note for note in rejections if self._stages.get(note.scope) == note.epoch]
         return problems
 
-    def _query(self, workers: list[Worker]) -> list[Worker]:
-        """Return the workers that do not respond."""
+    def _query(self, workers: list[Worker]) -> dict[Worker, Answer]:
+        """Return the responses that arrive in time."""
         signer = require_writer_key(self._pipeline.config)
-        return find_unresponsive(self._session.observer, signer, workers, self._plan.timeout_s)
+        return ping(self._session.observer, signer, workers, self._plan.timeout_s)
 
 
 def _workers_of(snapshot: FleetSnapshot, scopes: Iterable[str]) -> list[Worker]:

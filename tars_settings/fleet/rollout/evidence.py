@@ -11,9 +11,10 @@ from msgspec.structs import replace
 
 from tars_settings.errors import PushError
 from tars_settings.fleet.observer import Observer
-from tars_settings.fleet.queries import MAX_ASKED, can_receive_responses
+from tars_settings.fleet.queries import MAX_ASKED, accepts_queries, can_receive_responses
 from tars_settings.fleet.snapshot.snapshot import FleetSnapshot
 from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.query import Answer
 from tars_settings.protocol.reasons import is_canary
 from tars_settings.text import list_names
 
@@ -34,22 +35,29 @@ def find_holders(snapshot: FleetSnapshot, scope: str, epoch: int) -> Holders:
 
 
 def choose_sample(holders: Holders, workers: Iterable[Worker]) -> list[Worker]:
-    """Return the workers of a stage to query: one holder of each value, then other holders, then the rest."""
+    """Return all processes of the hosts to query: a holder of each value, then other holders, then the rest."""
     first_holders = []
     for adopters in holders.values():
         first_holders += [worker for worker in adopters if worker.status.answers][:1]
-    sample: dict[str, Worker] = {}
-    for worker in chain(first_holders, *holders.values(), workers):
-        if worker.is_online and worker.status.answers:
-            sample[worker.name] = worker
-        if len(sample) == MAX_ASKED:
-            break
-    return list(sample.values())
+    candidates = {it.name: it for it in chain(first_holders, *holders.values(), workers) if accepts_queries(it)}
+    hosts = list(dict.fromkeys(worker.instance for worker in candidates.values()))[:MAX_ASKED]
+    return [worker for worker in candidates.values() if worker.instance in hosts]
 
 
-def require_recovery(snapshot: FleetSnapshot, workers: Iterable[Worker], retried_keys: Iterable[str]) -> None:
-    """Raise PushError if a canary has a problem. The failed rollout may have caused it, and a retry would excuse it."""
-    names = [worker.name for worker in workers if any(note.is_problem for note in snapshot.notes(worker))]
+def require_recovery(
+    snapshot: FleetSnapshot, workers: Iterable[Worker], retried_keys: Iterable[str], answers: Mapping[Worker, Answer]
+) -> None:
+    """Raise PushError if a canary has a problem. The failed rollout may have caused it, and a retry would excuse it.
+
+    That does not apply to the problems that a host's *answers* name: the retry judges that work by its own counts.
+    """
+    counted: set[tuple[str, str]] = set()
+    for worker, answer in answers.items():
+        counted.update((worker.instance, work.problem) for work in answer.work)
+    names = []
+    for worker in workers:
+        if any(note.is_problem and (worker.instance, note.message) not in counted for note in snapshot.notes(worker)):
+            names.append(worker.name)
     if names:
         subject = f"{list_names(names, MAX_NAMES)} {'has a problem' if len(names) == 1 else 'have problems'}"
         raise PushError(

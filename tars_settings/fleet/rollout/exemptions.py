@@ -62,5 +62,5 @@ class Exemptions:
 
 def _describe_excuse(problem: str, *, may_take_part: bool) -> str:
     if may_take_part:
-        return f'"{problem}" is already reported, so it does not count as a new problem'
+        return f'"{problem}" is already reported, so it counts only if it recurs'
     return f'offline with "{problem}", which does not stop the rollout'

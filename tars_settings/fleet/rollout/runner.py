@@ -15,6 +15,7 @@ from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.rollout.canaries import Canaries
 from tars_settings.fleet.rollout.ending import find_rollout
 from tars_settings.fleet.rollout.plan import Plan, check_stages, describe_untested, would_change
+from tars_settings.fleet.rollout.stage_work import StageWork
 from tars_settings.fleet.session import Session
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.protocol.journal import Delta
@@ -38,6 +39,8 @@ class RolloutResult(Struct, frozen=True):
     """Any other cause of an abort, such as failed pre-flight validation or a change by another operator."""
     warnings: tuple[str, ...] = ()
     """Those of `Fleet.check_rollout`, followed by any that have come up since, such as a newly excused problem."""
+    work: tuple[StageWork, ...] = ()
+    """What each canary stage has tested. A stage appears once its workers have responded after the bake time."""
 
     @property
     def is_ok(self) -> bool:
@@ -89,6 +92,10 @@ class Runner:
     def _warnings(self) -> tuple[str, ...]:
         return (*self._untested, *self._canaries.warnings)
 
+    @property
+    def _work(self) -> tuple[StageWork, ...]:
+        return tuple(self._canaries.work.values())
+
     def run(self, seen_epoch: int | None) -> RolloutResult:
         """Implement `Fleet.roll_out`."""
         self._session.refresh()
@@ -104,7 +111,9 @@ class Runner:
         rollout = self._find_rollout()
         if rollout is None or self._latest is None:
             raise error or PushError("the rollout is not in the history: was your writer key removed?")
-        return RolloutResult(rollout, self._latest, problems=tuple(problems), error=error, warnings=self._warnings)
+        return RolloutResult(
+            rollout, self._latest, problems=tuple(problems), error=error, warnings=self._warnings, work=self._work
+        )
 
     def _find_rollout(self) -> Rollout | None:
         service = self._plan.service
@@ -114,7 +123,11 @@ class Runner:
         """Run the canary stages until one has problems, and return those."""
         for stage in range(len(self._plan.groups)):
             self._start_stage(stage)
-            if problems := self._canaries.watch(self._plan.bake_s, self._report):
+            earlier_work = self._work
+            problems = self._canaries.watch(self._plan.bake_s, self._report)
+            if self._work != earlier_work:
+                self._report(None)  # Before the next push, so that a display that follows pushes has the counts.
+            if problems:
                 return problems
         return []
 
@@ -129,9 +142,11 @@ class Runner:
 
     def _report(self, bake_left_s: float | None) -> None:
         assert self._latest
-        phase = self._latest.scope, self._latest.is_complete, bake_left_s is None
+        phase = self._latest.scope, self._latest.is_complete, bake_left_s is None, self._work
         if phase == self._reported[0] and time.monotonic() < self._reported[1] + MIN_INTERVAL_S:
             return
         if rollout := self._find_rollout():
-            self._on_progress(RolloutResult(rollout, self._latest, bake_left_s, warnings=self._warnings))
+            self._on_progress(
+                RolloutResult(rollout, self._latest, bake_left_s, warnings=self._warnings, work=self._work)
+            )
             self._reported = phase, time.monotonic()

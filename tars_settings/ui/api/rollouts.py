@@ -1,7 +1,7 @@
 """Canary rollouts that the server runs in background threads, so that they outlive the request that started them.
 
-The threads hold no state that anything else needs. Progress is read from the history, and `Fleet.abort_rollout` stops a
-rollout from any host.
+Progress is read from the history, and `Fleet.abort_rollout` stops a rollout from any host. Only what the stages have
+tested is known to this server alone.
 """
 
 import atexit
@@ -18,12 +18,14 @@ from starlette.exceptions import HTTPException
 from tars_settings.errors import PushError, TarsSettingsError
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history import Rollout
-from tars_settings.fleet.rollout import RolloutResult, parse_groups
+from tars_settings.fleet.rollout import RolloutResult, StageWork, parse_groups
 from tars_settings.schema.encoding import encode_value
 from tars_settings.tracebacks import clear_locals
 
 MAX_ROLLOUTS = 16
 """The maximum number of rollouts that one server runs at a time. Each needs a thread."""
+MAX_REMEMBERED = 100
+"""For how many rollouts the server remembers what they have tested."""
 SHUTDOWN_S = 10.0
 """How long a shutdown waits for the rollbacks. Any canary that remains expires."""
 SHUT_DOWN = "the web UI's server was shut down"
@@ -38,6 +40,19 @@ class RolloutThreads:
         self._starting = threading.Lock()
         """Held until a rollout is in the history, where a repeated request finds it."""
         self._is_closed = False
+        self._work: dict[str, tuple[StageWork, ...]] = {}
+        self._work_lock = threading.Lock()
+
+    def read_work(self) -> dict[str, tuple[StageWork, ...]]:
+        """Return what the stages of this server's recent rollouts have tested, by rollout ID."""
+        with self._work_lock:
+            return self._work.copy()
+
+    def _remember_work(self, progress: RolloutResult) -> None:
+        with self._work_lock:
+            self._work[progress.rollout.id] = progress.work
+            if len(self._work) > MAX_REMEMBERED:
+                del self._work[next(iter(self._work))]
 
     def start(
         self,
@@ -89,6 +104,7 @@ class RolloutThreads:
 
     def _run(self, roll_out: Callable[..., RolloutResult], started: Future[Rollout]) -> None:
         def on_progress(progress: RolloutResult) -> None:
+            self._remember_work(progress)
             if not started.done():
                 started.set_result(progress.rollout)
             if self._is_closed and progress.rollout.is_active:

@@ -40,7 +40,7 @@ from tars_settings.ui.api.rollouts import RolloutThreads
 from tars_settings.ui.api.streams import stream_events, stream_state
 from tars_settings.ui.views.cli_command import write_command
 from tars_settings.ui.views.overview.cohorts import by_service, count_by_service, find_cohorts
-from tars_settings.ui.views.page_state import MAX_WORKERS, check_text, describe_page
+from tars_settings.ui.views.page_state import MAX_WORKERS, check_text, describe_page, with_stage_work
 from tars_settings.ui.views.review import (
     PreviewAnswer,
     RollbackPlan,
@@ -133,7 +133,7 @@ class Routes:
         """Stream the web UI's state, initially and after each change. The format is not stable across versions."""
         options |= {"can_reveal": self._reveal_secrets, "can_write": self._can_write}
         describe = partial(describe_page, self._fleet, scope, search, words, push, before, pushes, **options)
-        return stream_state(self._fleet, describe)
+        return stream_state(self._fleet, lambda: with_stage_work(describe(), self._rollouts.read_work()))
 
     def plan(self, scope: ScopeName, epoch: UndoneEpoch) -> RollbackPlan:
         """Preview a rollback: return its changes, with values as strings, and the `seen_epoch` to send with it."""

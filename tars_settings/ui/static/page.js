@@ -3,7 +3,7 @@
 import { h, paragraphs, render } from "./common/dom.js";
 import { focusNamedSetting, LOG, OVERVIEW, place, scopeOfPlace } from "./common/links.js";
 import { changeLog, followLog, rollbackDock } from "./history/log.js";
-import { rolloutCards, temporaryOverrides } from "./history/rollouts.js";
+import { completionLine, rolloutCards, temporaryOverrides } from "./history/rollouts.js";
 import { hostOf, navigation } from "./navigation.js";
 import { problemList } from "./overview/alarm.js";
 import { followSearch, overview } from "./overview/overview.js";
@@ -41,7 +41,7 @@ function page({ state, problem, isLoggedOut }) {
       state && shown !== LOG && shown !== OVERVIEW && state.services.length > 0 && [
         scopeBar(state),
         workerSummary(state, problemList(state)),
-        h("div", { key: "trials", class: "trials" }, rolloutCards(state), temporaryOverrides(state)),
+        h("div", { key: "trials", class: "trials" }, rolloutCards(state), completionLine(state), temporaryOverrides(state)),
         h("div", { key: "settings", class: "settings" }, settingList(state)),
         h("div", { key: "side", class: "side" },
           h("div", { class: "dock" }, plan ? undoForm(plan) : push && pushResult(push), pushForm(state),

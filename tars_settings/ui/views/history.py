@@ -1,6 +1,9 @@
 """The history entries and rollout cards of the web UI, built from a `Timeline`. Secrets are masked."""
 
+from collections.abc import Iterable, Mapping, Sequence
+
 from msgspec import Struct
+from msgspec.structs import replace
 
 from tars_settings.fleet.display import (
     DiffLine,
@@ -13,11 +16,19 @@ from tars_settings.fleet.display import (
     format_user,
 )
 from tars_settings.fleet.history import Rollout, RolloutState, Stage, find_restored
+from tars_settings.fleet.rollout import StageWork, format_work
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.legacy.markers import promotion_note
 
 FAILED_SHOWN_S = 24 * 3600
 """How long an aborted or expired rollout is mentioned, so that an operator who returns sees why it ended."""
+
+
+class Tested(Struct, frozen=True):
+    """What a canary stage has tested."""
+
+    text: str
+    lacks_traffic: bool
 
 
 class RolloutSummary(Struct, frozen=True):
@@ -32,6 +43,8 @@ class RolloutSummary(Struct, frozen=True):
     bake_s: int
     expires_at: int
     """The Unix time at which the canary values expire."""
+    tested: dict[str, Tested] = {}
+    """By the scope of the stage. Only the server that has run the rollout knows this."""
 
 
 class HistoryEntry(Struct, frozen=True):
@@ -97,6 +110,17 @@ def list_rollouts(snapshot: FleetSnapshot, timeline: Timeline) -> list[HistoryEn
             failed.append(_describe(snapshot, describe(), False, ended_at))
         seen_services.add(rollout.service)
     return active + failed
+
+
+def with_tested(entries: Iterable[HistoryEntry], work: Mapping[str, Sequence[StageWork]]) -> list[HistoryEntry]:
+    """Return the entries with what their stages have tested, given the *work* by rollout ID."""
+    result = []
+    for entry in entries:
+        if entry.rollout and entry.rollout.id in work:
+            tested = {it.scope: Tested(format_work(it), it.lacks_traffic) for it in work[entry.rollout.id]}
+            entry = replace(entry, rollout=replace(entry.rollout, tested=tested))
+        result.append(entry)
+    return result
 
 
 def _list_revisions_in_force(snapshot: FleetSnapshot, scope: str) -> set[int]:

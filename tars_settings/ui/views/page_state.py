@@ -1,7 +1,7 @@
 """The state that the web UI renders for one scope. Long lists of workers are truncated and counted."""
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -12,6 +12,7 @@ from tars_settings.fleet.display import Timeline, format_user
 from tars_settings.fleet.fleet import Fleet
 from tars_settings.fleet.history import ACTIVE_STATES
 from tars_settings.fleet.push import parse_edits
+from tars_settings.fleet.rollout import StageWork
 from tars_settings.fleet.snapshot import FleetSnapshot, Note, Worker, mask_secrets, masked_settings
 from tars_settings.mask import MASK
 from tars_settings.protocol.names import ALL, keys_above, service_of
@@ -31,7 +32,7 @@ from tars_settings.ui.answers import (
     search_workers,
 )
 from tars_settings.ui.views.chips import list_chips
-from tars_settings.ui.views.history import HistoryEntry, list_history, list_rollouts
+from tars_settings.ui.views.history import HistoryEntry, list_history, list_rollouts, with_tested
 from tars_settings.ui.views.overview.cohorts import Cohort, by_service, count_by_service, find_cohorts, select
 from tars_settings.ui.views.overview.problems import Problems, list_problems
 from tars_settings.ui.views.overview.state import MAX_RECENT_CHANGES, OVERVIEW, Overview, describe_overview
@@ -166,6 +167,11 @@ def describe_page(
         disconnected_at=fleet.disconnected_at,
         unconfirmed="" if in_use else _describe_unconfirmed(snapshot, scope),
     )
+
+
+def with_stage_work(state: PageState, work: Mapping[str, Sequence[StageWork]]) -> PageState:
+    """Return the state with what its rollouts have tested, given the *work* by rollout ID."""
+    return replace(state, history=with_tested(state.history, work), rollouts=with_tested(state.rollouts, work))
 
 
 def _list_workers(cohorts: Iterable[Cohort]) -> list[WorkerAnswer]:

@@ -22,7 +22,7 @@ def test_the_scenario_shows_a_rejection_a_failed_canary_and_recovery_from_a_cras
     assert "llm-worker   memory-worker   router   stt-worker   tts-worker   wake-word" in output
     assert re.search(r"stt-worker@attic rejects vad_threshold", output)
     canary = output.partition("--canary canary")[2].partition("An attacker")[0]
-    assert re.search(r"stt-worker@office .*background noise", canary)
+    assert re.search(r"stt-worker@office .*transcripts: (\d+) of \1 failed", canary)
     assert "Rollout aborted" in canary
     assert "kitchen 0.6   hall 0.6   garage 0.6   office 0.6   attic 0.6" in canary
     assert "cellar 0.6" in output

@@ -2,19 +2,21 @@
 
 import os
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from unittest.mock import patch
 
 import pytest
 from pydantic import Field
 from starlette.testclient import TestClient
 
-from tars_settings import Fleet, PushError, Settings, SettingsConfigDict
+from tars_settings import Fleet, PushError, Settings, SettingsConfigDict, StageWork, Tally
+from tars_settings.live.work import failure_rate
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
 from tests.support.command_line import TOPICS, Person
 from tests.support.faulty_links import faulty_links, newest_link
 from tests.support.limited_broker import limit
+from tests.support.pools import add_process
 from tests.support.runtimes import change_runtime
 from tests.support.virtual_time import VirtualTime
 
@@ -230,7 +232,7 @@ def test_a_chronic_problem_is_named_and_blocks_nothing(tars_fleet, canary, other
     tars_fleet.settle()
     result = roll_out(tars_fleet, lambda: canary.set_problem("disk", "92% full"))
     assert result.is_ok
-    assert result.warnings == ('api@c1: "disk: 91% full" is already reported, so it does not count as a new problem.',)
+    assert result.warnings == ('api@c1: "disk: 91% full" is already reported, so it counts only if it recurs.',)
 
 
 def test_a_problem_that_appears_before_a_later_stage_is_named(tars_fleet, canary, other):
@@ -344,3 +346,49 @@ def test_a_stage_whose_values_are_unknown_aborts_it(tars_fleet, canary, other):
         result = roll_out(tars_fleet)
     assert "does not show which values" in str(result.error)
     assert (canary.current.rate, other.current.rate) == (1, 1)
+
+
+def work(live, count=1, *, fails=False):
+    for _ in range(count):
+        with suppress(ValueError), live.track("requests"):
+            if fails:
+                raise ValueError
+
+
+def test_a_stage_that_fails_on_its_counts_gives_them(tars_fleet, canary, other):
+    result = roll_out(tars_fleet, lambda: work(canary, 2, fails=True))
+    assert describe(result) == [result.rollout.outcome] == ["api@c1 requests: 2 of 2 failed or hung in this stage"]
+    assert result.work == (StageWork("api@canary", {"requests": Tally(failed=2)}, counted_hosts=1, hosts=1),)
+    assert (result.warnings, other.current.rate) == ((), 1)
+
+
+@pytest.mark.parametrize("counts_work", [False, True])
+def test_a_stage_without_traffic_warns_once_if_its_workers_count(tars_fleet, canary, other, counts_work):
+    tars_fleet.join(Api, instance="b1", groups=["berlin"])
+    work(canary, int(counts_work))
+    result = roll_out(tars_fleet, groups=("canary", "berlin"))
+    assert result.is_ok
+    assert result.warnings == ("api@canary has passed untested: no traffic during the bake time.",) * counts_work
+
+
+def test_every_process_of_eight_hosts_is_counted(tars_fleet):
+    lives = [tars_fleet.join(Api, instance=f"c{number}", groups=["canary"]) for number in range(9)]
+    lives += [add_process(tars_fleet, Api, "c0", ["canary"]) for _ in range(8)]
+    result = roll_out(tars_fleet, lambda: list(map(work, lives)))
+    assert result.work == (StageWork("api@canary", {"requests": Tally(succeeded=16)}, counted_hosts=8, hosts=9),)
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_failing_work_neither_blocks_a_retry_nor_excuses_it(tars_fleet, canary, other, monkeypatch, fails):
+    monkeypatch.setattr(failure_rate, "MIN_FAILING_S", 1)
+    assert not roll_out(tars_fleet, lambda: work(canary, 9, fails=True)).is_ok
+    tars_fleet.advance(0)
+    assert tars_fleet.workers("api@canary")[0].status.problems
+    assert roll_out(tars_fleet, lambda: work(canary, fails=fails)).is_ok != fails
+
+
+def test_another_problem_of_a_host_that_counts_still_blocks_a_retry(tars_fleet, canary, other):
+    work(canary)
+    assert not roll_out(tars_fleet, lambda: canary.set_problem("requests", ALARM)).is_ok
+    with pytest.raises(PushError, match=REFUSAL):
+        roll_out(tars_fleet)

@@ -96,12 +96,12 @@ def test_a_process_on_another_host_is_no_replacement(tars_fleet, pool):
 
 
 def test_a_process_can_be_recycled_while_it_is_queried(tars_fleet, pool, monkeypatch):
-    call_before(monkeypatch, canaries, "find_unresponsive", pool.stop)
+    call_before(monkeypatch, canaries, "ping", pool.stop)
     assert roll_out(tars_fleet) == []
 
 
 def test_a_crash_during_the_query_aborts_it(tars_fleet, pool, monkeypatch):
-    call_before(monkeypatch, canaries, "find_unresponsive", lambda: pool.stop(RuntimeError()))
+    call_before(monkeypatch, canaries, "ping", lambda: pool.stop(RuntimeError()))
     assert roll_out(tars_fleet) == ["app@c~2 went offline during the rollout"]
 
 

@@ -3,6 +3,7 @@
 import math
 import os
 from asyncio import CancelledError
+from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from unittest.mock import patch
@@ -60,6 +61,9 @@ class Fault(Enum):
     """It starts, or recovers from a hang or from silence."""
     REPORT_PROBLEM = auto()
     CLEAR_PROBLEM = auto()
+    WORK_SUCCEEDS = auto()
+    """Each of its processes does one unit of work."""
+    WORK_FAILS = auto()
     CHILD_EXITS = auto()
     CHILD_CRASHES = auto()
     CHILD_IS_KILLED = auto()
@@ -78,6 +82,7 @@ CHILD_DEPARTURES = {
     Fault.CHILD_EXITS: Fault.EXIT,
     Fault.CHILD_NEVER_CLOSES: Fault.EXIT_WITHOUT_CLOSING,
 }
+WORK = (Fault.WORK_SUCCEEDS, Fault.WORK_FAILS)
 CHILD_FAILURES = (Fault.CHILD_CRASHES, Fault.CHILD_IS_KILLED, Fault.CHILD_NEVER_CLOSES)
 
 
@@ -126,6 +131,10 @@ class Application:
     def lacks_children(self):
         return self.kind is Kind.POOL and len(self.children) < POOL_SIZE
 
+    @property
+    def processes(self):
+        return [self.live, *(child.live for child in self.children)] if self.is_running else []
+
     def read(self, key):
         """Return the value in the application's own object."""
         return getattr(self.live.current, key)
@@ -164,19 +173,31 @@ class Application:
                 self._start_child(fleet, hands_over=fault is Fault.CHILD_HANDS_OVER)
             case Fault.OVERLAPPING_RESTART | Fault.RUN_JOB:
                 self._run_second_process(fleet, is_job=fault is Fault.RUN_JOB)
+            case _ if fault in WORK:
+                self._work(has_failed=fault is Fault.WORK_FAILS)
             case Fault.HANG:
                 self.link.freeze()
             case Fault.GO_SILENT | Fault.LOSE_ONE_QUERY:
                 self.link.queries_to_lose = math.inf if fault is Fault.GO_SILENT else 1
-            case Fault.RETURN if self.is_running:
-                self.link.queries_to_lose = 0
-                self.link.thaw()
             case Fault.RETURN:
-                self._start(fleet)
+                self._return(fleet)
             case Fault.REPORT_PROBLEM | Fault.CLEAR_PROBLEM:
                 self.has_problem = fault is Fault.REPORT_PROBLEM
                 self.live.set_problem("errors", "requests fail" if self.has_problem else None)
         fleet.settle()
+
+    def _return(self, fleet):
+        if self.is_running:
+            self.link.queries_to_lose = 0
+            self.link.thaw()
+        else:
+            self._start(fleet)
+
+    def _work(self, *, has_failed):
+        for live in self.processes:
+            with suppress(TimeoutError), live.track("requests"):
+                if has_failed:
+                    raise TimeoutError
 
     def _start(self, fleet):
         variables = {} if self.follows_pushes else {f"MODEL_{key.upper()}": str(LOCAL_VALUE) for key in DEFAULTS}

@@ -3,15 +3,17 @@
 Nothing here reads a status, a result or the history. In the few cases between the two, either answer is right.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
-from tests.model.rollouts.applications import CHILD_FAILURES, DEPARTURES, UNCLEAN_DEPARTURES, Application, Fault
+from tests.model.rollouts.applications import CHILD_FAILURES, DEPARTURES, UNCLEAN_DEPARTURES, WORK, Application, Fault
 
 
 @dataclass
 class Verdict:
     objections: list[str]
+    work: dict[str, Counter] = field(default_factory=dict)
+    """By group, the outcomes of the work that its running processes have done with the value."""
     earlier_responses: dict[str, dict[Application, int]] = field(default_factory=dict)
     """By group, the applications that held the value, and how many queries each had responded to until then."""
 
@@ -32,6 +34,9 @@ class Evidence:
         """How many children each application had when its stage began."""
         self._recycling = set()
         """The applications of which a child has exited cleanly."""
+        self._work = defaultdict(Counter)
+        """By process, the outcomes of its work with the value."""
+        self._has_work_failed = False
         self._verdicts = {}
         """By group, the state of all stages so far when its bake time ended."""
 
@@ -45,6 +50,9 @@ class Evidence:
     def record_fault(self, application, fault):
         if application.group not in self._groups:
             return  # It does not have the value yet, so the value is not the cause.
+        if fault in WORK and application.takes_queries and application.read(self._key) == self._value:
+            for process in application.processes:
+                self._work[process][fault] += 1
         if fault in DEPARTURES:
             self._departed.add(application)
         if fault in (*UNCLEAN_DEPARTURES, Fault.REPORT_PROBLEM, *CHILD_FAILURES):
@@ -62,6 +70,11 @@ class Evidence:
         for group in self._groups:
             holders = [it for it in self._running(group) if it.read(self._key) == self._value]
             verdict.earlier_responses[group] = {holder: holder.link.responses for holder in holders}
+            verdict.work[group] = work = self._add_up_work(group)
+            failed, total = work[Fault.WORK_FAILS], work.total()
+            if failed and (failed == total or 10 * (failed - 2) >= total):
+                verdict.objections.append(f"{failed} of {total} requests have failed in {group}")
+                self._has_work_failed = True
             for application in self._running(group):
                 if application.follows_pushes and application not in holders:
                     verdict.objections.append(f"{application} has not received the value")
@@ -70,6 +83,22 @@ class Evidence:
                 if len(application.children) < self._pool_sizes.get(application, 0):
                     verdict.objections.append(f"{application} has not replaced a child")
         self._verdicts[self._groups[-1]] = verdict
+
+    def _add_up_work(self, group):
+        work = Counter()
+        for application in self._running(group):
+            for process in application.processes:
+                work += self._work[process]
+        return work
+
+    def require_reported(self, stages):
+        """Check what a completed rollout says that its stages have tested."""
+        reported = {}
+        for stage in stages:
+            tally = stage.subjects.get("requests")
+            outcomes = {Fault.WORK_SUCCEEDS: tally.succeeded, Fault.WORK_FAILS: tally.failed} if tally else {}
+            reported[stage.scope.removeprefix("app@")] = Counter(outcomes)
+        assert reported == self._verdicts[self._groups[-1]].work
 
     def require_passed(self, group):
         """Check the invariant. Call it as soon as the value has reached the stage after *group*."""
@@ -85,7 +114,7 @@ class Evidence:
 
     def justifies_abort(self, planned_groups):
         """Return whether a rollout may stop now. Otherwise its canaries are healthy, and it must go on."""
-        if self._find_lasting_objections():
+        if self._find_lasting_objections() or self._has_work_failed:
             return True
         if any(not application.follows_pushes for application in self._clean_exits):
             return True  # A clean exit is allowed only after applying the value.

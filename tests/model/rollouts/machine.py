@@ -6,7 +6,7 @@ from hypothesis import event
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 
-from tests.model.rollouts.applications import Fault, Kind
+from tests.model.rollouts.applications import WORK, Fault, Kind
 from tests.model.rollouts.trial import STEPS_PER_STAGE, Action, Faults, Script, roll_out
 from tests.model.rollouts.world import World
 
@@ -41,6 +41,7 @@ kinds = st.dictionaries(st.sampled_from(CANARIES), st.sampled_from([*Kind, Kind.
 faults = st.builds(Faults, targets, st.sampled_from([*((fault,) for fault in Fault), *SEQUENCES]))
 failures = st.sampled_from([Fault.REPORT_PROBLEM, Fault.CRASH, Fault.KILL])
 pool_faults = st.builds(Faults, st.sampled_from(["west", "east"]), st.sampled_from(POOL_SEQUENCES))
+work = st.lists(st.sampled_from([*WORK, Fault.WORK_SUCCEEDS]), min_size=1, max_size=6).map(tuple)
 steps = st.integers(0, 2 * STEPS_PER_STAGE - 1)
 
 
@@ -73,6 +74,10 @@ class RolloutMachine(RuleBasedStateMachine):
     @precondition(lambda self: any(application.children for application in self.world.applications))
     @rule(script=scripts(pool_faults))
     def roll_out_while_pools_change(self, script):
+        self._roll_out(script)
+
+    @rule(script=scripts(st.builds(Faults, targets, work) | pool_faults))
+    def roll_out_with_work(self, script):
         self._roll_out(script)
 
     @rule(script=scripts(faults | st.sampled_from(Action)))

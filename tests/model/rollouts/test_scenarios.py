@@ -15,6 +15,7 @@ WEST_BEGINS, WEST_MIDDLE, WEST_ENDS, EAST_BEGINS, EAST_MIDDLE, EAST_ENDS = range
 LATE = {"west-2": Kind.STARTS_LATER}
 POOL = {"west-1": Kind.POOL}
 RECYCLE = Fault.CHILD_EXITS, Fault.CHILD_STARTS
+WORK, FAIL = Fault.WORK_SUCCEEDS, Fault.WORK_FAILS
 NO_QUERIES = {"west-1": Kind.TAKES_NO_QUERIES, "west-2": Kind.TAKES_NO_QUERIES}
 
 
@@ -54,6 +55,9 @@ FATAL = {
     "child crashes": (POOL, {WEST_MIDDLE: hit("west-1", Fault.CHILD_CRASHES, Fault.CHILD_STARTS, *RECYCLE)}),
     "child is killed": (POOL, {WEST_ENDS: hit("west-1", Fault.CHILD_IS_KILLED, Fault.CHILD_HANDS_OVER)}),
     "pool restarts twice": (POOL, {WEST_BEGINS: hit("west-1", Fault.EXIT, Fault.RETURN, Fault.EXIT, Fault.RETURN)}),
+    "only request fails": ({}, {WEST_ENDS: hit("west-1", FAIL)}),
+    "requests fail in an earlier stage": ({}, {WEST_BEGINS: hit("west", WORK), EAST_ENDS: hit("west", FAIL, FAIL)}),
+    "requests fail in a pool": (POOL, {WEST_BEGINS: hit("west-2", WORK), WEST_ENDS: hit("west-1", FAIL)}),
     "conflicting push": ({}, {EAST_MIDDLE: Action.PUSH_SAME_KEY}),
     "abort by another operator": ({}, {EAST_ENDS: Action.ABORT}),
 }
@@ -72,6 +76,12 @@ HARMLESS = {
     "healthy late canary": (LATE, west_only({WEST_MIDDLE: hit("west-2", Fault.RETURN)})),
     "recycling": (POOL, west_only({WEST_BEGINS: hit("west-1", *RECYCLE * 3, Fault.CHILD_HANDS_OVER)})),
     "pool restarts once": (POOL, west_only({WEST_BEGINS: hit("west-1", *RECYCLE, Fault.EXIT, Fault.RETURN)})),
+    "two failed requests": ({}, Script(events={WEST_BEGINS: hit("west", WORK, FAIL), EAST_ENDS: hit("east", WORK)})),
+    "requests fail before the stage": ({}, Script(events={WEST_ENDS: hit("east", FAIL, FAIL)})),
+    "requests fail without the value": (
+        {"west-1": Kind.OVERRIDES_LOCALLY},
+        west_only({WEST_ENDS: hit("west-1", FAIL)}),
+    ),
     "no queries": (NO_QUERIES, west_only()),
     "one local override": ({"west-1": Kind.OVERRIDES_LOCALLY}, west_only()),
     "unrelated commands": ({}, west_only({WEST_BEGINS: Action.PUSH_OTHER_KEY, WEST_ENDS: Action.ROLL_BACK})),

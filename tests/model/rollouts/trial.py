@@ -89,6 +89,8 @@ class Trial:
         if not self._link.is_cut:
             assert not self._record.groups, "the rollout has left a stage behind"
             assert result.rollout.state == ("completed" if self._record.ending is Ending.COMPLETED else "aborted")
+            if self._record.ending is Ending.COMPLETED:
+                self._evidence.require_reported(result.work)
         self._world.check()
         self._world.end_hangs()
         self._world.check()

@@ -6,7 +6,7 @@ import { logAddress } from "../common/links.js";
 import { cut } from "../common/lists.js";
 import { clockTime, count, lasting, shortName } from "../common/text.js";
 import { model, planUndo } from "../state/model.js";
-import { rolloutOfStage, rolloutState, stopButton } from "./rollouts.js";
+import { rolloutOfStage, rolloutState, stopButton, testedWork } from "./rollouts.js";
 
 const BRIEF_LINES = 3;
 const BRIEF_VALUE_LENGTH = 40;
@@ -60,8 +60,9 @@ function briefDiff({ scope, diff: lines }) {
 }
 
 /** @param {RolloutSummary} rollout */
-function describeRollout({ stages, bake_s: bakeS, outcome }, service) {
-  const groups = stages.slice(0, -1).map(({ scope }) => shortName(scope, service));
-  return [`Canary: ${groups.join(", then ")}`, bakeS > 0 && `, for ${lasting(bakeS)}${groups.length > 1 ? " each" : ""}`,
+function describeRollout({ stages, bake_s: bakeS, outcome, tested }, service) {
+  const groups = stages.slice(0, -1).map(({ scope }, index) =>
+    [index > 0 && ", then ", shortName(scope, service), tested[scope] && [" (", testedWork(tested[scope]), ")"]]);
+  return ["Canary: ", groups, bakeS > 0 && `, for ${lasting(bakeS)}${groups.length > 1 ? " each" : ""}`,
     outcome && [". Outcome: ", quote(outcome)]];
 }

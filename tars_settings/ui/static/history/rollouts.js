@@ -43,6 +43,17 @@ function failureLine({ scope, at, keys, rollout }) {
     ` at ${clockTime(at)}`, rollout.outcome && [": ", quote(rollout.outcome)]);
 }
 
+/**
+ * Render what a completed rollout has tested, until the next push. Its card is gone by then.
+ * @param {PageState} state
+ */
+export function completionLine({ history: [latest] }) {
+  const stages = latest?.rollout?.state === "completed" ? Object.entries(latest.rollout.tested) : [];
+  return stages.length > 0 && h("p", { key: "completion", class: "rollout-completion" },
+    rolloutState(latest.rollout), " ", h("bdi", { class: "mono", translate: "no" }, listNames(latest.keys)), ".",
+    stages.map(([scope, tested]) => [" ", h("strong", {}, shortName(scope, latest.scope)), ": ", testedWork(tested), "."]));
+}
+
 /** @param {HistoryEntry} entry */
 function rolloutCard(entry, isCutOff) {
   const { scope, reason, rollout } = entry;
@@ -113,8 +124,15 @@ function stageItem({ scope, state, started_at: start, bake_ends_at: end, applied
       value: isBaking ? elapsed(start) : Number(!["pending", "skipped"].includes(state)),
     }),
     h("strong", {}, MARKS[state] && h("span", { "aria-hidden": "true" }, `${MARKS[state]} `), isFinal ? "All workers" : shortName(scope, service)),
-    " ", h("span", { class: "soft" }, workers && `${workers}, `, status));
+    " ", h("span", { class: "soft" }, workers && `${workers}, `, status),
+    rollout.tested[scope] && h("div", {}, testedWork(rollout.tested[scope])));
 }
+
+/**
+ * Render what a stage has tested. The subjects come from workers, so they are quoted.
+ * @param {Tested} tested
+ */
+export const testedWork = ({ text, lacks_traffic: lacksTraffic }) => h("span", { class: lacksTraffic ? "warning" : "soft" }, quote(text));
 
 const elapsed = (start) => Math.max(0, Date.now() / 1000 - start);
 

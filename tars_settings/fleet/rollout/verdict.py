@@ -1,0 +1,97 @@
+"""Judging a stage by the work that began under its values (PROTOCOL rule Q7). This module does no I/O.
+
+Only workers that use a new value count, and each pool counts once. Each subject is summed over the stage, because
+hosts that were judged singly would each get a chance to fail by accident. A subject fails the stage if:
+
+- `failed - 2 >= max_failure_rate * (succeeded + failed)`, or
+- nothing has succeeded, and there is one failure or there are three cancellations.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from tars_settings.fleet.rollout.stage_work import StageWork
+from tars_settings.fleet.snapshot.notes import Note
+from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.query import Answer, Tally
+
+FORGIVEN_FAILURES = 2
+"""Without this margin, a few requests with the usual share of errors would often exceed the rate by chance."""
+MIN_CANCELLATIONS = 3
+"""A user who interrupts looks like a time limit around work that hangs."""
+
+
+class Verdict(NamedTuple):
+    """What a stage has tested, and the problems that fail it."""
+
+    work: StageWork
+    problems: list[Note]
+
+
+@dataclass
+class _Total:
+    """The work of one subject in a stage."""
+
+    succeeded: int = 0
+    cancelled: int = 0
+    failures: Counter[str] = field(default_factory=Counter)
+    """By worker. One process stands for its pool."""
+    allowed_failures: float = 0.0
+    """The number at which the workers' `max_failure_rate` is reached."""
+
+    def add(self, worker: str, tally: Tally, max_failure_rate: float) -> None:
+        self.succeeded += tally.succeeded
+        self.cancelled += tally.cancelled
+        self.failures[worker] += tally.failed
+        self.allowed_failures += max_failure_rate * (tally.succeeded + tally.failed)
+
+    @property
+    def tally(self) -> Tally:
+        return Tally(succeeded=self.succeeded, failed=self.failures.total(), cancelled=self.cancelled)
+
+    @property
+    def is_failing(self) -> bool:
+        failed = self.failures.total()
+        if not self.succeeded:
+            return failed > 0 or self.cancelled >= MIN_CANCELLATIONS
+        return failed - FORGIVEN_FAILURES >= round(self.allowed_failures, 6)  # 0.1 * 30 is slightly more than 3.
+
+
+def judge_stage(scope: str, rollout_id: str, users: Collection[Worker], answers: Mapping[Worker, Answer]) -> Verdict:
+    """Return the verdict on a stage, given the *users* of its values and the responses of some of its workers."""
+    user_names = {worker.name for worker in users}
+    totals = defaultdict[str, _Total](_Total)
+    counted_pools: set[tuple[str, str, str]] = set()
+    counted_hosts: set[str] = set()
+    for worker, answer in answers.items():
+        if worker.name not in user_names:
+            continue
+        for work in answer.work:
+            pool = worker.instance, work.pool, work.subject
+            if pool not in counted_pools:
+                counted_pools.add(pool)
+                counted_hosts.add(worker.instance)
+                totals[work.subject].add(worker.name, work.rollouts.get(rollout_id, Tally()), work.max_failure_rate)
+
+    subjects = sorted(totals)
+    stage_work = StageWork(
+        scope=scope,
+        subjects={subject: totals[subject].tally for subject in subjects},
+        counted_hosts=len(counted_hosts),
+        hosts=len({worker.instance for worker in users}),
+    )
+    problems = [_describe_failure(subject, totals[subject]) for subject in subjects if totals[subject].is_failing]
+    return Verdict(stage_work, problems)
+
+
+def _describe_failure(subject: str, total: _Total) -> Note:
+    """Return the problem, under the name of the worker with the most failures."""
+    tally = total.tally
+    if tally.failed:
+        outcome = f"{tally.failed:,} of {tally.total:,} failed or hung"
+    else:
+        outcome = f"all {tally.total:,} were cancelled"
+    worker = max(total.failures, key=total.failures.__getitem__)
+    return Note(worker, "reported", message=f"{subject}: {outcome} in this stage")

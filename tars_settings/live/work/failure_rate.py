@@ -1,0 +1,74 @@
+"""When so much work fails that it is a problem in the status. Times are monotonic seconds.
+
+There is a problem in two cases:
+
+- In the last 60 seconds that had traffic, a share of the work has failed, not counting five failures, and in at least
+  ten different seconds.
+- The last three or more units have failed, over at least ten seconds.
+
+It clears a minute after the last such failure, once a success or a push has followed. Silence is no recovery.
+"""
+
+from tars_settings.live.work.shared_counts import WINDOW_S, Window
+
+MIN_FAILING_S = 10
+"""Failures in fewer seconds may be chance, or one short outage."""
+FORGIVEN_FAILURES = 5
+"""The window is judged every second, so without a margin, chance alone would soon reach any share."""
+MIN_STREAK = 3
+CLEAR_AFTER_S = 60
+
+
+class FailureRate:
+    """Judges the outcomes in a *window*, which other processes may share."""
+
+    def __init__(self, window: Window) -> None:
+        self._window = window
+        self._totals = window.totals
+        self._failures = window.failures
+
+    def record(self, now_s: float, *, has_failed: bool) -> None:
+        """Count an outcome."""
+        window, second = self._window, int(now_s)
+        slot = window.slot
+        if second > window.slot_s:
+            slot = (slot + 1) % WINDOW_S
+            window.slot, window.slot_s = slot, second
+            self._totals[slot] = self._failures[slot] = 0
+        self._totals[slot] += 1
+        if not has_failed:
+            window.streak = 0
+            return
+        self._failures[slot] += 1
+        window.last_failure_s = second
+        if not window.streak:
+            window.streak_start_s = second
+        window.streak += 1
+
+    def record_stall(self, now_s: float) -> None:
+        """Count the current second as failing, unless it already has a failure."""
+        if self._window.last_failure_s < int(now_s):
+            self.record(now_s, has_failed=True)
+
+    def record_push(self) -> None:
+        """Let the problem clear without a success, because new values may have ended the failures."""
+        self._window.streak = 0
+
+    def poll(self, now_s: float, max_rate: float) -> bool:
+        """Return whether there is a problem. Call this about once a second."""
+        window = self._window
+        failures = [count for count in self._failures if count]
+        share = (sum(failures) - FORGIVEN_FAILURES) / max(1, sum(self._totals))
+        is_frequent = len(failures) >= MIN_FAILING_S and share >= max_rate
+        is_down = window.streak >= MIN_STREAK and window.last_failure_s - window.streak_start_s >= MIN_FAILING_S
+        if is_frequent or is_down:
+            window.problem_end_s = window.last_failure_s + CLEAR_AFTER_S
+        if 0 < window.problem_end_s <= now_s and not window.streak:
+            self.clear()  # Otherwise, one more failure would bring the problem back.
+        return bool(window.problem_end_s)
+
+    def clear(self) -> None:
+        """Forget the problem and all outcomes."""
+        for slot in range(WINDOW_S):
+            self._failures[slot] = self._totals[slot] = 0
+        self._window.problem_end_s = self._window.streak = 0

@@ -1,0 +1,116 @@
+"""Counts in memory that forked children share, so that a pool is judged as a whole, however fast it recycles.
+
+There is no lock, which a killed process could keep, so a race loses a few outcomes.
+
+gunicorn's master imports this module, so it must not import `ssl`, which gevent patches later.
+"""
+
+import ctypes
+import mmap
+import os
+import zlib
+from collections.abc import Sequence
+from operator import attrgetter
+from typing import TypeVar
+
+from tars_settings.limits import MAX_COUNTED_ROLLOUTS, MAX_SUBJECT_BYTES, MAX_SUBJECTS
+
+WINDOW_S = 60
+"""Only seconds with traffic count, so a quiet service is judged by its last 60 requests."""
+MAX_HANDLES_IN_POOL = 8
+
+
+class Window(ctypes.Structure):
+    """The recent outcomes of a subject, with one slot for each second that had traffic."""
+
+    _fields_ = (
+        ("totals", ctypes.c_int64 * WINDOW_S),
+        ("failures", ctypes.c_int64 * WINDOW_S),
+        ("slot", ctypes.c_int64),
+        ("slot_s", ctypes.c_int64),
+        ("last_failure_s", ctypes.c_int64),
+        ("problem_end_s", ctypes.c_int64),
+        ("streak", ctypes.c_int64),
+        ("streak_start_s", ctypes.c_int64),
+    )
+
+
+class RolloutCounts(ctypes.Structure):
+    """The outcomes of the work that began under one rollout's values."""
+
+    _fields_ = (
+        ("id", ctypes.c_char * 64),
+        ("position", ctypes.c_int64),
+        ("succeeded", ctypes.c_int64),
+        ("failed", ctypes.c_int64),
+        ("cancelled", ctypes.c_int64),
+    )
+
+
+class SubjectCounts(ctypes.Structure):
+    """All that a pool knows about one kind of work. It is in use once `max_failure_rate` is set."""
+
+    _fields_ = (
+        ("name", ctypes.c_char * MAX_SUBJECT_BYTES),
+        ("max_failure_rate", ctypes.c_double),
+        ("rollout_arrived_s", ctypes.c_double),
+        ("window", Window),
+        ("rollouts", RolloutCounts * MAX_COUNTED_ROLLOUTS),
+    )
+
+    def claim_rollout(self, rollout_id: str) -> tuple[RolloutCounts, bool]:
+        """Return the counts of a rollout, and whether they are new. New ones replace the oldest."""
+        rollouts: list[RolloutCounts] = list(self.rollouts)
+        oldest = min(rollouts, key=attrgetter("position"))  # Before the search, so that racing processes agree.
+        for counts in rollouts:
+            if counts.id == rollout_id.encode():
+                return counts, False
+        oldest.succeeded = oldest.failed = oldest.cancelled = 0
+        oldest.id = rollout_id.encode()
+        oldest.position = 1 + max(counts.position for counts in rollouts)
+        return oldest, True
+
+
+class Pool(ctypes.Structure):
+    """The counts of one handle."""
+
+    _fields_ = (("name", ctypes.c_char * 8), ("id", ctypes.c_char * 16), ("subjects", SubjectCounts * MAX_SUBJECTS))
+
+    def claim_subject(self, name: str) -> SubjectCounts:
+        """Return the counts of a subject. Raises ValueError if there are too many."""
+        counts: SubjectCounts | None = _claim(self.subjects, name.encode())
+        if counts is None:
+            raise ValueError(
+                f"cannot track {name!r}, because a handle has at most {MAX_SUBJECTS} subjects: use constant names"
+            )
+        return counts
+
+
+_Slot = TypeVar("_Slot", Pool, SubjectCounts)
+_reserved: list[Pool] = []
+
+
+def reserve_pools() -> None:
+    """Let this process's children share the counts that they claim only after the fork."""
+    _reserved.extend(_new_pool() for _ in range(MAX_HANDLES_IN_POOL))
+
+
+def claim_pool(class_name: str) -> Pool:
+    """Return the reserved counts of a settings class, or else new ones that only future children share."""
+    return _claim(_reserved, b"%08x" % zlib.crc32(class_name.encode())) or _new_pool()
+
+
+def _claim(slots: Sequence[_Slot], name: bytes) -> _Slot | None:
+    """Return the slot with a name, or name a free one. Processes agree on it, in whatever order they meet names."""
+    for offset in range(len(slots)):
+        slot = slots[(zlib.crc32(name) + offset) % len(slots)]
+        if slot.name in (name, b""):
+            slot.name = name
+            return slot
+    return None
+
+
+def _new_pool() -> Pool:
+    pool = Pool.from_buffer(mmap.mmap(-1, ctypes.sizeof(Pool)))
+    pool.id = os.urandom(8).hex().encode()
+    return pool

@@ -1,0 +1,146 @@
+"""One kind of work, such as `requests`, and its units.
+
+A unit counts for each rollout whose canary values the process had when the unit began. A rollout's arrival clears the
+problem, and earlier units no longer feed it unless they block the process. That way, an earlier outage neither excuses
+the new values nor fails them.
+"""
+
+import math
+from collections.abc import Callable, Sequence
+from time import monotonic
+
+from tars_settings.limits import MAX_COUNTED_ROLLOUTS
+from tars_settings.live.work.failure_rate import FailureRate
+from tars_settings.live.work.shared_counts import RolloutCounts, SubjectCounts
+from tars_settings.protocol.merge import Assignment
+from tars_settings.protocol.query import Tally, Work
+from tars_settings.protocol.reasons import is_canary
+
+
+class Subject:
+    """One kind of work in this process. Its *counts* belong to the whole pool. Thread-safe."""
+
+    def __init__(self, counts: SubjectCounts, read_assignments: Callable[[], Sequence[Assignment]]) -> None:
+        self.counts = counts
+        self.rate = FailureRate(counts.window)
+        self.open_units: set[Unit] = set()
+        self.last_end_s = -math.inf
+        """When a unit last ended in this process."""
+        self._read_assignments = read_assignments
+        self._seen: tuple[Sequence[Assignment] | None, dict[str, RolloutCounts]] = None, {}
+        """The last assignments and their rollouts. Threads replace both at once."""
+
+    def current_rollouts(self) -> dict[str, RolloutCounts]:
+        """Return the counts of the rollouts whose canary values this process has now, by ID."""
+        assignments = self._read_assignments()
+        seen, rollouts = self._seen
+        if assignments is not seen:
+            if seen is not None and assignments != seen:
+                self.rate.record_push()
+            rollouts = self._join_rollouts(assignments)
+            self._seen = assignments, rollouts
+        return rollouts
+
+    def _join_rollouts(self, assignments: Sequence[Assignment]) -> dict[str, RolloutCounts]:
+        ids = {value.rollout.id for value in assignments if value.rollout and is_canary(value)}
+        rollouts = {}
+        for rollout_id in sorted(ids)[:MAX_COUNTED_ROLLOUTS]:
+            rollouts[rollout_id], is_new = self.counts.claim_rollout(rollout_id)
+            if is_new:
+                self.counts.rollout_arrived_s = monotonic()
+                self.rate.clear()
+        return rollouts
+
+    def poll(self) -> bool:
+        """Count the work that hangs, and return whether there is a problem. Call this about once a second."""
+        self.current_rollouts()
+        now_s = monotonic()
+        for unit in self.open_units.copy():
+            if now_s > unit.deadline_s:
+                unit.count(now_s, has_failed=True)
+                if self._is_blocked_by(unit):
+                    self.rate.record_stall(now_s)  # A blocked process accepts no more work that could fail.
+        return self.rate.poll(now_s, self.counts.max_failure_rate)
+
+    def _is_blocked_by(self, overdue: "Unit") -> bool:
+        """Return whether nothing has ended since a unit's deadline, or since the arrival of a later rollout."""
+        has_moved_on = overdue.began_s < self.counts.rollout_arrived_s < self.last_end_s
+        return self.last_end_s < overdue.deadline_s and not has_moved_on
+
+    @property
+    def problem(self) -> str:
+        """The text for the status. It is constant, because a path or message can hold a secret."""
+        name, percent = self.counts.name.decode(), 100 * self.counts.max_failure_rate
+        return f"{name}: {percent:g}% or more have recently failed or hung: see the application's log"
+
+    def report(self, pool_id: str) -> Work:
+        """Return the counts of the current rollouts."""
+        tallies = {}
+        for rollout_id, counts in self.current_rollouts().items():
+            tallies[rollout_id] = Tally(succeeded=counts.succeeded, failed=counts.failed, cancelled=counts.cancelled)
+        return Work(
+            subject=self.counts.name.decode(),
+            pool=pool_id,
+            max_failure_rate=self.counts.max_failure_rate,
+            problem=self.problem,
+            rollouts=tallies,
+        )
+
+
+class Unit:
+    """One request, task or `with` block. Call `begin` first. Without a subject, it counts nothing."""
+
+    __slots__ = ("_has_failed", "_rollouts", "_subject", "_timeout_s", "began_s", "deadline_s")
+
+    def __init__(self, subject: Subject | None, timeout_s: float) -> None:
+        self._subject = subject
+        self._timeout_s = timeout_s
+
+    def begin(self) -> None:
+        """Wait for the outcome. The unit fails if there is none by its deadline."""
+        if subject := self._subject:
+            self._rollouts = subject.current_rollouts()
+            self._has_failed = False
+            self.began_s = monotonic()
+            self.deadline_s = self.began_s + self._timeout_s
+            subject.open_units.add(self)
+
+    def end(self, *, has_failed: bool | None = None) -> None:
+        """Stop waiting, and count the outcome. Without one, only an overdue unit counts. One may still follow."""
+        subject = self._subject
+        if subject is None:
+            return
+        if self in subject.open_units:
+            subject.open_units.discard(self)
+            subject.last_end_s = now_s = monotonic()
+            if now_s > self.deadline_s:
+                self.count(now_s, has_failed=True)
+            elif has_failed is not None:
+                self.count(now_s, has_failed=has_failed)
+        elif has_failed is not None:
+            self.count(monotonic(), has_failed=has_failed)
+
+    def count(self, now_s: float, *, has_failed: bool) -> None:
+        """Count an outcome, unless the unit has failed already."""
+        subject = self._subject
+        if subject is None or self._has_failed:
+            return
+        self._has_failed = has_failed
+        if self.began_s >= subject.counts.rollout_arrived_s:
+            subject.rate.record(now_s, has_failed=has_failed)
+        for counts in self._rollouts.values():
+            if has_failed:
+                counts.failed += 1
+            else:
+                counts.succeeded += 1
+
+    __enter__ = begin
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
+        if error is None or isinstance(error, Exception):
+            self.end(has_failed=error is not None)
+            return
+        self.end()  # A time limit around the block looks the same as a user who interrupts.
+        if self._subject and not self._has_failed:
+            for counts in self._rollouts.values():
+                counts.cancelled += 1

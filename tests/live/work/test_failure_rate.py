@@ -1,0 +1,98 @@
+"""When failing work is a problem, on a clock that the test moves."""
+
+import pytest
+
+from tars_settings.live.work import shared_counts
+from tars_settings.live.work.failure_rate import FailureRate
+from tars_settings.live.work.shared_counts import Window, claim_pool, reserve_pools
+from tests.support.processes import run_in_child
+
+
+class Service:
+    def __init__(self, window=None):
+        self.now_s = 1000
+        self.rate = FailureRate(window or Window())
+
+    def run(self, seconds, *, good=0, bad=0):
+        """Serve this many requests each second, the bad ones first. Return whether there is a problem at the end."""
+        for _ in range(seconds):
+            self.now_s += 1
+            for has_failed in [True] * bad + [False] * good:
+                self.rate.record(self.now_s, has_failed=has_failed)
+            has_problem = self.rate.poll(self.now_s, 0.1)
+        return has_problem
+
+
+@pytest.mark.parametrize(
+    ("seconds", "good", "bad", "is_problem"),
+    [(9, 0, 100, False), (10, 0, 1, True), (10, 4, 1, True), (10, 5, 1, False), (60, 25, 3, True), (600, 9, 1, False)],
+)
+def test_a_problem_needs_a_tenth_of_the_traffic_and_five_more_failures_in_ten_seconds(seconds, good, bad, is_problem):
+    assert Service().run(seconds, good=good, bad=bad) is is_problem
+
+
+@pytest.mark.parametrize(
+    ("failures", "pause_s", "good", "is_problem"),
+    [(3, 4, 0, True), (3, 3, 0, False), (2, 600, 0, False), (3, 4, 1, False)],
+)
+def test_three_failures_in_a_row_over_ten_seconds_are_a_problem(failures, pause_s, good, is_problem):
+    service = Service()
+    for _ in range(failures):
+        service.run(pause_s)
+        has_problem = service.run(1, bad=1, good=good)
+    assert has_problem is is_problem
+
+
+def test_only_seconds_with_traffic_count():
+    service = Service()
+    for _ in range(9):
+        assert not service.run(1, bad=1, good=1)
+        service.run(100)
+    assert service.run(1, bad=1, good=1)
+
+
+def test_old_successes_do_not_hide_failures():
+    service = Service()
+    service.run(600, good=10)
+    assert service.run(10, bad=10, good=1)
+
+
+def test_a_problem_clears_a_minute_after_the_last_failure_and_stays_away():
+    service = Service()
+    service.run(10, bad=1, good=1)
+    assert [service.run(59), service.run(1), service.run(1, bad=1)] == [True, False, False]
+
+
+@pytest.mark.parametrize(
+    "recover", [lambda it: it.run(1, good=1), lambda it: it.rate.record_push()], ids=["success", "push"]
+)
+def test_silence_is_no_recovery(recover):
+    service = Service()
+    service.run(10, bad=1)
+    assert service.run(600)
+    recover(service)
+    assert not service.run(1)
+
+
+def test_a_push_every_four_seconds_hides_nothing():
+    service, verdicts = Service(), []
+    for _ in range(30):
+        service.rate.record_push()
+        verdicts.append(service.run(1))
+        service.run(4, bad=5)
+    assert verdicts == [False] * 3 + [True] * 27
+
+
+@pytest.mark.posix
+def test_a_process_sees_the_failures_of_a_sibling_in_whatever_order_each_claims_its_counts(monkeypatch):
+    def serve(class_name, subject):
+        return Service(claim_pool(class_name).claim_subject(subject).window)
+
+    monkeypatch.setattr(shared_counts, "_reserved", [])
+    reserve_pools()
+    run_in_child(lambda: serve("Api", "requests").run(10, bad=1))
+    assert [serve(*names).run(1) for names in [("Other", "requests"), ("Api", "tasks"), ("Api", "requests")]] == [
+        False,
+        False,
+        True,
+    ]

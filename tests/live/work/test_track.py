@@ -1,0 +1,235 @@
+"""`Live.track`: what it counts, for which rollout, and that it changes nothing about the work."""
+
+import asyncio
+import math
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+
+import pytest
+
+from tars_settings import Settings, Tally, join
+from tars_settings.live.work import subject
+from tars_settings.testing.clock import FakeClock
+from tests.support.rollouts import abandon_rollout
+
+PROBLEM = "requests: 10% or more have recently failed or hung: see the application's log"
+
+
+class Api(Settings, service="api"):
+    rate: int = 1
+    size: int = 1
+
+
+class Canary:
+    def __init__(self, fleet, clock):
+        self.fleet, self.clock = fleet, clock
+        self.live = fleet.join(Api, groups=["canary"])
+
+    def start_stage(self, key="rate"):
+        """Return the ID of a new rollout, whose first stage stays in effect."""
+        earlier = self._rollout_ids()
+        abandon_rollout(self.fleet, "api", {key: 7}, ["canary"])
+        (rollout_id,) = self._rollout_ids() - earlier
+        return rollout_id
+
+    def _rollout_ids(self):
+        return {rollout.id for rollout in self.fleet.snapshot().rollouts()}
+
+    def work(self, error=None, **options):
+        with suppress(ValueError, asyncio.CancelledError), self.live.track("requests", **options):
+            if error:
+                raise error
+
+    def begin(self, **options):
+        unit = self.live.track("requests", **options)
+        unit.__enter__()
+        return unit
+
+    def ask(self):
+        return self.fleet.ask(self.fleet.workers())["api@test"].work
+
+    def counts(self):
+        (work,) = self.ask()
+        return work.rollouts
+
+    def wait(self, seconds):
+        """Let seconds pass, and return the problems that operators then see."""
+        for _ in range(seconds):
+            self.clock.advance(1)
+            self.fleet.advance(0)
+        return self.fleet.workers()[0].status.problems
+
+    def fail_for_a_while(self):
+        for _ in range(3):
+            self.work(ValueError())
+            problems = self.wait(5)
+        return problems
+
+
+@pytest.fixture
+def canary(tars_fleet, monkeypatch):
+    clock = FakeClock(stopped_at=0)
+    clock.advance(1000)
+    monkeypatch.setattr(subject, "monotonic", clock.monotonic)
+    return Canary(tars_fleet, clock)
+
+
+@pytest.mark.parametrize(
+    ("error", "tally"),
+    [
+        (ValueError(), Tally(failed=1)),
+        (StopIteration(), Tally(failed=1)),
+        (ExceptionGroup("", [ValueError()]), Tally(failed=1)),
+        (asyncio.CancelledError(), Tally(cancelled=1)),
+        (KeyboardInterrupt(), Tally(cancelled=1)),
+        (SystemExit(1), Tally(cancelled=1)),
+    ],
+    ids=lambda it: type(it).__name__,
+)
+def test_an_exception_is_counted_and_passes_unchanged(canary, error, tally):
+    rollout = canary.start_stage()
+    with pytest.raises(type(error)) as caught, canary.live.track("requests"):
+        raise error
+    assert (caught.value, error.__context__, len(caught.traceback)) == (error, None, 1)
+    assert canary.counts() == {rollout: tally}
+
+
+def test_threads_and_coroutines_are_all_counted(canary):
+    async def answer(number):
+        with canary.live.track("requests"):
+            await asyncio.sleep(0)
+            return 1 / (number % 10)
+
+    async def serve():
+        await asyncio.gather(*map(answer, range(100)), return_exceptions=True)
+
+    rollout = canary.start_stage()
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(lambda _: asyncio.run(serve()), range(20)))
+    assert canary.counts() == {rollout: Tally(succeeded=1800, failed=200)}
+
+
+@pytest.mark.parametrize("is_polled", [False, True])
+def test_work_that_takes_too_long_fails_once(canary, is_polled):
+    rollout = canary.start_stage()
+    with canary.live.track("requests", timeout_s=2):
+        canary.wait(2)
+        assert canary.counts() == {rollout: Tally()}
+        canary.clock.advance(1)
+        if is_polled:
+            canary.wait(2)
+            assert canary.counts() == {rollout: Tally(failed=1)}
+    assert canary.counts() == {rollout: Tally(failed=1)}
+
+
+def test_work_counts_for_the_rollouts_under_which_it_began(canary):
+    before_both = canary.begin()
+    first = canary.start_stage("rate")
+    between = canary.begin()
+    second = canary.start_stage("size")
+    canary.work()
+    for unit in (before_both, between):
+        unit.__exit__(ValueError, ValueError(), None)
+    assert canary.counts() == {first: Tally(succeeded=1, failed=1), second: Tally(succeeded=1)}
+
+
+def test_an_unrelated_push_or_a_restart_of_the_handle_erases_nothing(canary):
+    rollout = canary.start_stage()
+    canary.work(ValueError())
+    canary.fleet.push("api", {"size": 3})
+    canary.live.close()
+    canary.fleet.settle()
+    assert canary.live.start().wait_until_ready(30)
+    canary.fleet.settle()
+    canary.work()
+    assert canary.counts() == {rollout: Tally(succeeded=1, failed=1)}
+
+
+def test_the_counts_of_many_past_rollouts_never_reach_a_new_one(canary):
+    for _ in range(18):
+        rollout = canary.start_stage()
+        canary.work(ValueError())
+        assert canary.counts() == {rollout: Tally(failed=1)}
+        canary.fleet.abort_rollout("api")
+    assert canary.counts() == {}
+
+
+def test_a_quiet_loop_keeps_its_problem_until_a_push(canary):
+    assert canary.fail_for_a_while() == (PROBLEM,)
+    assert canary.wait(70) == (PROBLEM,)
+    assert [work.problem for work in canary.ask()] == [PROBLEM]
+    canary.fleet.push("api", {"size": 3})
+    assert canary.wait(1) == ()
+
+
+def test_a_rollout_clears_the_problem_once_and_earlier_work_does_not_bring_it_back(canary):
+    earlier = [canary.begin() for _ in range(3)]
+    assert canary.fail_for_a_while() == (PROBLEM,)
+    canary.start_stage()
+    for unit in earlier:
+        unit.__exit__(ValueError, ValueError(), None)
+        assert canary.wait(5) == ()
+    assert canary.fail_for_a_while() == (PROBLEM,)
+    canary.fleet.push("api", {"size": 3})
+    assert canary.wait(1) == (PROBLEM,)
+
+
+@pytest.mark.parametrize(("works_on", "problems"), [(False, (PROBLEM,)), (True, ())])
+def test_work_from_before_a_rollout_is_a_problem_only_if_it_blocks_the_process(canary, works_on, problems):
+    canary.begin(timeout_s=5)
+    canary.wait(1)
+    canary.start_stage()
+    canary.wait(1)
+    if works_on:
+        canary.work()
+    assert canary.wait(20) == problems
+
+
+def test_cancellations_are_no_problem(canary):
+    for _ in range(12):
+        canary.work(asyncio.CancelledError())
+        assert canary.wait(1) == ()
+
+
+def test_a_worker_that_tracks_nothing_reports_nothing(canary):
+    assert canary.ask() == ()
+    canary.work(ValueError(), max_failure_rate=None)
+    assert canary.ask() == ()
+
+
+def test_a_handle_that_is_not_running_counts_nothing(canary):
+    with closing(join(Api)) as new, new.track("requests"):
+        pass
+    canary.live.close()
+    canary.fleet.settle()
+    canary.work(ValueError())
+    assert canary.live.start().wait_until_ready(30)
+    canary.fleet.settle()
+    assert canary.ask() == ()
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+@pytest.mark.parametrize(
+    ("name", "options", "word"),
+    [
+        *((name, {}, "subject") for name in ("", "x" * 65, "ü" * 33, "a\nb", "\ud800", None, ["requests"])),
+        *(("requests", {"timeout_s": value}, "timeout_s") for value in (0, -1, math.nan, True, "1", None)),
+        *(("requests", {"max_failure_rate": value}, "max_failure_rate") for value in (0, 10, math.nan, True, "1")),
+    ],
+    ids=ascii,
+)
+def test_an_invalid_argument_is_refused_at_once(is_running, name, options, word):
+    with closing(join(Api)) as live:
+        if is_running:
+            live.start()
+        with pytest.raises((TypeError, ValueError), match=word):
+            live.track(name, **options)
+
+
+def test_a_handle_has_at_most_16_subjects(canary):
+    names = {f"{number:ü<32}" for number in range(16)}
+    for name in names:
+        canary.live.track(name)
+    with pytest.raises(ValueError, match="at most 16 subjects"):
+        canary.live.track("requests")
+    assert {work.subject for work in canary.ask()} == names
