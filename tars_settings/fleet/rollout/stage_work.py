@@ -20,9 +20,9 @@ class StageWork(Struct, frozen=True):
 
     @property
     def lacks_traffic(self) -> bool:
-        """Whether the workers count their work, but none has succeeded. Health probes are no traffic."""
+        """Whether the workers count their work, but none has succeeded or failed. Health probes are no traffic."""
         traffic = [tally for subject, tally in self.subjects.items() if subject != PROBES]
-        return bool(self.subjects) and not any(tally.succeeded for tally in traffic)
+        return bool(self.subjects) and not any(tally.succeeded or tally.failed for tally in traffic)
 
 
 def format_work(work: StageWork) -> str:
