@@ -5,9 +5,9 @@ import math
 from typing import Any
 
 from tars_settings.live.binding import Binding
-from tars_settings.live.ending import MAX_STARTUP_WAIT_S
 from tars_settings.live.holders import Starter
 from tars_settings.live.live import Live
+from tars_settings.live.process.ending import MAX_STARTUP_WAIT_S
 from tars_settings.live.watch import find_running_loop
 from tars_settings.live.work.subject import Subject, Unit
 from tars_settings.live.work.tracker import validate_limits

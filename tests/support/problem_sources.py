@@ -6,9 +6,9 @@ from tars_settings.connection.client import Client
 from tars_settings.connection.fork import diagnose_fork
 from tars_settings.fleet.history.order_inversions import find_order_problems
 from tars_settings.fleet.observer import Observer
-from tars_settings.live.crash_detection import CrashLoop
 from tars_settings.live.joined_classes import JoinedClasses
-from tars_settings.live.status_builder import StatusBuilder
+from tars_settings.live.process.crash_detection import CrashLoop
+from tars_settings.live.reports.status_builder import StatusBuilder
 from tars_settings.protocol import problems
 
 SOURCES: tuple[Any, ...] = (

@@ -13,7 +13,7 @@ from tests.support.runtimes import change_runtime
 from tests.support.waiting import wait_for_worker, wait_until
 from tests.support.worker_internals import has_waited_after_a_crash
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 PROGRAM = """
 import asyncio, atexit, os, signal, sys
 from pydantic import Field

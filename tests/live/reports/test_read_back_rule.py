@@ -5,7 +5,7 @@ import math
 import pytest
 from msgspec.structs import replace
 
-from tars_settings.live.status_readback import MAX_REPAIRS, Found, ReadBack
+from tars_settings.live.reports.status_readback import MAX_REPAIRS, Found, ReadBack
 from tars_settings.protocol.status import Status
 
 OWN = Status("ready", at=1000, run="own")

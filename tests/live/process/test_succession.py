@@ -11,7 +11,7 @@ from unittest.mock import Mock
 import pytest
 
 from tars_settings import Fleet, Live, Settings, join
-from tars_settings.live.succession import Succession
+from tars_settings.live.process.succession import Succession
 from tars_settings.storage import process_number
 from tars_settings.storage.process_number import ProcessNumber, claim_process_number
 from tars_settings.testing import InMemoryFleet

@@ -7,8 +7,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from tars_settings.live import crash_detection
-from tars_settings.live.crash_detection import find_crash_type, find_uncaught_exception, is_cancellation
+from tars_settings.live.process import crash_detection
+from tars_settings.live.process.crash_detection import find_crash_type, find_uncaught_exception, is_cancellation
 
 
 @pytest.mark.parametrize(

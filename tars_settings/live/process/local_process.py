@@ -5,9 +5,9 @@ from secrets import token_hex
 
 from tars_settings.config import FleetConfig, record_host
 from tars_settings.connection.runtime import Runtime
-from tars_settings.live.crash_detection import CrashLoop, find_crash
-from tars_settings.live.ending import CLEAN, NEVER_CLOSED, Ending, Message, Pushes, combine, plan_exit
-from tars_settings.live.succession import Succession
+from tars_settings.live.process.crash_detection import CrashLoop, find_crash
+from tars_settings.live.process.ending import CLEAN, NEVER_CLOSED, Ending, Message, Pushes, combine, plan_exit
+from tars_settings.live.process.succession import Succession
 from tars_settings.protocol.names import Topics
 from tars_settings.settings.stored_values import open_last_known_good
 from tars_settings.storage.process_number import ProcessNumber, Record, claim_process_number

@@ -20,7 +20,7 @@ from tests.support.processes import fork
 from tests.support.runtimes import change_runtime
 from tests.support.waiting import wait_for_worker, wait_until
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 FOREVER_S = 3600
 LOST = "the connection was lost"
 
@@ -250,7 +250,7 @@ import os, sys, threading
 from pydantic import field_validator
 from tars_settings import Settings, join
 from tars_settings.connection import fork
-from tars_settings.live.query_responder import Responder
+from tars_settings.live.reports.query_responder import Responder
 from tests.support.waiting import wait_until
 from tests.support.worker_internals import reconnect
 

@@ -9,7 +9,7 @@ from pydantic_settings import BaseSettings
 
 from tars_settings import Fleet, PushError, Settings, SettingsConfigDict
 from tars_settings.fleet import queries
-from tars_settings.live import query_responder
+from tars_settings.live.reports import query_responder
 from tars_settings.protocol.query import Query
 from tars_settings.protocol.trust import Writer
 from tests.support.waiting import wait_until

@@ -10,7 +10,7 @@ from tars_settings.connection.client import Client
 from tars_settings.limits import MAX_SHADOWS, MAX_STATUS_ITEMS, MAX_STATUS_KEYS
 from tars_settings.live.binding import Binding
 from tars_settings.live.joined_classes import JoinedClasses
-from tars_settings.live.process import LocalProcess
+from tars_settings.live.process.local_process import LocalProcess
 from tars_settings.protocol.status import Refusal, Shadow, Status, truncate_strings
 from tars_settings.settings.fields import variables
 from tars_settings.settings.state.assigned import OwnValues, find_own_values

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tars_settings.live.status_readback import SchemaUploads
+from tars_settings.live.reports.status_readback import SchemaUploads
 
 SCHEMA, WILL = "schema", b"will"
 DAY_S = 86_400

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tars_settings.live.ending import (
+from tars_settings.live.process.ending import (
     CLEAN,
     NEVER_CLOSED,
     UNCONFIRMED,

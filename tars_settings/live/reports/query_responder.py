@@ -10,7 +10,7 @@ from tars_settings.config import FleetConfig
 from tars_settings.connection.client import Client
 from tars_settings.limits import MAX_STATUS_ITEMS, MAX_WORK_ITEMS
 from tars_settings.live.binding import Binding, log_error, read_assignments
-from tars_settings.live.inputs_for_check import list_local_inputs
+from tars_settings.live.reports.inputs_for_check import list_local_inputs
 from tars_settings.protocol.events import Received
 from tars_settings.protocol.merge import Assignment
 from tars_settings.protocol.names import overlap

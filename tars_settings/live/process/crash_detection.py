@@ -6,7 +6,7 @@ from asyncio import CancelledError
 from threading import main_thread
 
 from tars_settings.connection.runtime import Clock
-from tars_settings.live.ending import CLEAN, UNCONFIRMED, Ending, Exit
+from tars_settings.live.process.ending import CLEAN, UNCONFIRMED, Ending, Exit
 from tars_settings.storage.process_number import MAX_RESTART_S, ProcessNumber
 
 MIN_LOOP_CRASHES = 2

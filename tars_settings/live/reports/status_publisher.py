@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from tars_settings.connection.client import Client
 from tars_settings.live.binding import Binding
-from tars_settings.live.status_readback import Found, ReadBack, SchemaUploads
+from tars_settings.live.reports.status_readback import Found, ReadBack, SchemaUploads
 from tars_settings.protocol.events import Connected, Event, Now, Publish, PublishDenied, Received
 from tars_settings.protocol.status import Status, encode_status, parse_status
 
