@@ -28,7 +28,7 @@ from tars_settings.fleet.rollout.evidence import (
 from tars_settings.fleet.rollout.exemptions import Exemptions
 from tars_settings.fleet.rollout.monitor import Monitor
 from tars_settings.fleet.rollout.plan import Plan, require_testable
-from tars_settings.fleet.rollout.stage_work import StageWork, format_work
+from tars_settings.fleet.rollout.stage_work import StageWork
 from tars_settings.fleet.rollout.verdict import judge_stage
 from tars_settings.fleet.session import Session
 from tars_settings.fleet.snapshot.notes import Note, status_notes
@@ -298,7 +298,9 @@ class Canaries:
         """Record what a stage has tested, and return the problems of the work that has failed too often."""
         work, problems = judge_stage(scope, self._plan.id, list(chain(*holders.values())), answers)
         if work.lacks_traffic and not problems and scope not in self.work:
-            self.warnings.append(f"{scope} has passed untested: {format_work(work)} during the bake time.")
+            self.warnings.append(
+                f"{scope} has passed untested: it had no traffic, or none that finished in the bake time."
+            )
         self.work[scope] = work
         return problems
 

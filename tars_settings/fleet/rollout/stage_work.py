@@ -33,7 +33,7 @@ def format_work(work: StageWork) -> str:
     for subject, tally in work.subjects.items():
         if tally.failed or (tally.total and subject != PROBES):
             parts.append(_format_tally(subject, tally))
-    sample = f" on {work.counted_hosts:,} of {work.hosts:,} hosts" if work.counted_hosts < work.hosts else ""
+    sample = f" ({work.counted_hosts:,} of {work.hosts:,} hosts counted)" if work.counted_hosts < work.hosts else ""
     return ("; ".join(parts) or "no traffic") + sample
 
 

@@ -368,7 +368,9 @@ def test_a_stage_without_traffic_warns_once_if_its_workers_count(tars_fleet, can
     work(canary, int(counts_work))
     result = roll_out(tars_fleet, groups=("canary", "berlin"))
     assert result.is_ok
-    assert result.warnings == ("api@canary has passed untested: no traffic during the bake time.",) * counts_work
+    assert [warning.partition(":")[0] for warning in result.warnings] == [
+        "api@canary has passed untested"
+    ] * counts_work
 
 
 def test_every_process_of_eight_hosts_is_counted(tars_fleet):

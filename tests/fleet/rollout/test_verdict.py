@@ -81,7 +81,7 @@ def test_the_text_says_what_was_not_tested():
     assert judge({"old": Answer("")}) == ("no work counted", False, [])
     assert judge({"a": answer(0, 0, 2)}) == ("2 requests, 0 failed, 2 cancelled", True, [])
     assert judge({"a": answer(1, subject="queries"), "old": Answer("")}, users=["a", "old", "unasked"]) == (
-        "1 queries, 0 failed on 1 of 3 hosts",
+        "1 queries, 0 failed (1 of 3 hosts counted)",
         False,
         [],
     )
