@@ -13,6 +13,10 @@ INCOMPLETE_READ = (
     "the read timed out before it was complete. Try again. With about 1,000 workers or more, raise the broker's queue "
     "limit (max_queued_messages in mosquitto)"
 )
+DROPPED_MESSAGES = (
+    "the broker has dropped messages, so workers and settings may be missing. Raise its queue limit "
+    "(max_queued_messages in mosquitto) well above the number of workers"
+)
 
 
 def explain(error: Exception) -> str:

@@ -167,7 +167,7 @@ class Observer(ClientHandler):
         peer = self.client.peer
         if self.client.is_closed or not peer.is_connected or self._was_paused():
             return False
-        return peer.completed_catch_ups > self._catch_ups_at_gap and not peer.is_truncated
+        return peer.completed_catch_ups > self._catch_ups_at_gap and not self.client.is_read_incomplete
 
     def _was_paused(self) -> bool:
         return self.client.runtime.clock.monotonic() - self._last_step_s > MAX_PAUSE_S

@@ -3,15 +3,21 @@
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from functools import cached_property
 from typing import NamedTuple
 
 from tars_settings.connection.client import CONNECT_TIMEOUT_S, Client
-from tars_settings.connection.problems import INCOMPLETE_READ
+from tars_settings.connection.handler import Subscriptions
+from tars_settings.connection.problems import DROPPED_MESSAGES, INCOMPLETE_READ
 from tars_settings.errors import BrokerError
 from tars_settings.progress import blocking_step
-from tars_settings.protocol.events import CatchUpRequested, Disconnected, ScopesAdded, TakenBack, Written
-from tars_settings.protocol.gossip.catchup import MAX_DURATION_S
+from tars_settings.protocol.events import CatchUpRequested, Disconnected, Event, ScopesAdded, TakenBack, Written
+from tars_settings.protocol.gossip.catchup import MAX_DURATION_S, RETRY_INTERVAL_S
+from tars_settings.protocol.gossip.wildcard_read import WildcardReads
 from tars_settings.protocol.signed_lines import SignedLine
+
+SHORT_READS_TO_FAIL = 2
+"""A broker that has lost the trust document sends no marker either, but the first catch-up repairs that."""
 
 
 class _ReadProgress(NamedTuple):
@@ -25,15 +31,46 @@ class _ReadProgress(NamedTuple):
 class OperatorClient(Client):
     """A client that also reads on demand and writes. Do not call these methods on the client's own thread."""
 
+    _next_reread_s = 0.0
+    """When to repeat a short read unasked, on the runtime's monotonic clock."""
+
+    @cached_property
+    def _wildcards(self) -> WildcardReads:
+        return WildcardReads(self.peer.store.topics.trust)
+
+    @property
+    def is_read_incomplete(self) -> bool:
+        """Whether the last catch-up was truncated, or the wildcards lack their marker (R4, R8)."""
+        return self.peer.is_truncated or self._count_short_reads() > 0
+
+    def _count_short_reads(self) -> int:
+        """Return how many reads in a row have lacked a marker, or 0 while the broker has none to send."""
+        with self.signal.lock:
+            peer = self.peer
+            is_trust_lost = (
+                peer.is_connected and not peer.is_catching_up and not peer.is_stored(peer.store.topics.trust)
+            )
+            return 0 if is_trust_lost or peer.store.trust.document is None else self._wildcards.short_reads
+
     @blocking_step("Reading from the broker")
     def catch_up(
         self, timeout_s: float, *topics: str, max_duration_s: float = MAX_DURATION_S, is_retried: bool = True
     ) -> float:
         """Block until the retained messages of *topics*, or of all topics, are read. Return the elapsed seconds.
 
-        Raises BrokerError if the read is incomplete: it failed, stalled for *timeout_s*, or exceeded *max_duration_s*.
-        A transient connection failure is retried for *timeout_s*, or for the runtime's `retry_s`.
+        Raises BrokerError if the read is incomplete: it failed, stalled for *timeout_s*, exceeded *max_duration_s*, or
+        the broker has dropped messages twice. A transient connection failure is retried for *timeout_s*, or for the
+        runtime's `retry_s`.
         """
+        start_s = time.monotonic()
+        self._read(timeout_s, topics, max_duration_s, is_retried=is_retried)
+        if self._count_short_reads():
+            self._read(timeout_s, (), max_duration_s, is_retried=is_retried)
+        if self._count_short_reads():
+            raise BrokerError(DROPPED_MESSAGES)
+        return time.monotonic() - start_s
+
+    def _read(self, timeout_s: float, topics: tuple[str, ...], max_duration_s: float, *, is_retried: bool) -> None:
         start_s = time.monotonic()
         retry_s = timeout_s if self.runtime.retry_s is None else self.runtime.retry_s
         retry_until_s = start_s + min(retry_s, max_duration_s)
@@ -59,7 +96,6 @@ class OperatorClient(Client):
                 self._wait_for_progress(end_s)
             if self.peer.completed_catch_ups == completed_before or self.peer.is_truncated:
                 raise BrokerError(self.connect_problem or f"{self.server} is not responding: {INCOMPLETE_READ}")
-        return time.monotonic() - start_s
 
     def _wait_for_progress(self, end_s: float) -> None:
         seen = self._read_progress()
@@ -118,3 +154,36 @@ class OperatorClient(Client):
         """Return a topic's archived payloads as `(day replaced, payload)`, latest first. Raises StorageError."""
         self.save_now([topic])  # The current message may not have been saved yet.
         return self.replica.past(topic)
+
+    # Called on the client's thread
+
+    def _handle(self, event: Event) -> None:
+        if isinstance(event, CatchUpRequested) and self._session:
+            self._subscribe_wildcards(self._session, may_repeat=True)  # First, so that the catch-up outlasts the read.
+        with self.signal.lock:
+            for_peer = self._wildcards.filter(event)
+        if for_peer:
+            super()._handle(for_peer)
+
+    def _subscribe(self, session: Subscriptions) -> None:
+        self._subscribe_wildcards(session, may_repeat=False)
+        super()._subscribe(session)
+        is_idle = not (self.peer.is_catching_up or self.has_queued_events)
+        if is_idle and self._count_short_reads() and self.runtime.clock.monotonic() >= self._next_reread_s:
+            self._next_reread_s = self.runtime.clock.monotonic() + RETRY_INTERVAL_S
+            self.send(CatchUpRequested(()))
+
+    def _subscribe_wildcards(self, session: Subscriptions, *, may_repeat: bool) -> None:
+        """Subscribe to the handler's new wildcards, or after a short read to all of them."""
+        reads, wanted = self._wildcards, self._handler.subscriptions()
+        wildcards = session.take_new(wanted)
+        if reads.short_reads and (wildcards or (may_repeat and not reads.is_reading)):
+            wildcards.update(wanted)
+        if wildcards:
+            with self.signal.lock:
+                packet = reads.begin(wildcards)
+            session.connection.subscribe(packet)
+
+    def _own_problems(self) -> list[str]:
+        has_dropped_messages = self._count_short_reads() >= SHORT_READS_TO_FAIL
+        return [*super()._own_problems(), DROPPED_MESSAGES] if has_dropped_messages else super()._own_problems()

@@ -8,14 +8,11 @@ from tars_settings.protocol.events import Publish, Subscribed
 
 
 class Handler(ClientHandler):
-    def subscriptions(self):
-        return ["b", "a"]
-
     def own_topics(self):
         return ["own"]
 
     def optional_topics(self):
-        return ["optional", "unreadable"]
+        return ["b", "unreadable", "a"]
 
 
 def may_read(topic):
@@ -27,9 +24,8 @@ def test_each_readable_topic_is_subscribed_once():
     for handler in (ClientHandler(), Handler(), Handler()):
         session.subscribe(handler, may_read)
     assert connection.subscribe.mock_calls == [
-        call(["a", "b"], skip_own=False),
         call(["own"], skip_own=True),
-        call(["optional"], skip_own=False),
+        call(["a", "b"], skip_own=False),
     ]
 
 

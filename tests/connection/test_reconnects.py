@@ -349,7 +349,7 @@ def test_joining_and_leaving_again_and_again_leaves_nothing_behind(fleet: Broker
 
 def test_a_denied_topic_is_tried_again(monkeypatch: pytest.MonkeyPatch) -> None:
     class Reader(ClientHandler):
-        def subscriptions(self) -> list[str]:
+        def optional_topics(self) -> list[str]:
             return ["a"]
 
     monkeypatch.setattr(handler, "RETRY_S", -1.0)

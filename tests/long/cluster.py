@@ -5,6 +5,7 @@ It prints the times that the page states.
 
 import itertools
 import json
+import os
 import socket
 import subprocess
 import time
@@ -12,13 +13,16 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
 from secrets import token_hex
+from unittest.mock import patch
 
 import pytest
 
+from tars_settings.config import resolve_config
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
 from tars_settings.connection.retained import read_retained, write_retained
 from tars_settings.errors import BrokerError, LoginRefusedError
+from tars_settings.fleet.admin.create import create_fleet
 from tars_settings.fleet.credentials import MESSAGES_FILE
 from tars_settings.protocol.events import Publish, Received, Subscribed
 from tars_settings.protocol.names import Topics
@@ -27,6 +31,7 @@ from tests.support.aedes import GUEST_PASSWORD, PASSWORD, Redis, SpreadTrial, ae
 from tests.support.clusters import Cluster, replace_all
 from tests.support.command_line import Person
 from tests.support.failover_trial import IDLE_SERVICE, SERVICE, UNAVAILABLE
+from tests.support.large_reads import check_large_reads
 from tests.support.servers import forward_to_broker, serve
 from tests.support.waiting import wait_until
 
@@ -278,3 +283,9 @@ def test_a_client_that_got_a_will_of_a_hung_node_gets_its_later_messages(cluster
         hung.resume()
         cluster.publish(later.topic, later.payload)
         wait_until(lambda: receives(subscriber, later))
+
+
+def test_an_operator_sees_1500_workers_even_if_the_trust_document_is_lost(cluster: Cluster, tmp_path: Path) -> None:
+    with patch.dict(os.environ, TARS_SETTINGS_STATE_DIR=str(tmp_path / "operator")):
+        broker = {"TARS_SETTINGS_BROKER": cluster.url}  # `create_fleet` returns it without the password.
+        check_large_reads(resolve_config({}, os.environ | create_fleet(cluster.url).environment | broker), 1500)

@@ -5,7 +5,7 @@ import os
 import socket
 from base64 import b64encode
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -13,21 +13,14 @@ import pytest
 from pydantic import Field
 
 from tars_settings import Fleet, Settings, join
-from tars_settings.connection.address import BrokerAddress
-from tars_settings.connection.mqtt import Connection
-from tars_settings.connection.retained import write_retained
 from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.admin.create import create_fleet
 from tars_settings.live.live import Live
-from tars_settings.protocol.crypto import Cipher
-from tars_settings.protocol.names import Topics
-from tars_settings.protocol.status import encode_status
 from tests.support.brokers import Mosquitto, free_port
+from tests.support.large_reads import check_large_reads
 from tests.support.other_brokers import Amqtt, Nats, RabbitMq, read_example
 from tests.support.servers import refuse_mqtt_5
 from tests.support.waiting import wait_until
-from tests.support.worker_internals import wait_until_reported
-from tests.support.worker_mishaps import wait_for_subscriptions
 
 pytestmark = pytest.mark.timeout(600)
 RECOVERY_TIMEOUT_S = 200.0
@@ -103,7 +96,7 @@ def mosquitto() -> Iterator[Broker]:
 
 @contextmanager
 def old_mosquitto() -> Iterator[Broker]:
-    with Mosquitto() as broker, refuse_mqtt_5(broker.port) as port:
+    with Mosquitto(options=["max_queued_messages 100000"]) as broker, refuse_mqtt_5(broker.port) as port:
         yield Broker(f"mqtt://127.0.0.1:{port}", lambda: broker.restart(empty=True))
 
 
@@ -184,27 +177,15 @@ def test_on_rabbitmq_an_operator_sees_a_worker_when_it_reports(computers: Comput
 
 @pytest.mark.parametrize(
     ("broker", "number"),
-    [("mosquitto", 5000), ("mosquitto-mqtt-3", 1000), ("nats", 5000), ("amqtt", 1000)],
+    [("mosquitto", 5000), ("mosquitto-mqtt-3", 1500), ("nats", 5000), ("amqtt", 1500)],
     indirect=["broker"],
 )
-def test_an_operator_sees_thousands_of_workers(computers: Computers, number: int) -> None:
-    kitchen = computers.start_worker("kitchen")
-    wait_until_reported(kitchen)
-    wait_for_subscriptions(kitchen)  # The broker now has its status, which the other workers copy.
+def test_an_operator_sees_thousands_of_workers_even_if_the_trust_document_is_lost(
+    computers: Computers, number: int
+) -> None:
     with computers.operate() as fleet:
-        config, status = fleet.config, encode_status(fleet.workers()[0].status)
-    assert config.broker
-    assert config.fleet_key
-    topics = Topics(config.prefix)
-    cipher = Cipher(config.fleet_key, topics)
-    with closing(Connection(BrokerAddress.parse(config.broker), "gateways")) as connection:
-        connection.open(5)
-        for topic in (topics.status("stt-worker", f"gateway-{index}") for index in range(1, number)):
-            connection.publish(topic, cipher.encrypt(topic, status))
-            connection.poll(0)
-        write_retained(connection, "test", b"all messages before this one have arrived")
-    with computers.operate() as fleet:
-        assert len(fleet.workers()) == number
+        config = fleet.config
+    check_large_reads(config, number)
 
 
 # Several brokers
