@@ -2,8 +2,8 @@
 
 There is a problem in two cases:
 
-- In the last 60 seconds that had traffic, a share of the work has failed, not counting five failures, and in at least
-  ten different seconds.
+- In the last 60 seconds that had traffic, a share of the work has failed, in at least ten different seconds. Five
+  failures are forgiven, or else all those of the three worst seconds.
 - The last three or more units have failed, over at least ten seconds.
 
 It clears a minute after the last such failure, once a success or a push has followed. Silence is no recovery.
@@ -15,6 +15,8 @@ MIN_FAILING_S = 10
 """Failures in fewer seconds may be chance, or one short outage."""
 FORGIVEN_FAILURES = 5
 """The window is judged every second, so without a margin, chance alone would soon reach any share."""
+FORGIVEN_S = 3
+"""After a rollout has cleared the window, one short outage would otherwise be a large share of it."""
 MIN_STREAK = 3
 CLEAR_AFTER_S = 60
 
@@ -57,8 +59,9 @@ class FailureRate:
     def poll(self, now_s: float, max_rate: float) -> bool:
         """Return whether there is a problem. Call this about once a second."""
         window = self._window
-        failures = [count for count in self._failures if count]
-        share = (sum(failures) - FORGIVEN_FAILURES) / max(1, sum(self._totals))
+        failures = sorted(count for count in self._failures if count)
+        forgiven = max(FORGIVEN_FAILURES, sum(failures[-FORGIVEN_S:]))
+        share = (sum(failures) - forgiven) / max(1, sum(self._totals))
         is_frequent = len(failures) >= MIN_FAILING_S and share >= max_rate
         is_down = window.streak >= MIN_STREAK and window.last_failure_s - window.streak_start_s >= MIN_FAILING_S
         if is_frequent or is_down:

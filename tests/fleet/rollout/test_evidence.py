@@ -382,7 +382,7 @@ def test_every_process_of_eight_hosts_is_counted(tars_fleet):
 
 @pytest.mark.parametrize("fails", [False, True])
 def test_failing_work_neither_blocks_a_retry_nor_excuses_it(tars_fleet, canary, other, monkeypatch, fails):
-    monkeypatch.setattr(failure_rate, "MIN_FAILING_S", 1)
+    monkeypatch.setattr(failure_rate, "MIN_FAILING_S", 0)
     assert not roll_out(tars_fleet, lambda: work(canary, 9, fails=True)).is_ok
     tars_fleet.advance(0)
     assert tars_fleet.workers("api@canary")[0].status.problems

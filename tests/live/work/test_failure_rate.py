@@ -25,7 +25,7 @@ class Service:
 
 @pytest.mark.parametrize(
     ("seconds", "good", "bad", "is_problem"),
-    [(9, 0, 100, False), (10, 0, 1, True), (10, 4, 1, True), (10, 5, 1, False), (60, 25, 3, True), (600, 9, 1, False)],
+    [(9, 0, 100, False), (10, 0, 1, True), (10, 4, 1, True), (10, 5, 1, False), (60, 24, 3, True), (600, 9, 1, False)],
 )
 def test_a_problem_needs_a_tenth_of_the_traffic_and_five_more_failures_in_ten_seconds(seconds, good, bad, is_problem):
     assert Service().run(seconds, good=good, bad=bad) is is_problem
@@ -41,6 +41,13 @@ def test_three_failures_in_a_row_over_ten_seconds_are_a_problem(failures, pause_
         service.run(pause_s)
         has_problem = service.run(1, bad=1, good=good)
     assert has_problem is is_problem
+
+
+@pytest.mark.parametrize(("outage_s", "is_problem"), [(3, False), (5, True)])
+def test_a_short_outage_among_occasional_errors_is_no_problem(outage_s, is_problem):
+    service = Service()
+    service.run(outage_s, bad=20)
+    assert service.run(10, good=19, bad=1) is is_problem
 
 
 def test_only_seconds_with_traffic_count():
