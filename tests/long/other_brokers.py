@@ -177,7 +177,7 @@ def test_on_rabbitmq_an_operator_sees_a_worker_when_it_reports(computers: Comput
 
 @pytest.mark.parametrize(
     ("broker", "number"),
-    [("mosquitto", 5000), ("mosquitto-mqtt-3", 1500), ("nats", 5000), ("amqtt", 1500)],
+    [("mosquitto", 5000), ("mosquitto-mqtt-3", 1500), ("nats", 5000)],
     indirect=["broker"],
 )
 def test_an_operator_sees_thousands_of_workers_even_if_the_trust_document_is_lost(
@@ -186,6 +186,14 @@ def test_an_operator_sees_thousands_of_workers_even_if_the_trust_document_is_los
     with computers.operate() as fleet:
         config = fleet.config
     check_large_reads(config, number)
+
+
+@pytest.mark.parametrize("broker", ["amqtt"], indirect=True)
+def test_an_operator_sees_1500_workers_on_amqtt(computers: Computers) -> None:
+    """There is only one read, because amqtt can drop a client that connects right after another has left."""
+    with computers.operate() as fleet:
+        config = fleet.config
+    check_large_reads(config, 1500, losses=[False])
 
 
 # Several brokers

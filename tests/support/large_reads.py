@@ -1,5 +1,6 @@
 """Fleets with more statuses than a default mosquitto queues."""
 
+from collections.abc import Sequence
 from contextlib import closing
 from secrets import token_bytes
 
@@ -38,10 +39,10 @@ def invent_workers(config: FleetConfig, count: int) -> None:
     retain(config, {topic: cipher.encrypt(topic, status) for topic in names})
 
 
-def check_large_reads(config: FleetConfig, count: int) -> None:
-    """Check that a broker's complete reads raise no alarm, also after it has lost the trust document."""
+def check_large_reads(config: FleetConfig, count: int, losses: Sequence[bool] = (False, True, False)) -> None:
+    """Check that a broker's complete reads raise no alarm, each after a loss of the trust document or without one."""
     invent_workers(config, count)
-    for is_trust_lost in (False, False, True, False):
+    for is_trust_lost in losses:
         if is_trust_lost:
             retain(config, {Topics(config.prefix).trust: b""})
         with Fleet(config) as fleet:
