@@ -9,6 +9,7 @@ import ctypes
 import mmap
 import os
 import zlib
+from collections import Counter
 from collections.abc import Sequence
 from operator import attrgetter
 from typing import TypeVar
@@ -88,6 +89,7 @@ class Pool(ctypes.Structure):
 
 _Slot = TypeVar("_Slot", Pool, SubjectCounts)
 _reserved: list[Pool] = []
+_handles_by_class = Counter[str]()
 
 
 def reserve_pools() -> None:
@@ -96,8 +98,10 @@ def reserve_pools() -> None:
 
 
 def claim_pool(class_name: str) -> Pool:
-    """Return the reserved counts of a settings class, or else new ones that only future children share."""
-    return _claim(_reserved, b"%08x" % zlib.crc32(class_name.encode())) or _new_pool()
+    """Return the reserved counts for a class's next handle, or else new ones that only future children share."""
+    _handles_by_class[class_name] += 1
+    name = f"{class_name} {_handles_by_class[class_name]}"
+    return _claim(_reserved, b"%08x" % zlib.crc32(name.encode())) or _new_pool()
 
 
 def _claim(slots: Sequence[_Slot], name: bytes) -> _Slot | None:

@@ -92,14 +92,10 @@ def test_a_push_every_four_seconds_hides_nothing():
 
 @pytest.mark.posix
 def test_a_process_sees_the_failures_of_a_sibling_in_whatever_order_each_claims_its_counts(monkeypatch):
-    def serve(class_name, subject):
-        return Service(claim_pool(class_name).claim_subject(subject).window)
-
     monkeypatch.setattr(shared_counts, "_reserved", [])
     reserve_pools()
-    run_in_child(lambda: serve("Api", "requests").run(10, bad=1))
-    assert [serve(*names).run(1) for names in [("Other", "requests"), ("Api", "tasks"), ("Api", "requests")]] == [
-        False,
-        False,
-        True,
-    ]
+    run_in_child(lambda: Service(claim_pool("Api").claim_subject("requests").window).run(10, bad=1))
+    other, first, second = map(claim_pool, ["Other", "Api", "Api"])
+    subjects = [(other, "requests"), (first, "tasks"), (first, "requests"), (second, "requests")]
+    has_problem = [Service(pool.claim_subject(name).window).run(1) for pool, name in subjects]
+    assert has_problem == [False, False, True, False]
