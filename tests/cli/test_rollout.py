@@ -475,3 +475,8 @@ def test_a_canary_marker_counts_only_on_a_group_of_its_service() -> None:
     assert is_canary(PastPush("app@test", 1, "ann", 0, reason="first try for app"))
     assert not is_canary(PastPush("app@test", 1, "ann", 0, reason="first try for other"))
     assert not is_canary(PastPush("app", 1, "ann", 0, reason="first try for app"))
+
+
+def test_an_unknown_group_gets_the_groups_and_hosts_as_a_hint(ann: Person, canary: Live[Any], hall: Live[Any]) -> None:
+    output = ann.type("push", "stt-worker", VALUE, "--canary", "upstairs", exit_code=1)
+    assert "Groups of stt-worker: berlin, canary. Hosts of stt-worker: hall, kitchen." in " ".join(output.split())

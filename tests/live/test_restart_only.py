@@ -159,6 +159,13 @@ def test_a_class_that_joins_while_a_schema_is_being_built_still_shares_its_field
             assert (cache.current.port, web.current.port) == (2, 1)
 
 
+@pytest.mark.parametrize(("value", "needs_restart"), [("port=81", True), ("rate=2", False)])
+def test_a_ttl_says_if_the_way_back_needs_a_restart_too(tars_fleet, tmp_path, value, needs_restart):
+    tars_fleet.join(fetch(Shop))
+    output = Person("ann", tmp_path).type("push", "shop", value, "--for", "2m")
+    assert ("another restart to revert" in output) == needs_restart
+
+
 def test_the_commands_show_what_needs_a_restart(tars_fleet, tmp_path):
     live, ann = tars_fleet.join(fetch(Shop), instance="hall", groups=["canary"]), Person("ann", tmp_path)
     rows = {line.split()[0]: line for line in ann.type("list", "shop").splitlines() if line}

@@ -4,12 +4,13 @@ from collections.abc import Collection, Iterable, Sequence
 
 from tars_settings.errors import ObjectionError
 from tars_settings.fleet.snapshot.workers import Worker
+from tars_settings.protocol.names import service_of
 from tars_settings.schema.lookup import find_keys, suggest
 from tars_settings.schema.model import Schema
 from tars_settings.text import list_names
 
 MAX_NAMES = 10
-"""The maximum number of services listed in an error message."""
+"""The maximum number of services, groups or hosts listed in an error message."""
 
 
 def unknown_key_error(key: str, service: str, schemas: Sequence[Schema], known_keys: Collection[str]) -> ObjectionError:
@@ -19,12 +20,28 @@ def unknown_key_error(key: str, service: str, schemas: Sequence[Schema], known_k
     return ObjectionError(f"{service} has no setting {key}.{advice}", is_mistake=bool(advice), unknown=key)
 
 
-def unknown_scope_error(scope: str, services: Sequence[str], workers: Iterable[Worker]) -> ObjectionError:
-    """Return the error for an unknown scope. It suggests a similar scope, or else lists the services."""
+def unknown_scope_error(scope: str, services: Sequence[str], workers: Collection[Worker]) -> ObjectionError:
+    """Return the error for an unknown scope. It suggests a similar scope, or else lists the choices."""
     known_scopes = list(services)
     for worker in workers:
         known_scopes += worker.scopes
     advice = suggest(scope, known_scopes)
-    others = f" Its services are {list_names(services, MAX_NAMES)}." if services else ""
-    message = f"no worker of {scope} has ever joined this fleet.{advice or others}"
+    choices = _list_groups_and_hosts(service_of(scope), workers)  # A command may have read only this service.
+    if services and not choices:
+        choices = f" Its services are {list_names(services, MAX_NAMES)}."
+    message = f"no worker of {scope} has ever joined this fleet.{advice or choices}"
     return ObjectionError(message, is_mistake=bool(advice), unknown=scope)
+
+
+def _list_groups_and_hosts(service: str, workers: Iterable[Worker]) -> str:
+    groups: set[str] = set()
+    hosts: set[str] = set()
+    for worker in workers:
+        if worker.service == service:
+            groups.update(worker.status.groups)
+            hosts.add(worker.instance)
+    text = ""
+    for kind, names in (("Groups", groups), ("Hosts", hosts)):
+        if names:
+            text += f" {kind} of {service}: {list_names(sorted(names), MAX_NAMES)}."
+    return text
