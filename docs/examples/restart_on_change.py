@@ -1,25 +1,37 @@
-"""Exit when a setting that needs a restart changes, so that systemd starts the application with the new value.
+"""Exit on every change, so that systemd starts the application with the new values.
 
-Replace `serve` with your entry point. Use `Restart=always`: the exit code is 0, which `Restart=on-failure` ignores.
-Call `on_change` before you read the setting, or a change between the two would not trigger a restart.
+A canary and `--for` then also cover the settings that are read only at startup. Replace `assistant` with your own code,
+and use `Restart=always`: the exit code is 0, which `Restart=on-failure` ignores.
 """
 
+import asyncio
+import logging
 import os
 import signal
 import sys
 
-from pydantic import Field
-from server import serve
+from assistant import Model, receive_questions
+from pydantic import SecretStr
 
-from tars_settings import Settings, fetch, join
+from tars_settings import Live, Settings, fetch, join
 
 
-class WebSettings(Settings, service="web"):
-    port: int = Field(default=8000, json_schema_extra={"restart": True})
+class LlmSettings(Settings, service="llm-worker", env_prefix="LLM_"):  # No setting has the restart flag.
+    base_url: str = "http://localhost:8080/v1"
+    api_key: SecretStr = SecretStr("")
+
+
+async def main(live: Live[LlmSettings]) -> None:
+    model = Model(live.current.base_url, live.current.api_key.get_secret_value())
+    async for question in receive_questions():
+        try:
+            with live.track("requests"):
+                await asyncio.wait_for(model.answer(question), timeout=30)
+        except Exception:
+            logging.exception("cannot answer")
 
 
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-settings = fetch(WebSettings)
-with join(settings) as live:
-    live.on_change(lambda _: os.kill(os.getpid(), signal.SIGTERM), "port")
-    serve(settings.port)
+with join(fetch(LlmSettings)) as live:  # Not inside the coroutine, whose cancellation would abort a rollout.
+    live.on_change(lambda _: os.kill(os.getpid(), signal.SIGTERM))  # Before the first read, to miss no change.
+    asyncio.run(main(live))

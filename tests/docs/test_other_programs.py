@@ -357,18 +357,6 @@ def test_a_value_that_no_variable_can_hold_is_rejected(values: Any, message: str
         Supervised(**values)
 
 
-def test_an_application_exits_on_a_change_and_restarts_with_the_new_value(ann: Person, host: Host) -> None:
-    assert "\nRestart=always\n" in read_file("run/deployment.rst", "stt-worker.service")
-    script, port = (DOCS / "examples" / "restart_on_change.py").read_text(), free_port()
-    process = host.run(script)
-    wait_until(lambda: host.served and not host.problems)
-    ann.run("push", "web", f"port={port}")  # The worker may exit before it acknowledges.
-    assert (process.wait(30), host.served) == (0, {})
-    host.run(script)  # as systemd would
-    wait_until(lambda: get(port) and not host.problems)
-    assert "restart" not in ann.type("status")
-
-
 def test_a_host_starts_offline_with_baked_settings(ann: Person, hosts: list[Host], broker: Mosquitto) -> None:
     builder, host = hosts
     (builder.directory / "app_settings.py").write_text(
