@@ -15,7 +15,7 @@ INCOMPLETE_READ = (
 )
 DROPPED_MESSAGES = (
     "the broker has dropped messages, so workers and settings may be missing. Raise its queue limit "
-    "(max_queued_messages in mosquitto) well above the number of workers"
+    "(max_queued_messages in mosquitto) well above the number of workers, and restart it"
 )
 
 

@@ -3,8 +3,7 @@
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from functools import cached_property
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from tars_settings.connection.client import CONNECT_TIMEOUT_S, Client
 from tars_settings.connection.handler import Subscriptions
@@ -31,12 +30,12 @@ class _ReadProgress(NamedTuple):
 class OperatorClient(Client):
     """A client that also reads on demand and writes. Do not call these methods on the client's own thread."""
 
-    _next_reread_s = 0.0
-    """When to repeat a short read unasked, on the runtime's monotonic clock."""
-
-    @cached_property
-    def _wildcards(self) -> WildcardReads:
-        return WildcardReads(self.peer.store.topics.trust)
+    def __init__(self, *arguments: Any) -> None:
+        """Take the arguments of `Client`."""
+        super().__init__(*arguments)
+        self._wildcards = WildcardReads(self.peer.store.topics.trust)
+        self._next_reread_s = 0.0
+        """When to repeat a short read unasked, on the runtime's monotonic clock."""
 
     @property
     def is_read_incomplete(self) -> bool:
@@ -47,9 +46,8 @@ class OperatorClient(Client):
         """Return how many reads in a row have lacked a marker, or 0 while the broker has none to send."""
         with self.signal.lock:
             peer = self.peer
-            is_trust_lost = (
-                peer.is_connected and not peer.is_catching_up and not peer.is_stored(peer.store.topics.trust)
-            )
+            has_caught_up = peer.is_connected and not peer.is_catching_up
+            is_trust_lost = has_caught_up and not peer.is_stored(peer.store.topics.trust)
             return 0 if is_trust_lost or peer.store.trust.document is None else self._wildcards.short_reads
 
     @blocking_step("Reading from the broker")
@@ -95,7 +93,8 @@ class OperatorClient(Client):
                     break
                 self._wait_for_progress(end_s)
             if self.peer.completed_catch_ups == completed_before or self.peer.is_truncated:
-                raise BrokerError(self.connect_problem or f"{self.server} is not responding: {INCOMPLETE_READ}")
+                stall = f"{self.server} is not responding: {INCOMPLETE_READ}"
+                raise BrokerError(self.connect_problem or (DROPPED_MESSAGES if self._wildcards.lacks_marker else stall))
 
     def _wait_for_progress(self, end_s: float) -> None:
         seen = self._read_progress()

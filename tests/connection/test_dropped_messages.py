@@ -1,17 +1,19 @@
 """A read whose tail the broker has dropped is an error, until its queue is large enough."""
 
 import socket
+import subprocess
 import threading
 from contextlib import suppress
 
 import pytest
 
 from tars_settings import BrokerError
-from tars_settings.protocol.gossip.catchup import RETRY_INTERVAL_S
+from tars_settings.protocol.events import Received
+from tars_settings.protocol.gossip.catchup import RETRY_INTERVAL_S, TIMEOUT_S
 from tests.support.command_line import Person
 from tests.support.large_reads import check_large_reads, invent_workers
 from tests.support.limited_broker import PUBLISH, SUBACK
-from tests.support.runtimes import SkippingClock
+from tests.support.runtimes import SkippingClock, call_when_idle
 from tests.support.servers import packet, read_packet, serve
 from tests.support.waiting import wait_until
 
@@ -26,13 +28,17 @@ class Queue:
         self._broker_port = broker_port
         self.limit = 930
         self.short_reads = 0
+        self.drops_everything = False
+        """Whether the queue is still full when later subscriptions are acknowledged."""
 
     def handle(self, client):
         with socket.create_connection(("127.0.0.1", self._broker_port)) as broker, broker.makefile("rb") as stream:
             threading.Thread(target=self._upload, args=(client, broker), daemon=True).start()
-            queued = 0
+            self.broker, queued = broker, 0
             while True:
                 header, body = read_packet(stream)
+                if self.drops_everything and queued > self.limit:
+                    continue
                 is_retained = header & 0xF1 == PUBLISH | 1
                 queued = 0 if header == SUBACK else queued + is_retained
                 self.short_reads += is_retained and queued == self.limit + 1
@@ -85,6 +91,40 @@ def test_a_command_fails_without_a_partial_result(fleet, queue, tmp_path, monkey
     assert "gateway" not in output
     assert "workers known" not in output
     assert not (tmp_path / "backup").exists()
+
+
+def test_the_error_is_the_same_if_acknowledgements_are_dropped_too(fleet, queue, set_runtime):
+    def time_out(_):
+        if len(statuses) >= queue.limit:
+            clock.skipped_s = TIMEOUT_S
+
+    class Counting(call_when_idle(time_out)):
+        def poll(self, timeout_s):
+            events = super().poll(timeout_s)
+            statuses.extend(event for event in events if isinstance(event, Received))
+            return events
+
+    clock, statuses, queue.drops_everything = SkippingClock(), [], True
+    set_runtime(f"mqtt://127.0.0.1:{queue.port}", clock=clock, transport=Counting)
+    with pytest.raises(BrokerError, match=ERROR):
+        fleet.operator(port=queue.port).open()
+
+
+def test_watch_reports_a_short_read_and_its_end(fleet, queue, tmp_path):
+    def reconnect(limit, expected):
+        queue.limit = limit
+        queue.broker.shutdown(socket.SHUT_RDWR)
+        assert any(expected in line for line in watch.stderr)
+
+    queue.limit = 2 * WORKERS
+    ann = Person("ann", tmp_path, fleet.environment() | {"TARS_SETTINGS_BROKER": f"mqtt://127.0.0.1:{queue.port}"})
+    with ann.start("watch", stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as watch:
+        try:
+            assert "Waiting for changes" in watch.stderr.readline()
+            reconnect(930, "has dropped messages")
+            reconnect(2 * WORKERS, "complete again")
+        finally:
+            watch.kill()
 
 
 def test_a_read_that_fits_succeeds(fleet, queue):

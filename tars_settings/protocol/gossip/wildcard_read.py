@@ -42,6 +42,11 @@ class WildcardReads:
         """Whether it is not known yet how the latest read has ended."""
         return self._phase is not _Phase.IDLE
 
+    @property
+    def lacks_marker(self) -> bool:
+        """Whether a large read still lacks its marker. A full queue can also drop the acknowledgement that ends it."""
+        return self.is_reading and self._messages >= MIN_LARGE_READ and not self._has_copy
+
     def begin(self, wildcards: Iterable[str]) -> tuple[str, ...]:
         """Return the packet to send."""
         self._packet = (*sorted(wildcards), self._trust_topic)
@@ -63,7 +68,7 @@ class WildcardReads:
         return event
 
     def _on_subscribed(self, event: Subscribed) -> Subscribed:
-        is_short = self._messages >= MIN_LARGE_READ and not self._has_copy
+        is_short = self.lacks_marker
         self._messages, self._has_copy = 0, False
         if self._phase is _Phase.ACKNOWLEDGED:
             self._end(is_short=is_short)
