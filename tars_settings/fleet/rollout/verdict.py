@@ -56,7 +56,7 @@ class _Total:
         failed = self.failures.total()
         if not self.succeeded:
             return failed > 0 or self.cancelled >= MIN_CANCELLATIONS
-        return failed - FORGIVEN_FAILURES >= round(self.allowed_failures, 6)  # 0.1 * 30 is slightly more than 3.
+        return failed - FORGIVEN_FAILURES >= round(self.allowed_failures, 6)  # 0.07 * 100 is slightly more than 7.
 
 
 def judge_stage(scope: str, rollout_id: str, users: Collection[Worker], answers: Mapping[Worker, Answer]) -> Verdict:

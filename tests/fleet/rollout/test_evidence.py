@@ -373,6 +373,12 @@ def test_a_stage_without_traffic_warns_once_if_its_workers_count(tars_fleet, can
     ] * counts_work
 
 
+def test_progress_has_the_counts_of_a_stage_before_the_next_push(tars_fleet, canary, other):
+    reports = []
+    tars_fleet.roll_out("api", VALUES, canary=["canary"], bake_s=0, on_progress=reports.append)
+    assert next(report.push.scope for report in reports if report.work) == "api@canary"
+
+
 def test_every_process_of_eight_hosts_is_counted(tars_fleet):
     lives = [tars_fleet.join(Api, instance=f"c{number}", groups=["canary"]) for number in range(9)]
     lives += [add_process(tars_fleet, Api, "c0", ["canary"]) for _ in range(8)]

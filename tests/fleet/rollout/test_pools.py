@@ -1,5 +1,7 @@
 """A pool may recycle its processes during a rollout. Any other exit of a process aborts it."""
 
+from contextlib import suppress
+
 import pytest
 
 from tars_settings import Settings
@@ -98,6 +100,20 @@ def test_a_process_on_another_host_is_no_replacement(tars_fleet, pool):
 def test_a_process_can_be_recycled_while_it_is_queried(tars_fleet, pool, monkeypatch):
     call_before(monkeypatch, canaries, "ping", pool.stop)
     assert roll_out(tars_fleet) == []
+
+
+def test_a_host_whose_queried_processes_are_all_recycled_is_judged_by_their_replacements(tars_fleet, pool, monkeypatch):
+    def replace_all():
+        pool.start()
+        pool.start()
+        pool.stop()
+        pool.master.close()
+        with suppress(ValueError), pool.children[0].track("requests"):
+            raise ValueError
+        tars_fleet.settle()
+
+    call_before(monkeypatch, canaries, "ping", replace_all)
+    assert roll_out(tars_fleet) == ["app@c~3 requests: 1 of 1 failed or hung in this stage"]
 
 
 def test_a_crash_during_the_query_aborts_it(tars_fleet, pool, monkeypatch):

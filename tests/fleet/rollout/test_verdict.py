@@ -42,6 +42,7 @@ def judge(answers, users=None):
         (8, 3, 0, 0.1, True),
         (25, 5, 0, 0.1, False),
         (26, 5, 0, 0.1, True),
+        (91, 9, 0, 0.07, False),
         (49, 51, 0, 0.5, True),
         (48, 52, 0, 0.5, False),
     ],

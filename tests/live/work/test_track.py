@@ -10,6 +10,7 @@ import pytest
 from tars_settings import Settings, Tally, join
 from tars_settings.live.work import subject
 from tars_settings.testing.clock import FakeClock
+from tests.support.processes import run_in_child
 from tests.support.rollouts import abandon_rollout
 
 PROBLEM = "requests: 10% or more have recently failed or hung: see the application's log"
@@ -233,3 +234,15 @@ def test_a_handle_has_at_most_16_subjects(canary):
     with pytest.raises(ValueError, match="at most 16 subjects"):
         canary.live.track("requests")
     assert {work.subject for work in canary.ask()} == names
+
+
+@pytest.mark.posix
+def test_a_forked_child_does_not_wait_for_the_work_of_its_parent(canary):
+    def wait_in_child():
+        canary.clock.advance(100)
+        canary.live.binding.tracker.poll()
+
+    rollout = canary.start_stage()
+    with canary.live.track("requests"):
+        run_in_child(wait_in_child)
+    assert canary.counts() == {rollout: Tally(succeeded=1)}
