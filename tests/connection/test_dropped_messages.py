@@ -11,7 +11,7 @@ from tars_settings import BrokerError
 from tars_settings.protocol.events import Received
 from tars_settings.protocol.gossip.catchup import RETRY_INTERVAL_S, TIMEOUT_S
 from tests.support.command_line import Person
-from tests.support.large_reads import check_large_reads, invent_workers
+from tests.support.large_reads import check_large_reads, invent_workers, retain
 from tests.support.limited_broker import PUBLISH, SUBACK
 from tests.support.runtimes import SkippingClock, call_when_idle
 from tests.support.servers import packet, read_packet, serve
@@ -138,6 +138,20 @@ def test_a_lost_trust_document_raises_no_alarm(fleet, caplog):
         config = operator.config
     check_large_reads(config, WORKERS)
     assert "dropped" not in caplog.text
+
+
+def test_a_new_host_does_not_blame_the_queue_for_a_lost_trust_document(fleet, queue, set_runtime):
+    def time_out(connection):
+        if not connection.unanswered:
+            clock.skipped_s += TIMEOUT_S
+
+    with fleet.operator() as operator:
+        config = operator.config
+    retain(config, {f"{config.prefix}/_trust": b""})
+    clock = SkippingClock()
+    set_runtime(fleet.broker.url, clock=clock, transport=call_when_idle(time_out))
+    with pytest.raises(BrokerError, match="no fleet on this broker"):
+        fleet.operator("new").open()
 
 
 @pytest.mark.parametrize("is_asked", [True, False])
