@@ -9,6 +9,7 @@ from tars_settings import Settings
 from tars_settings.fleet.queries import ping
 from tars_settings.fleet.rollout import canaries
 from tars_settings.ui import create_app
+from tests.support.waiting import wait_until
 from tests.support.web import serve_app
 
 SUBJECT = "<b>messages</b>"
@@ -40,6 +41,7 @@ def test_a_passed_an_untested_and_a_failed_stage(tars_fleet, new_tab, monkeypatc
         expect(completion).to_contain_text(f"busy: 2 {SUBJECT}, 0 failed. idle: no traffic.")
         expect(completion.locator(".warning")).to_have_text("no traffic")
 
+        wait_until(lambda: not tars_fleet.snapshot().overrides("api"))  # The stages end after the promotion.
         roll_out(0, ["busy"])
         expect(page.locator(".rollout-failure")).to_contain_text(f"{SUBJECT}: 1 of 1 failed or hung in this stage")
         expect(page.locator("main b")).to_have_count(0)
