@@ -21,21 +21,25 @@ class Doors:
         self._file = directory / "values.json"
         self.ann = Person("ann", directory)
 
+    def _type(self, *arguments, **options):
+        self.ann.type(*arguments, **options)
+        self._fleet.refresh()  # The command has a connection of its own.
+
     def argument(self, key, value):
-        self.ann.type("push", "app", f"{key}={as_text(value)}")
+        self._type("push", "app", f"{key}={as_text(value)}")
 
     def file(self, key, value):
         self._file.write_text(json.dumps({key: value}))
-        self.ann.type("push", "app", "--file", self._file)
+        self._type("push", "app", "--file", self._file)
 
     def apply(self, key, value, *options, exit_code=0):
         self._file.write_text(json.dumps({"app": {key: value}}))
-        self.ann.type("apply", self._file, *options, exit_code=exit_code)
+        self._type("apply", self._file, *options, exit_code=exit_code)
 
     def editor(self, key, value):
         self._file.write_text(f"{key}={as_text(value)}\n")
         self.ann.environment["VISUAL"] = f"cp {self._file}"
-        self.ann.type("edit", "app")
+        self._type("edit", "app")
 
     def web_ui(self, key, value):
         page = TestClient(create_app(self._fleet, lambda _: "ann"), headers={"X-Requested-With": "tars-settings"})
