@@ -61,6 +61,7 @@ def test_a_value_that_workers_would_refuse_is_pushed_only_on_purpose(page: Page,
     anyway.click()
     expect(row(page, "vad_threshold")).to_contain_text("3 workers reject it")
     undo(page, "Roll back")
+    expect(row(page, "vad_threshold")).not_to_contain_text("reject")  # Later tests share this fleet.
 
 
 def test_a_refusal_is_shown_beside_its_setting_and_can_be_undone(page: Page, fleet: BrokerFleet) -> None:
