@@ -433,8 +433,21 @@ def test_a_stage_says_what_it_has_tested(
     with during_the_bake_time(lambda: serve(canary, good=good, bad=bad)):
         output = ann.type("push", "stt-worker", VALUE, "--canary", "canary", exit_code=exit_code)
     assert output.count(f"Canary stt-worker@canary: {text}.\n") == 1
-    assert ("has passed untested" in output) == (good + bad == 0)
+    assert ("has passed untested" in output) == ("--require-work" in output) == (good + bad == 0)
     assert ("requests: 9 of 9 failed or hung in this stage" in output) == bool(exit_code)
+
+
+@pytest.mark.parametrize(("requests", "exit_code"), [(1, 0), (0, 1)])
+def test_require_work_rolls_back_an_idle_stage(ann: Person, canary: Live[Any], requests: int, exit_code: int) -> None:
+    before = canary.current
+    with during_the_bake_time(lambda: serve(canary, good=requests)):
+        output = ann.type("push", "stt-worker", VALUE, "--canary", "canary", "--require-work", exit_code=exit_code)
+    assert ("stt-worker@canary has counted no work" in output) == (canary.current == before) == (not requests)
+
+
+def test_require_work_without_a_canary_pushes_nothing(ann: Person, canary: Live[Any]) -> None:
+    assert "needs a canary group" in ann.type("push", "stt-worker", VALUE, "--require-work", exit_code=2)
+    assert ann.read("history", "stt-worker") == []
 
 
 def test_the_json_of_a_rollout_has_the_counts_and_no_further_object(ann: Person, canary: Live[Any]) -> None:

@@ -13,7 +13,7 @@ from tars_settings.cli.views.common import format_cell
 from tars_settings.durations import format_duration
 from tars_settings.fleet.display import format_key, format_user, mask_rollout
 from tars_settings.fleet.history import Rollout, Stage, StageState
-from tars_settings.fleet.rollout import StageWork, format_work
+from tars_settings.fleet.rollout import StageWork, format_work, is_untested
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.reasons import is_canary
 from tars_settings.text import plural
@@ -118,9 +118,8 @@ def _format_baking(rollout: Rollout, bake_left_s: float, stream: TextIO, *, used
 def _format_tested(stage: Stage, rollout: Rollout, work: StageWork) -> Line:
     if stage.state == "aborted":
         return styled(f"aborted: {format_work(work)}", "bad")
-    if not work.subjects:
-        return Line(f"no new problems in {format_duration(rollout.bake_s)}, {format_work(work)}")
-    return styled(format_work(work), "warning" if work.lacks_traffic else "plain")
+    other_evidence = "" if work.subjects else f"no new problems in {format_duration(rollout.bake_s)}, "
+    return Line(other_evidence, Span(format_work(work), "warning" if is_untested(work) else "plain"))
 
 
 def _describe(stage: Stage, rollout: Rollout, starts_at: float) -> str:

@@ -1,5 +1,6 @@
-"""Where workers on older versions cannot follow the rules for dict entries (PROTOCOL rule K2)."""
+"""What workers on older versions cannot do: count work, or follow the rules for dict entries (PROTOCOL rule K2)."""
 
+import re
 from collections.abc import Collection, Iterable, Iterator
 from functools import reduce
 from typing import Any
@@ -11,6 +12,11 @@ from tars_settings.protocol.merge import Period, merge, overlay
 from tars_settings.protocol.names import quote_name
 from tars_settings.protocol.status import Status
 from tars_settings.protocol.store import JournalStore
+
+
+def can_count_work(status: Status) -> bool:
+    """Return whether a worker runs 0.9.0 or later. The first releases report no version."""
+    return bool(status.release) and not re.match(r"0\.[0-8]\.", status.release)
 
 
 def is_on_first_entry_version(status: Status) -> bool:

@@ -8,7 +8,8 @@ from tars_settings.fleet.rollout.ending import find_rollout, plan_abort
 from tars_settings.fleet.rollout.exemptions import Exemptions
 from tars_settings.fleet.rollout.plan import DEFAULT_BAKE_S, parse_groups, would_change
 from tars_settings.fleet.rollout.runner import RolloutResult
-from tars_settings.fleet.rollout.stage_work import StageWork, format_work
+from tars_settings.fleet.rollout.stage_work import format_work
+from tars_settings.fleet.rollout.verdict import StageWork, is_untested
 
 __all__ = [
     "DEFAULT_BAKE_S",
@@ -17,6 +18,7 @@ __all__ = [
     "StageWork",
     "find_rollout",
     "format_work",
+    "is_untested",
     "parse_groups",
     "plan_abort",
     "would_change",

@@ -15,7 +15,7 @@ from tars_settings.fleet.push.result import PushResult
 from tars_settings.fleet.rollout.canaries import Canaries
 from tars_settings.fleet.rollout.ending import find_rollout
 from tars_settings.fleet.rollout.plan import Plan, check_stages, describe_untested, would_change
-from tars_settings.fleet.rollout.stage_work import StageWork
+from tars_settings.fleet.rollout.verdict import StageWork
 from tars_settings.fleet.session import Session
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.protocol.journal import Delta

@@ -1,43 +1,47 @@
-"""What a stage has tested, as numbers and as the text that every display shows."""
+"""What a stage has tested, as the text that every display shows."""
 
-from msgspec import Struct
+from collections.abc import Collection
 
+from tars_settings.fleet.legacy.old_workers import can_count_work
+from tars_settings.fleet.rollout.verdict import StageWork
+from tars_settings.fleet.snapshot.workers import Worker
 from tars_settings.protocol.query import PROBES, Tally
 
 _IRREGULAR_ENDINGS = ("ies", "hes", "ses", "xes", "ss", "us")
 
 
-class StageWork(Struct, frozen=True):
-    """The work that began under a canary stage's values, on the hosts that were queried when a bake time ended."""
-
-    scope: str
-    subjects: dict[str, Tally]
-    """The outcomes by subject, such as `requests`. Empty if those hosts count no work."""
-    counted_hosts: int
-    """How many hosts have reported counts."""
-    hosts: int
-    """How many hosts use the stage's values."""
-
-    @property
-    def lacks_traffic(self) -> bool:
-        """Whether the workers count their work, but none has succeeded or failed. Health probes are no traffic."""
-        traffic = [tally for subject, tally in self.subjects.items() if subject != PROBES]
-        return bool(self.subjects) and not any(tally.succeeded or tally.failed for tally in traffic)
-
-
 def format_work(work: StageWork) -> str:
-    """Return what a stage has tested, such as `412 requests, 0 failed`."""
+    """Return what a stage has tested, such as `412 requests, 0 failed; no uploads`."""
     if not work.subjects:
         return "no work counted"
-    parts = []
-    for subject, tally in work.subjects.items():
-        if tally.failed or (tally.total and subject != PROBES):
-            parts.append(_format_tally(subject, tally))
-    sample = f" ({work.counted_hosts:,} of {work.hosts:,} hosts counted)" if work.counted_hosts < work.hosts else ""
-    return ("; ".join(parts) or "no traffic") + sample
+    shown = {subject: tally for subject, tally in work.subjects.items() if subject != PROBES or tally.failed}
+    if not any(tally.total for tally in shown.values()):
+        return "no traffic" + _format_sample(work)
+    return _format_subjects(shown) + _format_sample(work)
+
+
+def describe_missing_work(work: StageWork, workers: Collection[Worker]) -> str:
+    """Return why a stage is untested, to follow its name. *workers* are those that it was judged by."""
+    if work.subjects:
+        return f"has counted no successful work: {_format_subjects(work.subjects)}{_format_sample(work)}"
+    if not any(can_count_work(worker.status) for worker in workers):
+        return "needs tars-settings 0.9.0 or later to count work with `live.track`"
+    if not any(worker.status.answers for worker in workers):
+        return "has queries turned off, so it cannot report what `live.track` counts"
+    return "has counted no work: none has arrived, or the application does not wrap it in `live.track`"
+
+
+def _format_subjects(subjects: dict[str, Tally]) -> str:
+    return "; ".join(_format_tally(subject, tally) for subject, tally in subjects.items())
+
+
+def _format_sample(work: StageWork) -> str:
+    return f" ({work.counted_hosts:,} of {work.hosts:,} hosts counted)" if work.counted_hosts < work.hosts else ""
 
 
 def _format_tally(subject: str, tally: Tally) -> str:
+    if not tally.total:
+        return f"no {subject}"
     if tally.total == 1 and not subject.endswith(_IRREGULAR_ENDINGS):
         subject = subject.removesuffix("s")
     cancelled = f", {tally.cancelled:,} cancelled" if tally.cancelled else ""

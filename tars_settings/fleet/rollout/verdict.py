@@ -5,6 +5,8 @@ hosts that were judged singly would each get a chance to fail by accident. A sub
 
 - `failed - 2 >= max_failure_rate * (succeeded + failed)`, or
 - nothing has succeeded, and there is one failure or there are three cancellations.
+
+A stage is untested if nothing but probes has succeeded or failed. It then passes, unless the operator requires work.
 """
 
 from collections import Counter, defaultdict
@@ -12,15 +14,39 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from tars_settings.fleet.rollout.stage_work import StageWork
+from msgspec import Struct
+
 from tars_settings.fleet.snapshot.notes import Note
 from tars_settings.fleet.snapshot.workers import Worker
-from tars_settings.protocol.query import Answer, Tally
+from tars_settings.protocol.query import PROBES, Answer, Tally
 
 FORGIVEN_FAILURES = 2
 """Without this margin, a few requests with the usual share of errors would often exceed the rate by chance."""
 MIN_CANCELLATIONS = 3
 """A user who interrupts looks like a time limit around work that hangs."""
+
+
+class StageWork(Struct, frozen=True):
+    """The work that began under a canary stage's values, on the hosts that were queried when a bake time ended."""
+
+    scope: str
+    subjects: dict[str, Tally]
+    """The outcomes by subject, such as `requests`. Empty if those hosts count no work."""
+    counted_hosts: int
+    """How many hosts have reported counts."""
+    hosts: int
+    """How many hosts use the stage's values."""
+
+    @property
+    def lacks_traffic(self) -> bool:
+        """Whether the workers count their work, but none has succeeded or failed. Health probes are no traffic."""
+        return bool(self.subjects) and is_untested(self)
+
+
+def is_untested(work: StageWork) -> bool:
+    """Return whether a stage's counts say nothing about its values. Any other stage that passes has a success."""
+    traffic = [tally for subject, tally in work.subjects.items() if subject != PROBES]
+    return not any(tally.succeeded or tally.failed for tally in traffic)
 
 
 class Verdict(NamedTuple):
