@@ -1,5 +1,6 @@
 """What can happen to a worker in this process, but cannot be caused or awaited through the public API."""
 
+from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import Any
 from unittest.mock import patch
@@ -54,3 +55,17 @@ def take_first_name(live: Live[Any]) -> None:
     old_transport = worker.client.transport
     worker.client.wake()
     assert worker.client.signal.wait(lambda: worker.client.transport not in (None, old_transport), 30)
+
+
+def react_at_once(live: Live[Any], reaction: Callable[[], object]) -> None:
+    """Run *reaction* as an application would whose thread takes over at the moment that a change wakes it."""
+    notify, seen = live._notifier.notify, live.current
+
+    def notify_and_react() -> None:
+        nonlocal seen
+        notify()
+        if live.current != seen:
+            seen = live.current
+            reaction()
+
+    live._notifier.notify = notify_and_react

@@ -34,6 +34,17 @@ def find_holders(snapshot: FleetSnapshot, scope: str, epoch: int) -> Holders:
     return holders
 
 
+def select_added(holders: Holders, earlier_scopes: Sequence[str]) -> Holders:
+    """Return the holders that no earlier stage has reached, or all of them if the stage adds none.
+
+    Workers count per rollout, so where groups overlap, an earlier stage's work would otherwise pass a later one.
+    """
+    added = {}
+    for key, workers in holders.items():
+        added[key] = [worker for worker in workers if not any(map(worker.belongs_to, earlier_scopes))]
+    return added if any(added.values()) else holders
+
+
 def choose_sample(holders: Holders, workers: Iterable[Worker]) -> list[Worker]:
     """Return all processes of the hosts to query: a holder of each value, then other holders, then the rest."""
     first_holders = []

@@ -19,6 +19,7 @@ from tests.support.limited_broker import limit
 from tests.support.pools import add_process
 from tests.support.runtimes import change_runtime
 from tests.support.virtual_time import VirtualTime
+from tests.support.worker_mishaps import react_at_once
 
 VALUES = {"rate": 7}
 ALARM = "40% of requests failed"
@@ -400,3 +401,19 @@ def test_another_problem_of_a_host_that_counts_still_blocks_a_retry(tars_fleet, 
     assert not roll_out(tars_fleet, lambda: canary.set_problem("requests", ALARM)).is_ok
     with pytest.raises(PushError, match=REFUSAL):
         roll_out(tars_fleet)
+
+
+@pytest.mark.parametrize("joins_object", [False, True])
+def test_work_that_the_change_itself_starts_is_judged(tars_fleet, other, joins_object):
+    canary = tars_fleet.join(Api() if joins_object else Api, instance="c1", groups=["canary"])
+    react_at_once(canary, lambda: work(canary, fails=canary.current.rate == 7))
+    assert describe(roll_out(tars_fleet)) == ["api@c1 requests: 1 of 1 failed or hung in this stage"]
+    assert other.current.rate == 1
+
+
+def test_a_later_stage_queries_the_hosts_that_it_adds(tars_fleet, other):
+    for number in range(8):
+        tars_fleet.join(Api, instance=f"c{number}", groups=["canary", "berlin"])
+    added = tars_fleet.join(Api, instance="z1", groups=["berlin"])
+    result = roll_out(tars_fleet, lambda: work(added, fails=True), groups=("canary", "berlin"), stage="berlin")
+    assert describe(result) == ["api@z1 requests: 1 of 1 failed or hung in this stage"]

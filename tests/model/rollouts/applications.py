@@ -11,7 +11,7 @@ from unittest.mock import patch
 from tars_settings import Live, Settings, SettingsConfigDict
 from tests.support.faulty_links import FaultyLink, newest_link
 from tests.support.pools import add_process
-from tests.support.worker_mishaps import exit_without_closing, take_first_name
+from tests.support.worker_mishaps import exit_without_closing, react_at_once, take_first_name
 
 DEFAULTS = {"rate": 1, "size": 2}
 LOCAL_VALUE = 3
@@ -35,6 +35,9 @@ class Kind(Enum):
     STARTS_LATER = auto()
     POOL = auto()
     """It has child processes, which are workers too. They start after it, and stop before it."""
+    IN_BOTH_GROUPS = auto()
+    REACTS_TO_CHANGES = auto()
+    """It does one successful unit of work at the moment that its values change."""
 
 
 class Fault(Enum):
@@ -103,9 +106,19 @@ class Application:
     has_failed: bool = False
     """Whether it is down after a crash or a kill."""
     children: list[Child] = field(default_factory=list)
+    reactions: list[App] = field(default_factory=list)
+    """The settings to which its present process has reacted."""
 
     def __repr__(self):
         return self.name
+
+    @property
+    def groups(self):
+        """In the order of a rollout's stages."""
+        return ["west", "east"] if self.kind is Kind.IN_BOTH_GROUPS else [self.group]
+
+    def is_in_any(self, groups):
+        return not set(self.groups).isdisjoint(groups)
 
     @property
     def is_running(self):
@@ -199,12 +212,18 @@ class Application:
                 if has_failed:
                     raise TimeoutError
 
+    def _react(self):
+        with self.live.track("requests"):
+            self.reactions.append(self.live.current)
+
     def _start(self, fleet):
         variables = {} if self.follows_pushes else {f"MODEL_{key.upper()}": str(LOCAL_VALUE) for key in DEFAULTS}
         model = App if self.takes_queries else AppWithoutQueries
         with patch.dict(os.environ, variables):
-            self.live = fleet.join(model, instance=self.name, groups=[self.group])
-        self.link, self.has_failed = newest_link(fleet), False
+            self.live = fleet.join(model, instance=self.name, groups=self.groups)
+        self.link, self.has_failed, self.reactions = newest_link(fleet), False, []
+        if self.kind is Kind.REACTS_TO_CHANGES:
+            react_at_once(self.live, self._react)
         while self.lacks_children:
             self._start_child(fleet)
 

@@ -21,9 +21,10 @@ class Verdict:
 class Evidence:
     """What the test knows about the canaries of one rollout. Objections are text only for failure messages."""
 
-    def __init__(self, applications, key, value):
+    def __init__(self, applications, key, value, requires_work):
         self._applications = applications
         self._key, self._value = key, value
+        self._requires_work = requires_work
         self._groups = []
         """The groups that the rollout has reached."""
         self._incidents = []
@@ -48,7 +49,7 @@ class Evidence:
         self._incidents.append(description)
 
     def record_fault(self, application, fault):
-        if application.group not in self._groups:
+        if not application.is_in_any(self._groups):
             return  # It does not have the value yet, so the value is not the cause.
         if fault in WORK and application.takes_queries and application.read(self._key) == self._value:
             for process in application.processes:
@@ -70,10 +71,13 @@ class Evidence:
         for group in self._groups:
             holders = [it for it in self._running(group) if it.read(self._key) == self._value]
             verdict.earlier_responses[group] = {holder: holder.link.responses for holder in holders}
-            verdict.work[group] = work = self._add_up_work(group)
+            verdict.work[group] = work = self._add_up_work(group, holders)
             failed, total = work[Fault.WORK_FAILS], work.total()
             if failed and (failed == total or 10 * (failed - 2) >= total):
                 verdict.objections.append(f"{failed} of {total} requests have failed in {group}")
+                self._has_work_failed = True
+            if self._requires_work and group == self._groups[-1] and not work[Fault.WORK_SUCCEEDS]:
+                verdict.objections.append(f"no request has succeeded in {group}")
                 self._has_work_failed = True
             for application in self._running(group):
                 if application.follows_pushes and application not in holders:
@@ -84,9 +88,11 @@ class Evidence:
                     verdict.objections.append(f"{application} has not replaced a child")
         self._verdicts[self._groups[-1]] = verdict
 
-    def _add_up_work(self, group):
+    def _add_up_work(self, group, holders):
+        added = [holder for holder in holders if holder.groups[0] == group]
         work = Counter()
-        for application in self._running(group):
+        for application in added or holders:
+            work[Fault.WORK_SUCCEEDS] += sum(getattr(it, self._key) == self._value for it in application.reactions)
             for process in application.processes:
                 work += self._work[process]
         return work
@@ -135,4 +141,4 @@ class Evidence:
         return [*self._incidents, *(f"{application} has left" for application in offline)]
 
     def _running(self, group):
-        return [it for it in self._applications if it.group == group and it.is_running]
+        return [it for it in self._applications if group in it.groups and it.is_running]

@@ -86,6 +86,6 @@ class Ledger:
         if not application.follows_pushes:
             return LOCAL_VALUE
         for rollout in self.in_effect():
-            if rollout.key == key and application.group in rollout.groups:
+            if rollout.key == key and application.is_in_any(rollout.groups):
                 return rollout.value
         return self._values[key]

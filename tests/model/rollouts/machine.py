@@ -1,6 +1,7 @@
 """Random histories of rollouts, faults and other commands. `World` and `Trial` check every step."""
 
 import math
+from dataclasses import replace
 
 from hypothesis import event
 from hypothesis import strategies as st
@@ -76,9 +77,9 @@ class RolloutMachine(RuleBasedStateMachine):
     def roll_out_while_pools_change(self, script):
         self._roll_out(script)
 
-    @rule(script=scripts(st.builds(Faults, targets, work) | pool_faults))
-    def roll_out_with_work(self, script):
-        self._roll_out(script)
+    @rule(script=scripts(st.builds(Faults, targets, work) | pool_faults), requires_work=st.booleans())
+    def roll_out_with_work(self, script, requires_work):
+        self._roll_out(replace(script, requires_work=requires_work))
 
     @rule(script=scripts(faults | st.sampled_from(Action)))
     def roll_out_beside_another_operator(self, script):

@@ -14,6 +14,7 @@ from tests.model.rollouts.world import World
 WEST_BEGINS, WEST_MIDDLE, WEST_ENDS, EAST_BEGINS, EAST_MIDDLE, EAST_ENDS = range(6)
 LATE = {"west-2": Kind.STARTS_LATER}
 POOL = {"west-1": Kind.POOL}
+OVERLAP = {"west-1": Kind.IN_BOTH_GROUPS}
 RECYCLE = Fault.CHILD_EXITS, Fault.CHILD_STARTS
 WORK, FAIL = Fault.WORK_SUCCEEDS, Fault.WORK_FAILS
 NO_QUERIES = {"west-1": Kind.TAKES_NO_QUERIES, "west-2": Kind.TAKES_NO_QUERIES}
@@ -58,6 +59,10 @@ FATAL = {
     "only request fails": ({}, {WEST_ENDS: hit("west-1", FAIL)}),
     "requests fail in an earlier stage": ({}, {WEST_BEGINS: hit("west", WORK), EAST_ENDS: hit("west", FAIL, FAIL)}),
     "requests fail in a pool": (POOL, {WEST_BEGINS: hit("west-2", WORK), WEST_ENDS: hit("west-1", FAIL)}),
+    "requests fail where a later stage adds workers": (
+        OVERLAP,
+        {WEST_BEGINS: hit("west-1", *[WORK] * 9), EAST_ENDS: hit("east-1", FAIL)},
+    ),
     "conflicting push": ({}, {EAST_MIDDLE: Action.PUSH_SAME_KEY}),
     "abort by another operator": ({}, {EAST_ENDS: Action.ABORT}),
 }
@@ -81,6 +86,11 @@ HARMLESS = {
     "requests fail without the value": (
         {"west-1": Kind.OVERRIDES_LOCALLY},
         west_only({WEST_ENDS: hit("west-1", FAIL)}),
+    ),
+    "work that the change starts": ({"west-1": Kind.REACTS_TO_CHANGES}, west_only(requires_work=True)),
+    "later stage adds no worker": (
+        {"east-1": Kind.IN_BOTH_GROUPS, "east-2": Kind.IN_BOTH_GROUPS},
+        Script(events={WEST_BEGINS: hit("east-1", WORK)}, requires_work=True),
     ),
     "no queries": (NO_QUERIES, west_only()),
     "one local override": ({"west-1": Kind.OVERRIDES_LOCALLY}, west_only()),
@@ -112,6 +122,12 @@ def test_a_rollout_with_healthy_canaries_completes(make_world, kinds, script):
 def test_a_forced_rollout_still_needs_responses(world):
     script = west_only({WEST_ENDS: hit("west", Fault.GO_SILENT)}, force=True)
     assert roll_out(world, script) is Ending.ABORTED
+
+
+@pytest.mark.parametrize(("busy", "ending"), [("west-1", Ending.ABORTED), ("east-1", Ending.COMPLETED)])
+def test_a_later_stage_requires_the_work_of_a_worker_that_it_adds(make_world, busy, ending):
+    script = Script(events={WEST_BEGINS: hit("west-1", WORK), EAST_BEGINS: hit(busy, WORK)}, requires_work=True)
+    assert roll_out(make_world(OVERLAP), script) is ending
 
 
 def test_a_chronic_problem_blocks_nothing(world):

@@ -47,6 +47,7 @@ class Script:
     requests_until_kill: float = math.inf
     """How many pushes and queries the operator sends before it is killed."""
     force: bool = False
+    requires_work: bool = False
 
 
 class OperatorKilled(BaseException):
@@ -63,7 +64,7 @@ class Trial:
         self._world, self._ledger, self._script = world, world.ledger, script
         expires_s = self._ledger.now_s + BAKE_S * len(script.groups) + EXPIRY_MARGIN_S
         self._record = RolloutRecord(script.key, world.new_value(), expires_s)
-        self._evidence = Evidence(world.applications, script.key, self._record.value)
+        self._evidence = Evidence(world.applications, script.key, self._record.value, script.requires_work)
         self._baked_groups = []
         self._steps_in_stage = 0
         self._link = None
@@ -100,7 +101,7 @@ class Trial:
         """Return the canaries if the latest rollout of the key was aborted or has expired, and otherwise none."""
         if not self._ledger.has_failed(self._script.key):
             return []
-        return [it for it in self._world.applications if it.group in self._script.groups]
+        return [it for it in self._world.applications if it.is_in_any(self._script.groups)]
 
     def _run_operator(self):
         """Return the result of `roll_out`, or None if it refused or was killed."""
@@ -114,6 +115,7 @@ class Trial:
                     canary=script.groups,
                     bake_s=BAKE_S,
                     force=script.force,
+                    require_work=script.requires_work,
                     on_progress=self._on_progress,
                 )
             except (OperatorKilled, PushError):

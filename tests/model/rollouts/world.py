@@ -57,7 +57,7 @@ class World:
     def inflict(self, target, *faults, on_fault=lambda application, fault: None):
         """Inflict faults in turn on the application or the group named *target*."""
         for application in self.applications:
-            if target not in (application.name, application.group):
+            if target not in (application.name, *application.groups):
                 continue
             for fault in faults:
                 if application.can_suffer(fault):
