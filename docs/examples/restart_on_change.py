@@ -9,6 +9,7 @@ import logging
 import os
 import signal
 import sys
+import threading
 
 from assistant import Model, receive_questions
 from pydantic import SecretStr
@@ -31,7 +32,21 @@ async def main(live: Live[LlmSettings]) -> None:
             logging.exception("cannot answer")
 
 
+def exit_now() -> None:
+    live.close()
+    os._exit(0)
+
+
+def restart(_change: object) -> None:
+    # Without a deadline, Python waits forever for a blocked thread.
+    deadline = threading.Timer(10, exit_now)
+    deadline.daemon = True
+    deadline.start()
+    os.kill(os.getpid(), signal.SIGTERM)
+
+
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-with join(fetch(LlmSettings)) as live:  # Not inside the coroutine, whose cancellation would abort a rollout.
-    live.on_change(lambda _: os.kill(os.getpid(), signal.SIGTERM))  # Before the first read, to miss no change.
+# Join outside the coroutine, whose cancellation would abort a rollout.
+with join(fetch(LlmSettings)) as live:
+    live.on_change(restart)  # Before the first read, to miss no change.
     asyncio.run(main(live))

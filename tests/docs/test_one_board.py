@@ -7,20 +7,23 @@ import subprocess
 import sys
 import threading
 from contextlib import suppress
+from textwrap import indent
 
 import pytest
 
-from tests.docs.reader import DOCS, read_blocks, read_file
+from tests.docs.reader import DOCS, read_file
 from tests.support.waiting import wait_for_worker, wait_until
 
 pytestmark = pytest.mark.posix
 
 ASSISTANT = """
-import asyncio
+import asyncio, threading
 
 class Model:
     def __init__(self, base_url, api_key):
         self.api_key = api_key
+        if api_key == "blocked":
+            asyncio.get_running_loop().run_in_executor(None, threading.Event().wait)
 
     async def answer(self, question):
         if self.api_key == "wrong":
@@ -69,10 +72,8 @@ def exit_codes(fleet, tmp_path, monkeypatch):
 
 
 def test_the_guide_quotes_the_example():
-    (block,) = (
-        it for it in read_blocks(DOCS / "change/rollouts.rst", "Try a change on one board") if it.language == "python"
-    )
-    assert (DOCS / "examples" / "restart_on_change.py").read_text().endswith(block.text)
+    example = (DOCS / "examples" / "restart_on_change.py").read_text()
+    assert indent(example[example.index("def exit_now") :], " " * 6) in (DOCS / "change/rollouts.rst").read_text()
 
 
 def test_a_wrong_key_is_taken_back_and_a_right_one_is_promoted(operator, exit_codes):
@@ -85,7 +86,7 @@ def test_a_wrong_key_is_taken_back_and_a_right_one_is_promoted(operator, exit_co
 
         restarts = len(exit_codes)
         options = {"canary": ["kitchen"], "bake_s": 0, "timeout_s": 30, "on_progress": ask_after_the_restart}
-        return operator.roll_out("llm-worker", {"api_key": api_key}, **options)
+        return operator.roll_out("llm-worker", {"api_key": api_key}, require_work=True, **options)
 
     wait_for_worker(operator, "llm-worker")
     operator.push("llm-worker", {"api_key": "old"})
@@ -98,3 +99,13 @@ def test_a_wrong_key_is_taken_back_and_a_right_one_is_promoted(operator, exit_co
 
     assert roll_out("right", "right").is_ok
     assert (ask(), exit_codes) == ("right", [0] * 4)
+
+
+def test_it_exits_cleanly_although_a_thread_is_blocked(operator, exit_codes):
+    for api_key in ("blocked", "new"):
+        wait_for_worker(operator, "llm-worker")
+        operator.push("llm-worker", {"api_key": api_key})
+        wait_until(lambda api_key=api_key: ask() == api_key, 60)
+    wait_for_worker(operator, "llm-worker")
+    assert exit_codes == [0, 0]
+    assert [worker.status.problems for worker in operator.workers()] == [()]
