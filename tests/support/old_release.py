@@ -32,6 +32,9 @@ model = runpy.run_path(path)[name]
 print(model().model_dump_json(), flush=True)
 with join(model) as live:
     for request in sys.stdin:
+        if subject := request.strip():
+            with live.track(subject):
+                pass
         print(live.current.model_dump_json(), flush=True)
 """
 
@@ -115,8 +118,15 @@ class OldWorker:
     @property
     def settings(self) -> dict[str, Any]:
         """The settings at this moment."""
+        return self._request("")
+
+    def work(self) -> None:
+        """Count one successful request."""
+        self._request("requests")
+
+    def _request(self, subject: str) -> dict[str, Any]:
         assert self._process.stdin
-        self._process.stdin.write("\n")
+        self._process.stdin.write(f"{subject}\n")
         self._process.stdin.flush()
         return self._read()
 
