@@ -4,7 +4,7 @@ There is a problem in two cases:
 
 - In the last 60 seconds that had traffic, a share of the work has failed, in at least ten different seconds. Five
   failures are forgiven, or else all those of the three worst seconds.
-- The last three or more units have failed, over at least ten seconds.
+- Units have failed in a row, over at least ten seconds: three for each 10% of that share, and at least three.
 
 It clears a minute after the last such failure, once a success or a push has followed. Silence is no recovery.
 """
@@ -18,6 +18,8 @@ FORGIVEN_FAILURES = 5
 FORGIVEN_S = 3
 """After a rollout has cleared the window, one short outage would otherwise be a large share of it."""
 MIN_STREAK = 3
+MAX_STREAK = 30
+"""The streak that a limit of 100% needs. Where failures are usual, so are short streaks."""
 CLEAR_AFTER_S = 60
 
 
@@ -63,7 +65,8 @@ class FailureRate:
         forgiven = max(FORGIVEN_FAILURES, sum(failures[-FORGIVEN_S:]))
         share = (sum(failures) - forgiven) / max(1, sum(self._totals))
         is_frequent = len(failures) >= MIN_FAILING_S and share >= max_rate
-        is_down = window.streak >= MIN_STREAK and window.last_failure_s - window.streak_start_s >= MIN_FAILING_S
+        min_streak = max(MIN_STREAK, round(MAX_STREAK * max_rate))
+        is_down = window.streak >= min_streak and window.last_failure_s - window.streak_start_s >= MIN_FAILING_S
         if is_frequent or is_down:
             window.problem_end_s = window.last_failure_s + CLEAR_AFTER_S
         if 0 < window.problem_end_s <= now_s and not window.streak:

@@ -9,7 +9,8 @@ from tests.support.processes import run_in_child
 
 
 class Service:
-    def __init__(self, window=None):
+    def __init__(self, window=None, max_rate=0.1):
+        self.max_rate = max_rate
         self.now_s = 1000
         self.rate = FailureRate(window or Window())
 
@@ -19,7 +20,7 @@ class Service:
             self.now_s += 1
             for has_failed in [True] * bad + [False] * good:
                 self.rate.record(self.now_s, has_failed=has_failed)
-            has_problem = self.rate.poll(self.now_s, 0.1)
+            has_problem = self.rate.poll(self.now_s, self.max_rate)
         return has_problem
 
 
@@ -41,6 +42,16 @@ def test_three_failures_in_a_row_over_ten_seconds_are_a_problem(failures, pause_
         service.run(pause_s)
         has_problem = service.run(1, bad=1, good=good)
     assert has_problem is is_problem
+
+
+@pytest.mark.parametrize(("max_rate", "streak"), [(1e-9, 3), (0.05, 3), (0.1, 3), (0.2, 6), (0.5, 15), (1, 30)])
+def test_a_raised_limit_needs_a_longer_streak(max_rate, streak):
+    service = Service(max_rate=max_rate)
+    service.run(1, good=1000)
+    for _ in range(streak - 1):
+        service.run(1, bad=1)
+        assert not service.run(10)
+    assert service.run(1, bad=1)
 
 
 @pytest.mark.parametrize(("outage_s", "is_problem"), [(3, False), (5, True)])
