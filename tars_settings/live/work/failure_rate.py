@@ -54,6 +54,10 @@ class FailureRate:
         if self._window.last_failure_s < int(now_s):
             self.record(now_s, has_failed=True)
 
+    def record_late_success(self) -> None:
+        """End the streak, because the service is slow but not down. The unit's failure stays counted."""
+        self._window.streak = 0
+
     def record_push(self) -> None:
         """Let the problem clear without a success, because new values may have ended the failures."""
         self._window.streak = 0

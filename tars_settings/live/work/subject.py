@@ -119,6 +119,8 @@ class Unit:
                 self.count(now_s, has_failed=has_failed)
         elif has_failed is not None:
             self.count(monotonic(), has_failed=has_failed)
+        if self._has_failed and has_failed is False:
+            subject.rate.record_late_success()
 
     def count(self, now_s: float, *, has_failed: bool) -> None:
         """Count an outcome, unless the unit has failed already."""

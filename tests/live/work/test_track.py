@@ -186,6 +186,16 @@ def test_work_from_before_a_rollout_is_a_problem_only_if_it_blocks_the_process(c
     assert canary.wait(20) == problems
 
 
+def test_late_successes_are_no_streak_but_still_failures(canary):
+    rollout, problems = canary.start_stage(), []
+    for _ in range(10):
+        with canary.live.track("requests", timeout_s=1):
+            canary.clock.advance(5)
+        problems.append(canary.wait(1))
+    assert problems == [()] * 9 + [(PROBLEM,)]
+    assert canary.counts() == {rollout: Tally(failed=10)}
+
+
 def test_cancellations_are_no_problem(canary):
     for _ in range(12):
         canary.work(asyncio.CancelledError())
