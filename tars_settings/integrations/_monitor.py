@@ -36,7 +36,7 @@ class Monitor:
         self._names = subjects
         self._max_failure_rate = max_failure_rate
         self._timeout_s = timeout_s
-        self._subjects: dict[str, Subject] = {}
+        self._subjects: dict[str, Subject | None] = {}
         """Empty until `start`, because processes that are no workers can create a monitor too."""
         self._binding: Binding[Any] | None = None
 

@@ -77,13 +77,9 @@ class Pool(ctypes.Structure):
 
     _fields_ = (("name", ctypes.c_char * 8), ("id", ctypes.c_char * 16), ("subjects", SubjectCounts * MAX_SUBJECTS))
 
-    def claim_subject(self, name: str) -> SubjectCounts:
-        """Return the counts of a subject. Raises ValueError if there are too many."""
+    def claim_subject(self, name: str) -> SubjectCounts | None:
+        """Return the counts of a subject, or None if there are too many."""
         counts: SubjectCounts | None = _claim(self.subjects, name.encode())
-        if counts is None:
-            raise ValueError(
-                f"cannot track {name!r}, because a handle has at most {MAX_SUBJECTS} subjects: use constant names"
-            )
         return counts
 
 

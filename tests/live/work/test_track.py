@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 
@@ -237,13 +238,31 @@ def test_an_invalid_argument_is_refused_at_once(is_running, name, options, word)
             live.track(name, **options)
 
 
-def test_a_handle_has_at_most_16_subjects(canary):
-    names = {f"{number:ü<32}" for number in range(16)}
-    for name in names:
-        canary.live.track(name)
-    with pytest.raises(ValueError, match="at most 16 subjects"):
-        canary.live.track("requests")
-    assert {work.subject for work in canary.ask()} == names
+@pytest.mark.filterwarnings("error")
+def test_work_beyond_16_subjects_runs_uncounted_with_one_warning(canary, caplog):
+    rollout = canary.start_stage()
+    names = [f"{number:ü<32}" for number in range(100)]
+    caplog.clear()
+    for name in names * 2:
+        with pytest.raises(ZeroDivisionError), canary.live.track(name):
+            raise ZeroDivisionError
+    counts = {work.subject: work.rollouts[rollout] for work in canary.ask()}
+    assert counts == dict.fromkeys(names[:16], Tally(failed=2))
+    (warning,) = caplog.messages
+    assert names[16] in warning
+
+
+def test_names_beyond_16_subjects_are_not_kept(canary):
+    class Name(str):
+        __slots__ = ("__weakref__",)
+
+    for number in range(17):
+        canary.live.track(str(number))
+    name = Name("requests")
+    reference = weakref.ref(name)
+    with canary.live.track(name):
+        del name
+    assert reference() is None
 
 
 @pytest.mark.posix
