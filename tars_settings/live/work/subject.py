@@ -122,6 +122,13 @@ class Unit:
         if self._has_failed and has_failed is False:
             subject.rate.record_late_success()
 
+    def cancel(self) -> None:
+        """Stop waiting, and count the unit as cancelled unless it is overdue."""
+        self.end()
+        if self._subject and not self._has_failed:
+            for counts in self._rollouts.values():
+                counts.cancelled += 1
+
     def count(self, now_s: float, *, has_failed: bool) -> None:
         """Count an outcome, unless the unit has failed already."""
         subject = self._subject
@@ -141,8 +148,5 @@ class Unit:
     def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
         if error is None or isinstance(error, Exception):
             self.end(has_failed=error is not None)
-            return
-        self.end()  # A time limit around the block looks the same as a user who interrupts.
-        if self._subject and not self._has_failed:
-            for counts in self._rollouts.values():
-                counts.cancelled += 1
+        else:
+            self.cancel()  # A time limit around the block looks the same as a user who interrupts.
