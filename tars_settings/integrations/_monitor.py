@@ -7,14 +7,11 @@ from typing import Any
 from tars_settings.live.binding import Binding
 from tars_settings.live.holders import Starter
 from tars_settings.live.live import Live
-from tars_settings.live.process.ending import MAX_STARTUP_WAIT_S
 from tars_settings.live.watch import find_running_loop
 from tars_settings.live.work.subject import Subject, Unit
 from tars_settings.live.work.tracker import validate_limits
 from tars_settings.protocol.query import PROBES
 
-CACHED_WAIT_S = 1.0
-"""The wait for the broker if there are values already. uvicorn abandons a reload that takes five seconds."""
 REQUESTS = "requests"
 PROBE_NAMES = {
     *("health", "healthy", "healthz", "_health", "healthcheck", "health-check", "heartbeat"),
@@ -45,17 +42,13 @@ class Monitor:
         """Whether `start` was called, and the handle has not been closed since."""
         return self._binding is not None and not self._binding.is_closed
 
-    def start(self, starter: Starter = Starter.CALL) -> None:
+    def start(self, starter: Starter = Starter.SERVER) -> None:
         """Start the handle unless it is running, and count through it. Blocks briefly. Raises as `Live.start` does."""
         live = self._live
         if self._max_failure_rate is not None:
             tracker = live._start_tracking()
             self._subjects = {name: tracker.use_subject(name, self._max_failure_rate) for name in self._names}
-        was_running = live._is_running
         live._start(starter, find_running_loop())
-        if live._is_running and not was_running:  # `check` imports the application, and lets a start fail silently.
-            has_values = live._instance is not None or live.status.trust
-            live.wait_until_ready(CACHED_WAIT_S if has_values else MAX_STARTUP_WAIT_S)
         atexit.unregister(live.close)
         atexit.register(live.close)  # For a server that does not say when it stops.
         self._binding = live.binding

@@ -11,7 +11,9 @@ class Starter(Enum):
     """What has started a run."""
 
     CALL = auto()
-    """`start`, or a server as it starts."""
+    """`start`."""
+    SERVER = auto()
+    """An integration, as its server starts."""
     BLOCK = auto()
     REQUEST = auto()
     """A request that found the handle closed, as under a test client without a lifespan."""
