@@ -31,8 +31,9 @@ from tars_settings.protocol.names import Topics
 from tars_settings.protocol.store import JournalStore
 from tars_settings.protocol.writing.epochs import next_epoch
 from tars_settings.protocol.writing.journal_writer import sign_journal
-from tests.support.brokers import Mosquitto, Scheme, free_port
+from tests.support.brokers import Mosquitto, Scheme
 from tests.support.fleets import BrokerFleet
+from tests.support.port_ranges import free_port
 from tests.support.processes import run_in_child
 from tests.support.waiting import wait_until
 

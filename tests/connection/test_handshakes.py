@@ -17,8 +17,8 @@ from tars_settings.connection.mqtt import Connection
 from tars_settings.connection.servers import CertificateError, TransientError
 from tars_settings.errors import BrokerError
 from tests.connection.sessions import connack, skip_waits, stop_clock
-from tests.support.brokers import free_port
 from tests.support.certificates import Authority, Certificate
+from tests.support.port_ranges import free_port
 from tests.support.servers import packet, read_packet, serve
 
 Handle = Callable[[socket.socket], None]

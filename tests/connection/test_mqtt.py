@@ -19,8 +19,9 @@ from tars_settings.connection.mqtt import Connection
 from tars_settings.errors import BrokerError, ConfigurationError
 from tars_settings.protocol.events import Connected, Disconnected, Event, Publish, PublishDenied, Received, Subscribed
 from tests.connection.sessions import connack, connect, skip_waits, stop_clock
-from tests.support.brokers import Mosquitto, Scheme, free_port
+from tests.support.brokers import Mosquitto, Scheme
 from tests.support.certificates import Authority, issue_as_mosquitto_says
+from tests.support.port_ranges import free_port
 from tests.support.servers import packet, read_packet, refuse_mqtt_5, serve
 from tests.support.waiting import wait_until
 

@@ -24,9 +24,10 @@ from tars_settings.live import fetch as fetch_module
 from tars_settings.mask import MASK, mask_passwords
 from tars_settings.testing.clock import FakeClock
 from tests.connection.sessions import skip_waits, stop_clock
-from tests.support.brokers import Mosquitto, Scheme, free_port
+from tests.support.brokers import Mosquitto, Scheme
 from tests.support.certificates import Authority
 from tests.support.fleets import BrokerFleet
+from tests.support.port_ranges import free_port
 from tests.support.runtimes import SetRuntime
 from tests.support.servers import forward_to_broker, packet, read_packet, serve
 from tests.support.waiting import wait_until

@@ -18,8 +18,9 @@ from tars_settings.connection.mqtt import Connection
 from tars_settings.protocol.events import Connected, Event, PublishDenied
 from tars_settings.testing import InMemoryFleet
 from tests.docs.reader import DOCS, read_blocks, read_file
-from tests.support.brokers import Mosquitto, free_port
+from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, SttSettings, Workers
+from tests.support.port_ranges import free_port
 from tests.support.programs import find_program
 from tests.support.waiting import wait_until
 

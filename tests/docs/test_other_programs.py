@@ -20,8 +20,9 @@ from pydantic_settings import BaseSettings
 
 from tests.docs.reader import DOCS, read_file
 from tests.support import waiting
-from tests.support.brokers import Mosquitto, free_port
+from tests.support.brokers import Mosquitto
 from tests.support.command_line import Person, Workers
+from tests.support.port_ranges import free_port
 from tests.support.programs import find_program
 
 pytestmark = pytest.mark.posix

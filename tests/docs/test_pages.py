@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from tests.docs.reader import DOCS, Reader, read_blocks, read_file
-from tests.support.brokers import Mosquitto, free_port
+from tests.support.brokers import Mosquitto
 from tests.support.fleets import BrokerFleet
+from tests.support.port_ranges import free_port
 from tests.support.programs import find_program
 
 FRAMEWORKS = DOCS / "library" / "frameworks.rst"

@@ -15,7 +15,7 @@ from celery import Celery
 
 from tars_settings import Fleet, RolloutResult
 from tests.docs.reader import DOCS, read_blocks
-from tests.support.brokers import free_port
+from tests.support.port_ranges import free_port
 from tests.support.waiting import wait_until
 
 TIMEOUT_S = 60.0

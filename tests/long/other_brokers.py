@@ -16,9 +16,10 @@ from tars_settings import Fleet, Settings, join
 from tars_settings.errors import BrokerError, PushError
 from tars_settings.fleet.admin.create import create_fleet
 from tars_settings.live.live import Live
-from tests.support.brokers import Mosquitto, free_port
+from tests.support.brokers import Mosquitto
 from tests.support.large_reads import check_large_reads
 from tests.support.other_brokers import Amqtt, Nats, RabbitMq, read_example
+from tests.support.port_ranges import free_port
 from tests.support.servers import refuse_mqtt_5
 from tests.support.waiting import wait_until
 

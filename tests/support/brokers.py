@@ -9,9 +9,7 @@ with Mosquitto() as broker:
     broker.save(), broker.kill()            # kill -9: it comes back with the messages of the last save
 """
 
-import contextlib
 import os
-import random
 import signal
 import socket
 import subprocess
@@ -22,6 +20,7 @@ from typing import Literal, Self
 from urllib.parse import quote
 
 from tests.support.certificates import Authority, Certificate
+from tests.support.port_ranges import free_port
 from tests.support.programs import find_program
 from tests.support.servers import packet, read_packet
 from tests.support.waiting import wait_until
@@ -199,18 +198,6 @@ class Mosquitto:
             (files / "acl").write_text(self._acl + "\n")
             lines += [f"acl_file {files}/acl"]
         (files / "mosquitto.conf").write_text("\n".join([*lines, *self._options]) + "\n")
-
-
-def free_port() -> int:
-    """Return a free loopback port that the system does not give to outgoing connections.
-
-    So a broker that is down for a moment gets its port back.
-    """
-    for port in random.SystemRandom().sample(range(10_000, 32_000), 50):
-        with contextlib.suppress(OSError), socket.socket() as probe:
-            probe.bind(("127.0.0.1", port))
-            return port
-    raise AssertionError("no free port")
 
 
 def _text(text: str) -> bytes:

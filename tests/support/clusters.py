@@ -10,9 +10,10 @@ from typing import NamedTuple
 from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
 from tars_settings.connection.retained import write_retained
-from tests.support.brokers import Mosquitto, free_port
+from tests.support.brokers import Mosquitto
 from tests.support.certificates import Authority, Certificate
 from tests.support.other_brokers import Nats, read_example
+from tests.support.port_ranges import free_port
 
 
 class Cluster(NamedTuple):

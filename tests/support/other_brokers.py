@@ -16,7 +16,7 @@ from tars_settings.connection.address import BrokerAddress
 from tars_settings.connection.mqtt import Connection
 from tars_settings.errors import BrokerError
 from tests.docs.reader import DOCS, read_file
-from tests.support.brokers import free_port
+from tests.support.port_ranges import free_port
 from tests.support.waiting import wait_until
 
 START_TIMEOUT_S = 90.0

@@ -33,8 +33,8 @@ from tars_settings.ui.api import streams
 from tars_settings.ui.api.streams import stream_events
 from tars_settings.ui.views import page_state
 from tests.docs.reader import read_file
-from tests.support.brokers import free_port
 from tests.support.fleets import BrokerFleet, WorkerProcess
+from tests.support.port_ranges import free_port
 from tests.support.waiting import wait_until
 from tests.ui.actions import (
     control,
