@@ -34,7 +34,7 @@ BRANCHES = {
     "unset api --all": 0,
     "unset api@canary --all --force": 0,
     "rollback api": 1,  # During a rollout, the latest change is ambiguous.
-    "rollback api 2 --yes": 0,
+    "rollback api {latest} --yes": 0,
     "rollback api --to 1": 0,
     "rollback api@canary": 0,
     "rollback api@canary 1 --yes": 0,
@@ -101,10 +101,11 @@ def test_no_dry_run_publishes_anything(
     files = {"values": tmp_path / "values.yaml", "fleet": tmp_path / "fleet.yaml"}
     files["values"].write_text("level: 8")
     files["fleet"].write_text("api: {rate: 8}\napi@canary: {rate: 9}")
+    fields = {**files, "latest": tars_fleet.snapshot().last_epoch("api")}
     before = journals(tars_fleet)
     for command, exit_code in BRANCHES.items():
         for output in ([], ["--json"]):
-            ann.type(*(part.format(**files) for part in command.split()), "--dry-run", *output, exit_code=exit_code)
+            ann.type(*(part.format(**fields) for part in command.split()), "--dry-run", *output, exit_code=exit_code)
             tars_fleet.refresh()
             assert journals(tars_fleet) == before, command
     assert [(live.current.rate, live.current.level) for live in lives] == [(5, 2), (5, 2), (7, 2)]
