@@ -13,6 +13,7 @@ COMMITS = {
     "0.6.0": "5ded29b",
     "0.7.0": "461f309",
     "0.8.0": "2f6e440",
+    "0.9.0": "6102a02",
 }
 VERSIONS = list(COMMITS)
 """Oldest first."""
