@@ -220,6 +220,32 @@ def test_the_incident_names_the_site_and_its_changes_without_querying_workers(mo
         assert listed_changes(crowd.fleet) == []
 
 
+def fail_rollout(fleet, live, canary):
+    """Let a rollout abort because of a problem of *live*, which remains after the rollback."""
+    live.on_change(lambda _: live.set_problem("bulb", "broken"))
+    assert fleet.roll_out("lamp", {"level": 9}, canary=canary, bake_s=60).rollout.state == "aborted"
+
+
+@pytest.mark.parametrize("canary", ["hall", "a"])
+def test_only_pushes_after_an_aborted_rollout_are_listed_for_its_canary(lamps: InMemoryFleet, canary: str) -> None:
+    live = lamps.join(LampSettings, instance="a", groups=["hall"])
+    lamps.push("lamp", {"level": 6})
+    lamps.push("_all", {"audio.gain": 2})
+    fail_rollout(lamps, live, [canary])
+    assert listed_changes(lamps) == []
+    lamps.push("lamp", {"url": "mqtt://other"})
+    assert listed_changes(lamps) == [("lamp", "url")]
+
+
+def test_an_aborted_rollout_hides_no_push_from_workers_that_it_never_reached(lamps: InMemoryFleet) -> None:
+    first, second = lamps.join(LampSettings, instance="a"), lamps.join(LampSettings, instance="b")
+    lamps.push("lamp", {"level": 6})
+    fail_rollout(lamps, first, ["a", "b"])
+    second.set_problem("bulb", "broken")
+    wait_until(lambda: home(lamps).worker_problems.affected == 2)
+    assert listed_changes(lamps) == [("lamp", "level")]
+
+
 def test_the_latest_change_and_those_to_the_same_workers_are_listed(lamps: InMemoryFleet) -> None:
     sick = lamps.join(GatewaySettings, instance="sick", groups=["porto"])
     for name in "well", "fine":
