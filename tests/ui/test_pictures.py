@@ -48,11 +48,11 @@ def test_the_pictures_fit_into_the_documentation(address: str, open_page: OpenPa
     home.get_by_label("vad_threshold", exact=True).fill("0.75")
     home.get_by_label("Reason").fill("Suits the attic")
     home.get_by_role("radio", name="Canary").check()
-    home.get_by_label("Bake time").select_option("60")
+    home.get_by_label("Bake time").select_option("120")
     home.get_by_role("button", name="Start rollout").click()
     home.get_by_role("link", name="Overview").click()
     expect(home.get_by_label("Recent changes")).to_contain_text("Building work next door")
-    expect(home.get_by_role("main")).to_contain_text(re.compile(r"0:[1-4]\d left"))  # The bar shows some progress.
+    expect(home.get_by_role("main")).to_contain_text(re.compile(r"1:[1-4]\d left"))  # The bar shows some progress.
     home.mouse.move(0, 0)
     # Unlike a full-page screenshot, a taller window also extends the sidebar.
     home.set_viewport_size({"width": 1280, "height": home.evaluate("document.scrollingElement.scrollHeight")})

@@ -71,6 +71,10 @@ class Targets(Struct, frozen=True):
     """The number of known workers in the service and in each of its groups."""
     unlisted: int
     """The number of workers that are missing from `instances`."""
+    canaries: dict[str, int]
+    """The number of workers in each scope that is offered as a canary: the groups, or else some online hosts."""
+    has_more_canaries: bool = False
+    """Whether online hosts are missing from `canaries` because there are too many."""
 
 
 class PageState(Struct, frozen=True):
@@ -235,7 +239,7 @@ def _describe_home(fleet: Fleet, search: str, by: str, can_reveal: bool, can_wri
         epoch=0,
         fingerprint="",
         services=count_by_service(services),
-        targets=Targets(groups=[], instances=[], changed=[], sizes={}, unlisted=0),
+        targets=Targets(groups=[], instances=[], changed=[], sizes={}, unlisted=0, canaries={}),
         workers=WorkersAnswer(total=len(snapshot.workers()), workers=[]),
         worker_problems=list_problems(snapshot, timeline, cohorts, cohorts),
         settings=[],
@@ -313,10 +317,14 @@ def _list_targets(snapshot: FleetSnapshot, scope: str) -> Targets:
     worker_scopes = [worker.scopes[-1] for worker in workers]
     pushed_scopes = {other for other in snapshot.scopes(service) if "@" in other}
     listed = {scope, *pushed_scopes, *worker_scopes[:MAX_WORKERS]}
+    host_sizes = Counter(worker.scopes[-1] for worker in workers if worker.is_online)
+    canaries = sorted(group_sizes.items()) or sorted(host_sizes.items())[:MAX_WORKERS]
     return Targets(
         groups=sorted(group_sizes),
         instances=sorted(other for other in listed if other != service and other not in group_sizes),
         changed=sorted(filter(snapshot.has_values, pushed_scopes)),
         sizes={service: len(workers), **group_sizes},
         unlisted=len(set(worker_scopes) - listed),
+        canaries=dict(canaries),
+        has_more_canaries=not group_sizes and len(host_sizes) > MAX_WORKERS,
     )

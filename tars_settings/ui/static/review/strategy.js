@@ -6,7 +6,8 @@ import { here, model } from "../state/model.js";
 
 const STRATEGIES = { now: "Now", canary: "Canary first", temporary: "For a while" };
 const TTLS_S = [600, 3600, 86_400];
-const BAKE_TIMES_S = [60, 300, 600, 1800, 3600];
+/** By default, work that hangs counts as failed only after a minute, so the shortest bake must be longer. */
+const BAKE_TIMES_S = [120, 300, 600, 1800, 3600];
 
 /**
  * Return why a scope cannot have a canary rollout, or an empty string if it can.
@@ -14,8 +15,14 @@ const BAKE_TIMES_S = [60, 300, 600, 1800, 3600];
  */
 function whyNoCanary({ scope, targets }) {
   if (scope === "_all" || scope.includes("@")) return "A canary rollout changes one whole service";
-  return targets.groups.length ? "" : "A canary rollout needs workers in groups: see TARS_SETTINGS_GROUPS";
+  return Object.keys(targets.canaries).length ? "" : "A canary rollout needs an online worker";
 }
+
+/**
+ * Return the word for what the stages of a rollout go to.
+ * @param {Targets} targets
+ */
+const canaryNoun = ({ groups }) => (groups.length ? "group" : "host");
 
 /**
  * Return the selected key of `STRATEGIES`. A chosen rollout never falls back to a push, even if its groups vanish.
@@ -38,9 +45,10 @@ function change(fields) {
  */
 export function strategyFields(state) {
   const { intent } = here();
-  const { scope, targets: { groups } } = state;
+  const { scope, targets } = state;
   const selected = strategyOf(state);
-  const obvious = groups.filter((group) => groups.length === 1 || group === `${scope}@canary`);
+  const offered = Object.keys(targets.canaries);
+  const obvious = offered.filter((stage) => offered.length === 1 || stage === `${scope}@canary`);
   const choose = (name) => change({
     isCanary: name === "canary",
     duration: name === "temporary" ? String(TTLS_S[0]) : "0",
@@ -54,7 +62,10 @@ export function strategyFields(state) {
   return h("div", { key: "strategy", class: "strategy" },
     h("div", { key: "choice", role: "radiogroup", "aria-label": "How to push" }, Object.entries(STRATEGIES).map(choice)),
     selected === "temporary" && durationMenu("duration", "Expiry", TTLS_S, (text) => `Expires in ${text}`),
-    selected === "canary" && [stages(state), durationMenu("bake", "Bake time", BAKE_TIMES_S, (text) => `Bake each group for ${text}`)]);
+    selected === "canary" && [
+      stages(state),
+      durationMenu("bake", "Bake time", BAKE_TIMES_S, (text) => `Bake each ${canaryNoun(targets)} for ${text}`),
+    ]);
 }
 
 function durationMenu(name, label, choices, describe) {
@@ -67,19 +78,43 @@ function durationMenu(name, label, choices, describe) {
  * Render the stages of a rollout in order, and the menu that appends one.
  * @param {PageState} state
  */
-function stages({ scope, targets: { groups, sizes } }) {
+function stages({ scope, targets }) {
+  const { canaries, sizes, has_more_canaries: hasMore } = targets;
   const { canary } = here().intent;
-  const describe = (group) => `${shortName(group, scope)} (${count(sizes[group] ?? 0, "worker")})`;
-  const remove = (group) => () => focusAfter("add-stage", () => change({ canary: canary.filter((it) => it !== group) }));
-  const add = ({ target }) => target.value && change({ canary: [...canary, target.value] });
-  const others = groups.filter((group) => !canary.includes(group));
+  const noun = canaryNoun(targets);
+  const describe = (stage) => shortName(stage, scope) + (stage in canaries ? ` (${count(canaries[stage], "worker")})` : "");
+  const remove = (stage) => () => focusAfter("add-stage", () => change({ canary: canary.filter((it) => it !== stage) }));
+  const add = ({ target }) => target.value && addStage(target.value);
+  const others = Object.keys(canaries).filter((stage) => !canary.includes(stage));
   return [
     h("ol", { key: "stages", "aria-label": "Stages" },
-      canary.map((group) => h("li", { key: group },
-        h("span", { class: "line" }, describe(group), button("Remove", remove(group), `Remove ${shortName(group, scope)}`)))),
+      canary.map((stage) => h("li", { key: stage },
+        h("span", { class: "line" }, describe(stage), button("Remove", remove(stage), `Remove ${shortName(stage, scope)}`)))),
       canary.length > 0 && h("li", { key: scope, class: "soft" }, `All workers (${digits(sizes[scope])})`)),
-    others.length > 0 && h("select", { key: "add", id: "add-stage", "aria-label": "Add a group", value: "", onchange: add },
-      h("option", { key: "none", value: "" }, canary.length ? "Add another group…" : "Choose the first group…"),
-      others.map((group) => h("option", { key: group, value: group }, describe(group)))),
+    others.length > 0 && h("select", { key: "add", id: "add-stage", "aria-label": `Add a ${noun}`, value: "", onchange: add },
+      h("option", { key: "none", value: "" }, canary.length ? `Add another ${noun}…` : `Choose the first ${noun}…`),
+      others.map((stage) => h("option", { key: stage, value: stage }, describe(stage)))),
+    hasMore && hostField(scope),
   ];
+}
+
+function addStage(stage) {
+  const { canary } = here().intent;
+  if (!canary.includes(stage)) change({ canary: [...canary, stage] });
+}
+
+/** Render the field that appends a host which the menu omits. The preview refuses an unknown name. */
+function hostField(service) {
+  const add = ({ target }) => {
+    const name = shortName(target.value.trim(), service);
+    target.value = "";
+    if (name) addStage(`${service}@${name}`);
+  };
+  const onkeydown = (event) => {
+    if (event.key !== "Enter") return;
+    event.preventDefault(); // Enter would start the rollout.
+    add(event);
+  };
+  const label = "Name of another host";
+  return h("input", { key: "host", placeholder: label, "aria-label": label, autocapitalize: "none", onchange: add, onkeydown });
 }
