@@ -47,3 +47,16 @@ def test_a_passed_an_untested_and_a_failed_stage(tars_fleet, new_tab, monkeypatc
         expect(page.locator("main b")).to_have_count(0)
         page.get_by_role("link", name="History", exact=True).click()
         expect(page.get_by_role("main")).to_contain_text(f"busy (2 {SUBJECT}, 0 failed), then idle (no traffic)")
+
+
+def test_a_stage_that_has_counted_nothing_is_marked_as_untested(tars_fleet, new_tab):
+    tars_fleet.join(Api, instance="silent")
+    page = new_tab()
+    with serve_app(create_app(tars_fleet, lambda _: "ann")) as address:
+        page.goto(f"{address}/#api")
+        body = {"scope": "api", "values": {"rate": 2}, "canary": ["silent"], "bake_s": 0}
+        httpx.post(f"{address}/api/rollout", json=body).raise_for_status()
+        completion = page.locator(".rollout-completion")
+        expect(completion).to_be_visible()
+        wait_until(lambda: not tars_fleet.snapshot().overrides("api"))
+        assert completion.locator(".warning").all_inner_texts() == ["no work counted"]

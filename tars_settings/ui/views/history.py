@@ -16,7 +16,7 @@ from tars_settings.fleet.display import (
     format_user,
 )
 from tars_settings.fleet.history import Rollout, RolloutState, Stage, find_restored
-from tars_settings.fleet.rollout import StageWork, format_work
+from tars_settings.fleet.rollout import StageWork, format_work, is_untested
 from tars_settings.fleet.snapshot import FleetSnapshot
 from tars_settings.protocol.legacy.markers import promotion_note
 
@@ -28,7 +28,7 @@ class Tested(Struct, frozen=True):
     """What a canary stage has tested."""
 
     text: str
-    lacks_traffic: bool
+    is_untested: bool
 
 
 class RolloutSummary(Struct, frozen=True):
@@ -117,7 +117,7 @@ def with_tested(entries: Iterable[HistoryEntry], work: Mapping[str, Sequence[Sta
     result = []
     for entry in entries:
         if entry.rollout and entry.rollout.id in work:
-            tested = {it.scope: Tested(format_work(it), it.lacks_traffic) for it in work[entry.rollout.id]}
+            tested = {it.scope: Tested(format_work(it), is_untested(it)) for it in work[entry.rollout.id]}
             entry = replace(entry, rollout=replace(entry.rollout, tested=tested))
         result.append(entry)
     return result

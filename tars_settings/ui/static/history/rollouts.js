@@ -132,7 +132,7 @@ function stageItem({ scope, state, started_at: start, bake_ends_at: end, applied
  * Render what a stage has tested. The subjects come from workers, so they are quoted.
  * @param {Tested} tested
  */
-export const testedWork = ({ text, lacks_traffic: lacksTraffic }) => h("span", { class: lacksTraffic ? "warning" : "soft" }, quote(text));
+export const testedWork = ({ text, is_untested: isUntested }) => h("span", { class: isUntested ? "warning" : "soft" }, quote(text));
 
 const elapsed = (start) => Math.max(0, Date.now() / 1000 - start);
 
