@@ -1,13 +1,14 @@
 """Canary rollouts that the server runs in background threads, so that they outlive the request that started them.
 
 Progress is read from the history, and `Fleet.abort_rollout` stops a rollout from any host. Only what the stages have
-tested is known to this server alone.
+tested, and whether a rollout requires work, is known to this server alone.
 """
 
 import atexit
 import logging
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from functools import partial
@@ -25,7 +26,7 @@ from tars_settings.tracebacks import clear_locals
 MAX_ROLLOUTS = 16
 """The maximum number of rollouts that one server runs at a time. Each needs a thread."""
 MAX_REMEMBERED = 100
-"""For how many rollouts the server remembers what they have tested."""
+"""For how many rollouts the server remembers what they have tested, and that they require work."""
 SHUTDOWN_S = 10.0
 """How long a shutdown waits for the rollbacks. Any canary that remains expires."""
 SHUT_DOWN = "the web UI's server was shut down"
@@ -39,6 +40,8 @@ class RolloutThreads:
         self._threads: list[threading.Thread] = []
         self._starting = threading.Lock()
         """Held until a rollout is in the history, where a repeated request finds it."""
+        self._requiring_work = deque[str](maxlen=MAX_REMEMBERED)
+        """The IDs of the rollouts that this server has started with `require_work`. Guarded by `_starting`."""
         self._is_closed = False
         self._work: dict[str, tuple[StageWork, ...]] = {}
         self._work_lock = threading.Lock()
@@ -62,18 +65,25 @@ class RolloutThreads:
         *,
         canary: Sequence[str],
         bake_s: int,
+        require_work: bool,
         by: str,
         **options: Any,
     ) -> Rollout:
         """Start a rollout, and block until its first stage is stored. Takes the arguments of `Fleet.roll_out`.
 
-        Idempotent: if the same user is already running the same rollout, that one is returned. Raises what
-        `Fleet.roll_out` raises, or HTTPException if the server is running too many rollouts.
+        Idempotent: if the same user is already running the same rollout, that one is returned. Raises PushError
+        instead if work is required, unless that rollout is known to require it. Also raises what `Fleet.roll_out`
+        raises, or HTTPException if the server is running too many rollouts.
         """
         options |= {"canary": canary, "bake_s": bake_s}
         with self._starting:
             fleet.refresh()  # Another process of the same application may have received the first request.
             if running := _find_running(fleet, service, values, parse_groups(service, canary), bake_s, by):
+                if require_work and running.id not in self._requiring_work:
+                    raise PushError(
+                        f"rollout {running.id} is already running with these values, and may not require work",
+                        "stop it, and start again",
+                    )
                 return running
             fleet.check_rollout(service, values, **options)
             self._threads = [thread for thread in self._threads if thread.is_alive()]
@@ -82,7 +92,7 @@ class RolloutThreads:
             if len(self._threads) >= MAX_ROLLOUTS:
                 raise HTTPException(429, f"this server already runs {MAX_ROLLOUTS} rollouts. Stop one, or wait")
             started = Future[Rollout]()
-            roll_out = partial(fleet.roll_out, service, values, by=by, **options)
+            roll_out = partial(fleet.roll_out, service, values, require_work=require_work, by=by, **options)
             # A daemon, because Python would otherwise wait for the whole bake time before it runs the exit handlers.
             thread = threading.Thread(target=self._run, args=(roll_out, started), name="tars-rollout", daemon=True)
             thread.start()
@@ -90,7 +100,10 @@ class RolloutThreads:
             # Exit handlers run in reverse order, and this one must run before the one that closes the fleet.
             atexit.unregister(self.close)
             atexit.register(self.close)
-            return started.result()
+            rollout = started.result()
+            if require_work:
+                self._requiring_work.append(rollout.id)
+            return rollout
 
     def close(self) -> None:
         """Abort and roll back the running rollouts. Blocks for at most `SHUTDOWN_S`. Idempotent."""

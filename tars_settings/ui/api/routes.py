@@ -59,6 +59,7 @@ Key = Annotated[str, Meta(description="The key of a setting, such as `audio.gain
 VALUES = Meta(description="New values by key")
 TEXTS = Meta(description="New values as strings to parse, such as `10m`")
 Unset = Annotated[Sequence[str], Meta(description="Keys to reset to their inherited value or default")]
+RequireWork = Annotated[bool, Meta(description="Abort if a canary stage counts no successful work. Needs `canary`")]
 UndoneEpoch = Annotated[Count, Meta(description="The revision to roll back")]
 SeenEpoch = Annotated[
     Count | None,
@@ -152,12 +153,15 @@ class Routes:
         force: Annotated[bool, Meta(description="Whether the CLI command skips validation")] = False,
         canary: Annotated[Sequence[str], Meta(description="The groups of a rollout, in order")] = (),
         bake_s: Annotated[Count, Meta(description="The bake time of a rollout, in seconds")] = DEFAULT_BAKE_S,
+        require_work: RequireWork = False,
     ) -> PreviewAnswer:
         """Preview a `push` or `rollout` request: return its diff, the affected workers and the equivalent CLI command.
 
         Nothing is pushed, and values are not validated. If the application does not reveal secrets, every secret in the
         request counts as changed. The format of the response is not stable across versions.
         """
+        if require_work and not canary:
+            return PreviewAnswer(error="require_work needs one or more canary groups")
         snapshot = self._fleet.snapshot(scope)
         try:
             if not self._reveal_secrets:
@@ -171,8 +175,9 @@ class Routes:
             return PreviewAnswer(error=error.message)
         if canary and (refusal := describe_refusal(self._fleet, scope, changes, canary, bake_s)):
             return replace(answer, refusal=refusal)
+        changes = replace(changes, reason=reason)
         command = write_command(
-            snapshot, scope, replace(changes, reason=reason), canary, bake_s, expect_epoch, force=force
+            snapshot, scope, changes, canary, bake_s, expect_epoch, force=force, require_work=require_work
         )
         return replace(answer, command=command)
 
@@ -226,6 +231,7 @@ class Routes:
         values: Annotated[Mapping[str, Any], VALUES] = {},
         texts: Annotated[Mapping[str, str | None], TEXTS] = {},
         bake_s: Annotated[Count, Meta(description="How long to monitor each group, in seconds")] = DEFAULT_BAKE_S,
+        require_work: RequireWork = False,
         reason: Annotated[str, Meta(description="Shown in the history")] = "",
         seen_epoch: SeenEpoch = None,
         force: Annotated[bool, Meta(description="Roll out even if validation fails")] = False,
@@ -235,7 +241,8 @@ class Routes:
         changes = parse_changes(self._fleet, self._fleet.snapshot(scope), scope, values, texts)
         require_no_unset(changes)
         options |= {"canary": canary, "bake_s": bake_s, "reason": as_free_text(reason), "force": force}
-        rollout = self._rollouts.start(self._fleet, scope, changes.values, seen_epoch=seen_epoch, **options)
+        options |= {"require_work": require_work, "seen_epoch": seen_epoch}
+        rollout = self._rollouts.start(self._fleet, scope, changes.values, **options)
         return mask_rollout(self._fleet.snapshot(scope), rollout)
 
     def abort(

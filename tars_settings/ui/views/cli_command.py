@@ -32,6 +32,7 @@ def write_command(
     expect_epoch: int | None = None,
     *,
     force: bool = False,
+    require_work: bool = False,
 ) -> Command:
     """Return the command for a push, or for a rollout if there are *canary* groups. It prompts for secrets."""
     values = {key: value for key, value in changes.values.items() if value is not None}
@@ -42,6 +43,8 @@ def write_command(
         push = ["push", shlex.quote(scope), *_format_values(snapshot, scope, changes, secret)]
         if canary:
             push += ["--canary", shlex.quote(",".join(canary)), "--bake", format_exact_duration(bake_s)]
+        if require_work:
+            push.append("--require-work")
         if expect_epoch is not None:
             push += ["--expect-revision", str(expect_epoch)]
         commands.append(push)

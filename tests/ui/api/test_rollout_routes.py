@@ -105,3 +105,36 @@ def test_the_number_of_rollouts_is_limited(client: TestClient, monkeypatch: pyte
     assert client.post("/api/rollout", json=second).status_code == 429
     assert client.post("/api/abort", json={"scope": "app"}).status_code == 200
     wait_until(lambda: client.post("/api/rollout", json=second).status_code == 200)
+
+
+def test_required_work_aborts_an_idle_stage(
+    client: TestClient, apps: list[Live[App]], tars_fleet: InMemoryFleet
+) -> None:
+    client.post("/api/rollout", json=REQUEST | {"bake_s": 0, "require_work": True}).raise_for_status()
+    wait_until(lambda: not tars_fleet.snapshot().rollouts("app")[0].is_active)
+    assert "has counted no work" in tars_fleet.snapshot().rollouts("app")[0].outcome
+    wait_for_limits(apps, 1, 1)
+
+
+def test_a_request_that_requires_work_gets_no_rollout_that_does_not(client: TestClient) -> None:
+    running = client.post("/api/rollout", json=REQUEST).json()
+    response = client.post("/api/rollout", json=REQUEST | {"require_work": True})
+    assert response.status_code == 400
+    assert f"rollout {running['id']} is already running" in response.json()["error"]
+
+
+def test_only_its_own_server_confirms_that_a_rollout_requires_work(
+    client: TestClient, tars_fleet: InMemoryFleet
+) -> None:
+    request = REQUEST | {"require_work": True}
+    running = client.post("/api/rollout", json=request).json()
+    assert client.post("/api/rollout", json=request).json()["id"] == running["id"]
+    other = TestClient(create_app(tars_fleet, get_user), headers={"user": "ann"})
+    assert "may not require work" in other.post("/api/rollout", json=request).json()["error"]
+
+
+def test_work_cannot_be_required_without_a_canary(client: TestClient, tars_fleet: InMemoryFleet) -> None:
+    request = {"scope": "app", "values": {"limit": 9}, "require_work": True}
+    assert client.post("/api/preview", json=request).json()["error"] == "require_work needs one or more canary groups"
+    assert client.post("/api/push", json=request).status_code == 400
+    assert not tars_fleet.snapshot().history("app")

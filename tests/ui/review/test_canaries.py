@@ -1,16 +1,16 @@
 """The choices for a canary rollout in the review panel, in a browser."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Page, Route, expect
 
 from tars_settings.testing import InMemoryFleet
 from tars_settings.ui import create_app
 from tars_settings.ui.views.page_state import MAX_WORKERS
 from tests.support.waiting import wait_until
 from tests.support.web import serve_app
-from tests.ui.actions import control
+from tests.ui.actions import control, push
 from tests.ui.fleets import Crowd, GatewaySettings
 
 
@@ -72,3 +72,37 @@ def test_the_shortest_bake_is_two_minutes(tars_fleet: InMemoryFleet, address: st
     tars_fleet.join(GatewaySettings, groups=["canary"])
     choose_canary(tab, address)
     assert tab.get_by_label("Bake time").select_option(index=0) == ["120"]
+
+
+def test_the_checkbox_rolls_back_an_idle_canary_and_the_page_says_why(
+    tars_fleet: InMemoryFleet, address: str, new_tab: Callable[[], Page]
+) -> None:
+    def skip_bake(route: Route) -> None:
+        route.continue_(post_data=route.request.post_data_json | {"bake_s": 0})
+
+    live = tars_fleet.join(GatewaySettings, instance="kitchen")
+    page = new_tab()
+    page.route("**/api/rollout", skip_bake)
+    choose_canary(page, address)
+    command, checkbox = page.get_by_role("form").locator("code"), page.get_by_role("checkbox", name="Require work")
+    expect(command).to_have_text("tars-settings push gateway poll_s=5 --canary kitchen --bake 10m")
+    assert checkbox.is_visible()
+    expect(checkbox).not_to_be_checked()
+    checkbox.check()
+    expect(command).to_have_text("tars-settings push gateway poll_s=5 --canary kitchen --bake 10m --require-work")
+    page.get_by_role("button", name="Start rollout").click()
+    expect(page.locator(".rollout-failure")).to_contain_text("gateway@kitchen has counted no work")
+    expect(page.locator(".rollout-failure")).to_contain_text("live.track")
+    wait_until(lambda: live.current.poll_s == 60)
+
+
+def test_the_checkbox_has_no_effect_without_a_stage(tars_fleet: InMemoryFleet, address: str, tab: Page) -> None:
+    live = tars_fleet.join(GatewaySettings, instance="kitchen")
+    choose_canary(tab, address)
+    tab.get_by_role("checkbox", name="Require work").check()
+    tab.get_by_role("button", name="Remove kitchen").click()
+    expect(tab.get_by_text("would get the full change")).to_be_visible()
+    tab.get_by_role("radio", name="Now").check()
+    push(tab)
+    expect(tab.get_by_role("status")).to_contain_text("applied it")
+    assert live.current.poll_s == 5

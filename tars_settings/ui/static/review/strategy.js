@@ -65,7 +65,15 @@ export function strategyFields(state) {
     selected === "canary" && [
       stages(state),
       durationMenu("bake", "Bake time", BAKE_TIMES_S, (text) => `Bake each ${canaryNoun(targets)} for ${text}`),
+      requireWorkCheckbox(),
     ]);
+}
+
+function requireWorkCheckbox() {
+  const onchange = ({ target }) => change({ requiresWork: target.checked });
+  return h("label", { key: "require-work", class: "require-work" },
+    h("input", { type: "checkbox", checked: here().intent.requiresWork, onchange }),
+    h("span", {}, "Require work", h("span", { class: "soft" }, ": roll back if a stage counts no successful work")));
 }
 
 function durationMenu(name, label, choices, describe) {

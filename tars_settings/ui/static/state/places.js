@@ -16,7 +16,7 @@ const create = () => ({
    */
   edits: { __proto__: null }, // No prototype, because `constructor` is a valid key.
   /** The reason and TTL of the next push. If `isCanary`, it is a rollout to the `canary` scopes, with a `bake` time. */
-  intent: { reason: "", duration: "0", isCanary: false, canary: [], bake: "600" },
+  intent: { reason: "", duration: "0", isCanary: false, canary: [], bake: "600", requiresWork: false },
   /** The most recently discarded edits, kept until the next edit. */
   discarded: null,
   /** The last push: its in-flight `edits` and the server's response. `isUnanswered` means that the response was lost. */
