@@ -15,8 +15,8 @@ from tars_settings.protocol.store import JournalStore
 
 
 def can_count_work(status: Status) -> bool:
-    """Return whether a worker runs 0.9.0 or later. The first releases report no version."""
-    return bool(status.release) and not re.match(r"0\.[0-8]\.", status.release)
+    """Return whether a worker runs 0.9.0 or later."""
+    return not re.match(r"0\.[0-8]\.", status.release)
 
 
 def is_on_first_entry_version(status: Status) -> bool:
