@@ -443,6 +443,7 @@ def test_require_work_rolls_back_an_idle_stage(ann: Person, canary: Live[Any], r
     with during_the_bake_time(lambda: serve(canary, good=requests)):
         output = ann.type("push", "stt-worker", VALUE, "--canary", "canary", "--require-work", exit_code=exit_code)
     assert ("stt-worker@canary has counted no work" in output) == (canary.current == before) == (not requests)
+    assert ("aborted and rolled back" in output) == (not requests)
 
 
 def test_require_work_without_a_canary_pushes_nothing(ann: Person, canary: Live[Any]) -> None:

@@ -25,10 +25,10 @@ def describe_missing_work(work: StageWork, workers: Collection[Worker]) -> str:
     if work.subjects:
         return f"has counted no successful work: {_format_subjects(work.subjects)}{_format_sample(work)}"
     if not any(can_count_work(worker.status) for worker in workers):
-        return "needs tars-settings 0.9.0 or later to count work with `live.track`"
+        return "needs tars-settings 0.9.0 or later to count work with live.track()"
     if not any(worker.status.answers for worker in workers):
-        return "has queries turned off, so it cannot report what `live.track` counts"
-    return "has counted no work: none has arrived, or the application does not wrap it in `live.track`"
+        return "has queries turned off, so it cannot report what live.track() counts"
+    return "has counted no work: none has arrived, or the application does not wrap it in live.track()"
 
 
 def _format_subjects(subjects: dict[str, Tally]) -> str:

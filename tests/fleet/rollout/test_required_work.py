@@ -86,7 +86,7 @@ def test_a_stage_that_counts_nothing_names_track(tars_fleet, other, model, cause
     tars_fleet.join(model, instance="c1")
     outcome = roll_out(tars_fleet, c1=idle).rollout.outcome
     assert cause in outcome
-    assert "`live.track`" in outcome
+    assert "live.track()" in outcome
     assert other.current.rate == 1
 
 
