@@ -11,8 +11,9 @@ from tars_settings.connection.runtime import Runtime
 from tars_settings.connection.transport import Transport
 from tars_settings.errors import BrokerError
 from tars_settings.protocol.crypto import FleetKey
-from tars_settings.protocol.events import Disconnected, Event, OtherReceived, Received, Subscribed
+from tars_settings.protocol.events import Disconnected, OtherReceived, QuietRequired, Received, Subscribed
 from tars_settings.protocol.gossip.catchup import CatchUp, Pass, lacks_lines
+from tars_settings.protocol.gossip.wildcard_read import QUIET_S, Step, WildcardReads
 from tars_settings.protocol.names import Topics, scopes_above, service_of
 from tars_settings.protocol.store import JournalStore
 
@@ -65,15 +66,16 @@ def _read_servers(
             connection.open(CONNECT_TIMEOUT_S)
         # A wildcard finds the scopes. Some brokers truncate its messages, so the journals are then read by topic (N1).
         held = []
+        reads = {connection: WildcardReads(topics) for connection in connections}
         for connection in connections:
-            connection.subscribe([topics.journal("+", "+")])
-            held.append(_read(connection, JournalStore(fleet_key, topics, ())))
+            connection.subscribe(reads[connection].begin([topics.journal("+", "+")]))
+            held.append(_read(connection, JournalStore(fleet_key, topics, ()), reads[connection]))
         readable = _readable_scopes(held, fleet_key, topics)
         for connection, messages in zip(connections, held, strict=True):
             if topics.trust in messages:  # Otherwise the read would have no end marker, and would time out again.
                 store = JournalStore(fleet_key, topics, readable)
                 store.add(topics.trust, messages[topics.trust])
-                messages.update(_read(connection, store))
+                messages.update(_read(connection, store, reads[connection]))
     return held
 
 
@@ -82,19 +84,22 @@ def _readable_scopes(held: Iterable[Messages], fleet_key: FleetKey, topics: Topi
     return [scope for scope in scopes if fleet_key.keys_for(service_of(scope))]
 
 
-def _read(connection: Transport, store: JournalStore) -> dict[str, bytes]:
+def _read(connection: Transport, store: JournalStore, reads: WildcardReads) -> dict[str, bytes]:
     """Return the latest message on each topic of a store, and of earlier subscriptions. Raises BrokerError."""
     messages = {}
     catch_up = CatchUp(Pass.ALL, store, time.monotonic())
+    if reads.is_broker_late:
+        catch_up.require_quiet(QUIET_S, time.monotonic())
     while not catch_up.has_read_everything and time.monotonic() < catch_up.deadline_s:
-        for subscription in catch_up.next_subscriptions():
+        for subscription in catch_up.next_subscriptions(time.monotonic()):
             connection.subscribe(subscription.topics)
-        for event in connection.poll(max(0.0, catch_up.deadline_s - time.monotonic())):
+        for event in connection.poll(max(0.0, catch_up.next_timer_s - time.monotonic())):
             if isinstance(event, Disconnected):
                 raise BrokerError(f"{connection.server} closed the connection: {event.reason}")
             if isinstance(event, Received):
                 messages[event.topic] = event.payload
-            _advance(catch_up, event)
+            for step in reads.handle(event, store):
+                _advance(catch_up, step)
     if catch_up.is_truncated:
         raise BrokerError(f"{connection.server} is not responding")
     if catch_up.denied:
@@ -102,13 +107,15 @@ def _read(connection: Transport, store: JournalStore) -> dict[str, bytes]:
     return messages
 
 
-def _advance(catch_up: CatchUp, event: Event) -> None:
-    match event:
+def _advance(catch_up: CatchUp, step: Step) -> None:
+    match step:
         case Subscribed():
-            catch_up.on_subscribed(event, time.monotonic())
+            catch_up.on_subscribed(step, time.monotonic())
+        case QuietRequired(quiet_s):
+            catch_up.require_quiet(quiet_s, time.monotonic())
         case Received(topic) if catch_up.store.accepts(topic):
-            catch_up.on_received(event, time.monotonic())
-        case Received(retained=retained):
+            catch_up.on_received(step, time.monotonic())
+        case Received(retained=retained) | OtherReceived(retained):
             catch_up.on_other_received(OtherReceived(retained), time.monotonic())
 
 

@@ -10,13 +10,23 @@ from tars_settings.connection.handler import Subscriptions
 from tars_settings.connection.problems import DROPPED_MESSAGES, INCOMPLETE_READ
 from tars_settings.errors import BrokerError
 from tars_settings.progress import blocking_step
-from tars_settings.protocol.events import CatchUpRequested, Disconnected, Event, ScopesAdded, TakenBack, Written
+from tars_settings.protocol.events import (
+    CatchUpRequested,
+    Disconnected,
+    Event,
+    QuietRequired,
+    ScopesAdded,
+    TakenBack,
+    Written,
+)
 from tars_settings.protocol.gossip.catchup import MAX_DURATION_S, RETRY_INTERVAL_S
-from tars_settings.protocol.gossip.wildcard_read import WildcardReads
+from tars_settings.protocol.gossip.wildcard_read import LONG_QUIET_S, BypassPeer, Flush, Reconnect, Step, WildcardReads
 from tars_settings.protocol.signed_lines import SignedLine
 
 SHORT_READS_TO_FAIL = 2
 """A broker that has lost the trust document sends no marker either, but the first catch-up repairs that."""
+LONG_READ_ATTEMPTS = 3
+"""A reconnect ends a wait for late messages, which must then start over."""
 
 
 class _ReadProgress(NamedTuple):
@@ -33,7 +43,7 @@ class OperatorClient(Client):
     def __init__(self, *arguments: Any) -> None:
         """Take the arguments of `Client`."""
         super().__init__(*arguments)
-        self._wildcards = WildcardReads(self.peer.store.topics.trust)
+        self._wildcards = WildcardReads(self.peer.store.topics)
         self._next_reread_s = 0.0
         """When to repeat a short read unasked, on the runtime's monotonic clock."""
 
@@ -41,6 +51,11 @@ class OperatorClient(Client):
     def is_read_incomplete(self) -> bool:
         """Whether the last catch-up was truncated, or the wildcards lack their marker (R4, R8)."""
         return self.peer.is_truncated or self._count_short_reads() > 0
+
+    @property
+    def is_broker_late(self) -> bool:
+        """Whether the broker has been seen to send retained messages late (R9)."""
+        return self._wildcards.is_broker_late
 
     def _count_short_reads(self) -> int:
         """Return how many reads in a row have lacked a marker, or 0 while the broker has none to send."""
@@ -68,7 +83,32 @@ class OperatorClient(Client):
             raise BrokerError(DROPPED_MESSAGES)
         return time.monotonic() - start_s
 
-    def _read(self, timeout_s: float, topics: tuple[str, ...], max_duration_s: float, *, is_retried: bool) -> None:
+    def finish_reading(self, timeout_s: float) -> None:
+        """Block until the fleet is read as completely as it can be. Call this before a step that cannot be undone.
+
+        Returns at once if the last read was complete, and the broker is not late. Raises as `catch_up` does.
+        """
+        with self.signal.lock:
+            if self.is_closed:
+                return
+            if self.is_read_incomplete or self.peer.is_catching_up or not self.peer.is_connected:
+                self.catch_up(timeout_s)
+            if self.is_broker_late and self.peer.last_quiet_s < LONG_QUIET_S:
+                self._wait_for_late_messages(timeout_s)
+
+    @blocking_step("Waiting for late messages from the broker")
+    def _wait_for_late_messages(self, timeout_s: float) -> None:
+        for _ in range(LONG_READ_ATTEMPTS):
+            self._read(timeout_s, (), MAX_DURATION_S, is_retried=True, quiet_s=LONG_QUIET_S)
+            if self._count_short_reads():
+                raise BrokerError(DROPPED_MESSAGES)
+            if self.peer.last_quiet_s >= LONG_QUIET_S:
+                return
+        raise BrokerError("the connection was lost repeatedly while waiting for late messages", "try again")
+
+    def _read(
+        self, timeout_s: float, topics: tuple[str, ...], max_duration_s: float, *, is_retried: bool, quiet_s: float = 0
+    ) -> None:
         start_s = time.monotonic()
         retry_s = timeout_s if self.runtime.retry_s is None else self.runtime.retry_s
         retry_until_s = start_s + min(retry_s, max_duration_s)
@@ -77,7 +117,7 @@ class OperatorClient(Client):
             completed_before = self.peer.completed_catch_ups
             self.skip_backoff()
             self.hurry_until(retry_until_s)
-        self.send(CatchUpRequested(topics))
+        self.send(CatchUpRequested(topics), QuietRequired(quiet_s))
 
         with self.signal.lock:
             while self.peer.completed_catch_ups == completed_before:
@@ -94,7 +134,8 @@ class OperatorClient(Client):
                 self._wait_for_progress(end_s)
             if self.peer.completed_catch_ups == completed_before or self.peer.is_truncated:
                 stall = f"{self.server} is not responding: {INCOMPLETE_READ}"
-                raise BrokerError(self.connect_problem or (DROPPED_MESSAGES if self._wildcards.lacks_marker else stall))
+                cause = DROPPED_MESSAGES if self._wildcards.suspects_full_queue else stall
+                raise BrokerError(self.connect_problem or cause)
 
     def _wait_for_progress(self, end_s: float) -> None:
         seen = self._read_progress()
@@ -160,9 +201,23 @@ class OperatorClient(Client):
         if isinstance(event, CatchUpRequested) and self._session:
             self._subscribe_wildcards(self._session, may_repeat=True)  # First, so that the catch-up outlasts the read.
         with self.signal.lock:
-            for_peer = self._wildcards.filter(event)
-        if for_peer:
-            super()._handle(for_peer)
+            steps = self._wildcards.handle(event, self.peer.store)
+        for step in steps:
+            self._take_step(step)
+
+    def _take_step(self, step: Step) -> None:
+        match step:
+            case BypassPeer(message):
+                self._handler.receive(message)
+            case Flush() if self._session:
+                for topic in filter(self._may_subscribe, self._handler.optional_topics()):
+                    self._session.connection.subscribe([topic])  # It has no retained message.
+            case Reconnect(cause):
+                with self.signal.lock:  # A waiting caller would give up between the two.
+                    super()._handle(cause)
+                    self.skip_backoff()
+            case Event():
+                super()._handle(step)
 
     def _subscribe(self, session: Subscriptions) -> None:
         self._subscribe_wildcards(session, may_repeat=False)

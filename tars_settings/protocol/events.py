@@ -84,6 +84,12 @@ class CatchUpRequested(Event, frozen=True):
     topics: tuple[str, ...] = ()
 
 
+class QuietRequired(Event, frozen=True):
+    """The broker sends retained messages late, so the current catch-up must see none for *quiet_s* (R9)."""
+
+    quiet_s: float
+
+
 class TimerElapsed(Event, frozen=True):
     """The clock has reached `Peer.next_timer_s`."""
 

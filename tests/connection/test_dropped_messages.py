@@ -4,15 +4,20 @@ import socket
 import subprocess
 import threading
 from contextlib import suppress
+from unittest.mock import patch
 
 import pytest
 
 from tars_settings import BrokerError
+from tars_settings.config import DEFAULT_TOPIC_PREFIX
+from tars_settings.connection.mqtt import Connection
+from tars_settings.fleet import session
 from tars_settings.protocol.events import Received
-from tars_settings.protocol.gossip.catchup import RETRY_INTERVAL_S, TIMEOUT_S
+from tars_settings.protocol.gossip.catchup import MAX_DURATION_S, RETRY_INTERVAL_S, TIMEOUT_S
+from tars_settings.testing.clock import FakeClock
 from tests.support.command_line import Person
 from tests.support.large_reads import check_large_reads, invent_workers, retain
-from tests.support.limited_broker import PUBLISH, SUBACK
+from tests.support.limited_broker import PUBLISH, SUBACK, limit
 from tests.support.runtimes import SkippingClock, call_when_idle
 from tests.support.servers import packet, read_packet, serve
 from tests.support.waiting import wait_until
@@ -93,21 +98,61 @@ def test_a_command_fails_without_a_partial_result(fleet, queue, tmp_path, monkey
     assert not (tmp_path / "backup").exists()
 
 
-def test_the_error_is_the_same_if_acknowledgements_are_dropped_too(fleet, queue, set_runtime):
-    def time_out(_):
-        if len(statuses) >= queue.limit:
-            clock.skipped_s = TIMEOUT_S
+@pytest.mark.parametrize("is_live", [False, True])
+def test_the_error_is_the_same_and_prompt_if_acknowledgements_are_dropped_too(fleet, queue, set_runtime, is_live):
+    class Stalling(Connection):
+        """Once the queue is full, the timeout passes second by second, and then time stands still."""
 
-    class Counting(call_when_idle(time_out)):
         def poll(self, timeout_s):
+            if len(messages) >= queue.limit and clock.monotonic() < deadline_s:
+                clock.advance(1)
+                return [Received(messages[-1].topic, messages[-1].payload)] if is_live else []
             events = super().poll(timeout_s)
-            statuses.extend(event for event in events if isinstance(event, Received))
+            messages.extend(event for event in events if isinstance(event, Received))
             return events
 
-    clock, statuses, queue.drops_everything = SkippingClock(), [], True
-    set_runtime(f"mqtt://127.0.0.1:{queue.port}", clock=clock, transport=Counting)
-    with pytest.raises(BrokerError, match=ERROR):
+    clock, messages, queue.drops_everything = FakeClock(), [], True
+    deadline_s = clock.monotonic() + TIMEOUT_S + 1
+    set_runtime(f"mqtt://127.0.0.1:{queue.port}", clock=clock, transport=Stalling)
+    with patch.object(session, "TIMEOUT_S", MAX_DURATION_S), pytest.raises(BrokerError, match=ERROR):
         fleet.operator(port=queue.port).open()
+
+
+def test_messages_that_the_broker_holds_back_after_a_large_read_are_fetched_without_a_repair(fleet, queue, set_runtime):
+    class HoldingBack(Connection):
+        """After the marker, retained messages wait for the next subscription, as on mosquitto with a full socket."""
+
+        has_marker = is_flushed = False
+
+        def subscribe(self, topics, **options):
+            self.is_flushed = self.has_marker
+            super().subscribe(topics, **options)
+
+        def poll(self, timeout_s):
+            events, held[:] = [*held, *super().poll(timeout_s)], []
+            passed = []
+            for event in events:
+                is_retained = isinstance(event, Received) and event.retained
+                (held if is_retained and self.has_marker and not self.is_flushed else passed).append(event)
+                self.has_marker |= is_retained and event.topic.endswith("/_trust")
+            return passed
+
+    held = []
+    set_runtime(fleet.broker.url, clock=FakeClock(), transport=HoldingBack)  # No repair or timeout is ever due.
+    with fleet.operator() as operator:
+        assert (len(operator.workers()), operator.problems) == (WORKERS, ())
+
+
+@pytest.mark.parametrize("denial", ["unreadable", "denied"])
+def test_an_acl_without_the_markers_filter_still_tells_a_short_read_from_a_complete_one(fleet, queue, denial):
+    marker_filter = f"{DEFAULT_TOPIC_PREFIX}/+"
+    with_length = chr(len(marker_filter)) + marker_filter  # As in a packet, so that no longer filter matches.
+    with limit(queue.port, **{denial: with_length}) as port:
+        with pytest.raises(BrokerError, match=ERROR):
+            fleet.operator(port=port).open()
+        queue.limit = 2 * WORKERS
+        with fleet.operator(port=port) as operator:
+            assert (len(operator.workers()), operator.problems) == (WORKERS, ())
 
 
 def test_watch_reports_a_short_read_and_its_end(fleet, queue, tmp_path):

@@ -1,5 +1,6 @@
 """Catch-up: reading all retained messages from the broker (PROTOCOL section 6). The guides call it a resync."""
 
+import math
 from collections.abc import Iterable, Iterator, Mapping
 from enum import Enum
 
@@ -56,15 +57,20 @@ class CatchUp:
     Messages are merged into a copy of the peer's store, which replaces the original when the pass finishes. Settings
     therefore change at most once (R6), and a new trust document takes effect together with its journals (T4).
 
-    MQTT does not signal the last retained message, but brokers deliver in order. The pass therefore requests the trust
-    document again as an end marker: if no other retained message precedes the marker, the read is complete (R3).
+    MQTT does not signal the last retained message, so the pass requests the trust document again as an end marker: if
+    no other retained message precedes the marker, the read is complete (R3). On a broker that does not deliver in
+    order, the pass first waits until the retained messages have stopped (R9).
     """
 
     def __init__(self, kind: Pass, store: JournalStore, now_s: float, known: Mapping[str, frozenset[str]] = {}) -> None:
         """Start a pass that skips the topics in *known*, which maps each to the ids of its retained lines."""
         self.kind = kind
         self.store = store
-        self.started_s = self.progress_s = now_s
+        self.started_s = self._last_progress_s = now_s
+        self.quiet_s = 0.0
+        """How long no retained message must arrive before the pass requests its end marker."""
+        self._quiet_until_s: float | None = None
+        """The end of that wait, while it lasts."""
         self.has_read_everything = False
         self.known = known
         self.retained_ids = dict(self.known)
@@ -83,10 +89,20 @@ class CatchUp:
         """How many retained copies of the trust document the subscriptions of R2 have yet to deliver."""
         self._has_trust_arrived = False
         """Whether all subscriptions are acknowledged, and the trust document that they requested has arrived."""
-        self._awaits_end_marker = False
-        """Whether the end marker was requested and has not arrived yet."""
+        self._end_marker_due: set[type[Subscribed | Received]] = set()
+        """What a requested end marker still lacks. Without its acknowledgement, a copy may be an earlier one."""
         self._is_marker_stale = False
         """Whether another retained message has arrived since the end marker was requested."""
+
+    @property
+    def progress_s(self) -> float:
+        """When the pass last made progress, or when its wait for quiet will end."""
+        return self._last_progress_s if self._quiet_until_s is None else self._quiet_until_s
+
+    @property
+    def next_timer_s(self) -> float:
+        """When the pass must be advanced even without a message."""
+        return min(self.deadline_s, math.inf if self._quiet_until_s is None else self._quiet_until_s)
 
     @property
     def deadline_s(self) -> float:
@@ -118,16 +134,30 @@ class CatchUp:
         """Extend a full pass to more scopes, with their cached *messages*. It requests no journal a second time."""
         self.store = self.store.copy(scopes)
         self.store.load(messages)
-        self.progress_s = now_s
+        self._last_progress_s = now_s
         self._requested.discard(self.store.topics.trust)  # An end marker that is already in flight comes too early.
         self._requested_for = None
 
-    def next_subscriptions(self) -> Iterator[Subscribe]:
+    def require_quiet(self, quiet_s: float, now_s: float) -> None:
+        """Delay the end marker until no retained message has arrived for at least *quiet_s* (R9)."""
+        self.quiet_s = max(self.quiet_s, quiet_s)
+        self._postpone_end(now_s)
+
+    def _postpone_end(self, now_s: float) -> None:
+        self._is_marker_stale = True
+        if self.quiet_s:
+            self._quiet_until_s = now_s + self.quiet_s
+
+    def next_subscriptions(self, now_s: float) -> Iterator[Subscribe]:
         """Yield the subscriptions to send next (R2, R3)."""
         trust = self.store.topics.trust
+        if self._quiet_until_s is not None and now_s >= self._quiet_until_s:
+            self._quiet_until_s, self._last_progress_s = None, now_s
+        is_quiet = self._quiet_until_s is None
         if new := self._take_new_topics():
             self._unacked.update(new)
-            self._has_trust_arrived = self._awaits_end_marker = self.has_read_everything = False
+            self._has_trust_arrived = self.has_read_everything = False
+            self._end_marker_due.clear()
             self._trust_copies_due += 1 + (trust in new)
             if trust in new:
                 # The document arrives before the next SUBACK, so a slow one is never mistaken for a missing one.
@@ -135,11 +165,11 @@ class CatchUp:
                 new.remove(trust)
             new.append(trust)
             yield from (Subscribe(tuple(new[i : i + TOPICS_PER_PACKET])) for i in range(0, len(new), TOPICS_PER_PACKET))
-        elif self._has_trust_arrived and not (self._awaits_end_marker or self.has_read_everything):
+        elif self._has_trust_arrived and is_quiet and not (self._end_marker_due or self.has_read_everything):
             if self._is_confirmed():
                 self.has_read_everything = True
             else:
-                self._awaits_end_marker, self._is_marker_stale = True, False
+                self._end_marker_due, self._is_marker_stale = {Subscribed, Received}, False
                 yield Subscribe((trust,))
 
     def _take_new_topics(self) -> list[str]:
@@ -164,21 +194,29 @@ class CatchUp:
     def on_subscribed(self, event: Subscribed, now_s: float) -> None:
         """Record a subscription's acknowledgement. The pass does not wait for denied topics."""
         if not self._unacked.isdisjoint(event.topics):
-            self.progress_s = now_s
+            self._last_progress_s = now_s
             self._unacked.difference_update(event.topics)
             if not (self._unacked or self._trust_copies_due):  # MQTT lets retained messages precede the SUBACK.
                 self._has_trust_arrived = self.store.topics.trust in self.retained_ids
         self.denied.update({topic: event.advice for topic in event.denied if topic in self._requested})
+        if event.topics == (self.store.topics.trust,):
+            self._add_to_end_marker(event)
+
+    def _add_to_end_marker(self, part: Subscribed | Received) -> None:
+        if self._end_marker_due == {type(part)}:
+            self.has_read_everything = not self._is_marker_stale
+        self._end_marker_due.discard(type(part))
 
     def on_other_received(self, event: OtherReceived, now_s: float) -> None:
         """Record the arrival of a message that does not belong in the store."""
         self._record_progress(now_s, is_retained=event.retained)
-        self._is_marker_stale |= event.retained
+        if event.retained:
+            self._postpone_end(now_s)
 
     def _record_progress(self, now_s: float, *, is_retained: bool) -> None:
         """Extend the deadline if a message that the pass awaits may be queued behind the one received (R4)."""
-        if not self.has_read_everything and (is_retained or self._unacked or self._awaits_end_marker):
-            self.progress_s = now_s
+        if not self.has_read_everything and (is_retained or self._unacked or self._end_marker_due):
+            self._last_progress_s = now_s
 
     def on_received(self, event: Received, now_s: float) -> None:
         """Merge a message into the copy of the store."""
@@ -188,14 +226,14 @@ class CatchUp:
             # A live message that precedes the SUBACK is delivered again afterwards if the broker retained it.
             record_retained(self.retained_ids, event.topic, ids)
         if event.topic != self.store.topics.trust:
-            self._is_marker_stale |= event.retained
+            if event.retained:
+                self._postpone_end(now_s)
             return
         is_readable = ids or not event.payload or self.store.cipher.decrypt(event.topic, event.payload)
         self.has_foreign_trust = not is_readable
         self._trust_copies_due = max(0, self._trust_copies_due - event.retained)
-        if self._awaits_end_marker and event.retained:
-            self._awaits_end_marker = False
-            self.has_read_everything = not self._is_marker_stale
+        if event.retained:
+            self._add_to_end_marker(event)
         self._has_trust_arrived = bool(ids) and not self._unacked
 
     def lost_topics(self) -> list[str]:

@@ -1,88 +1,204 @@
-"""Noticing that the broker has dropped the tail of an operator's wildcard read (PROTOCOL rule R8).
+"""Noticing that the broker drops or delays the tail of an operator's wildcard read (PROTOCOL rules R8 and R9).
 
-A broker with a full queue drops retained messages silently, and the end marker of a catch-up arrives all the same,
-because it is requested later. So the wildcards' own packet ends with the trust topic, whose copy is dropped with the
-tail. That copy is the *marker*. The peer never sees it, because it would take it for its own.
+A catch-up's end marker shows neither: it is requested when a full queue has room again, and some brokers serve it
+while they still look up wildcards. So the wildcards' own packet ends with a wildcard for the trust topic. That copy of
+the trust document is the *marker*, and is dropped or delayed with the tail.
 
-A broker sends a packet's retained messages either before or after its acknowledgement, and in any order, but never
-across another acknowledgement. So the read is short if either of these two stretches is large and has no copy.
+An ordered broker sends a packet's retained messages before or after its acknowledgement (SUBACK), but never across
+another one. The read is *short* if either of these two stretches is large and has no copy. The broker is *late* if the
+next SUBACK overtakes a message.
 """
 
 from collections.abc import Iterable
 from enum import Enum, auto
 
-from tars_settings.protocol.events import Event, Received, Subscribed
+from msgspec import Struct
+
+from tars_settings.protocol.events import (
+    Disconnected,
+    Event,
+    OtherReceived,
+    QuietRequired,
+    Received,
+    ScopesAdded,
+    Subscribed,
+    TimerElapsed,
+)
+from tars_settings.protocol.names import Topics
+from tars_settings.protocol.store import JournalStore
 
 MIN_LARGE_READ = 900
-"""Just below mosquitto's default queue. A smaller read that lacks its marker is taken to be complete."""
+"""Just below mosquitto's default queue. A smaller read is never short."""
+MIN_SOCKET_FILLING_READ = 100
+QUIET_S = 1.0
+"""How long a read from a late broker waits for another retained message."""
+LONG_QUIET_S = 4.0
+"""The same, before a backup or a change that cannot be undone."""
 
 
-class _Phase(Enum):
+class BypassPeer(Struct, frozen=True):
+    """Deliver a message without telling the peer, which would take it for progress (R4)."""
+
+    message: Received
+
+
+class Flush(Struct, frozen=True):
+    """Send any subscription. After a full socket, mosquitto holds back retained messages until the next one."""
+
+
+class Reconnect(Struct, frozen=True):
+    """Connect again at once, and do not report the lost connection as a failure."""
+
+    cause: Disconnected
+
+
+Step = Event | BypassPeer | Flush | Reconnect
+"""An event is to be handled as usual."""
+
+
+class _State(Enum):
     IDLE = auto()
     SENT = auto()
-    ACKNOWLEDGED = auto()
+    READING = auto()
+    DENIED = auto()
+    JUDGED = auto()
+    OVERDUE = auto()
 
 
 class WildcardReads:
-    """Follows an operator's wildcard subscriptions, one packet at a time."""
+    """Follows an operator's wildcard subscriptions, one packet at a time, and decides what its client must do.
 
-    def __init__(self, trust_topic: str) -> None:
-        self._trust_topic = trust_topic
-        self._packet: tuple[str, ...] = ()
-        self._phase = _Phase.IDLE
-        self._messages = 0
-        """How many retained messages have arrived since the last acknowledgement."""
-        self._has_copy = False
-        """Whether the trust document is among them."""
+    =======  ===============================  ======================================================================
+    State    Meaning                          Ends with
+    =======  ===============================  ======================================================================
+    SENT     the packet awaits its SUBACK     that SUBACK: READING, DENIED, or JUDGED if the read is short already
+    READING  the marker is due                the marker: JUDGED; the next SUBACK: IDLE if short, or else OVERDUE
+    DENIED   the marker's filter was denied   the next SUBACK: IDLE. A large read is short, and so gets repeated
+    JUDGED   more messages may follow         the next SUBACK: IDLE
+    OVERDUE  the marker is late, or was lost  the trust document: IDLE. Retained, it was late; live, it is a repair
+    IDLE     the wildcards are served         `begin`: SENT
+    =======  ===============================  ======================================================================
+
+    In the last two states, a retained message that only a wildcard has requested also shows that the broker is late.
+    """
+
+    def __init__(self, topics: Topics) -> None:
         self.short_reads = 0
         """How many reads in a row have lacked their marker. The first may only mean that the broker had none."""
+        self.is_broker_late = False
+        """Once true, every read of new topics waits until it is quiet, because the order varies between reads."""
+        self._topics = topics
+        self._marker_filter = f"{topics.prefix}/+"
+        """Replaced by the exact trust topic if the broker denies it."""
+        self._is_filter_settled = False
+        self._packet: tuple[str, ...] = ()
+        self._state = _State.IDLE
+        self._messages = 0
+        """How many retained messages have arrived since the last SUBACK."""
+        self._has_early_copy = False
+        """Whether the trust document has preceded the packet's SUBACK. It may answer an earlier subscription."""
 
     @property
     def is_reading(self) -> bool:
-        """Whether it is not known yet how the latest read has ended."""
-        return self._phase is not _Phase.IDLE
+        """Whether it is not known yet if the latest read is short."""
+        return self._state in (_State.SENT, _State.READING, _State.DENIED)
 
     @property
-    def lacks_marker(self) -> bool:
-        """Whether a large read still lacks its marker. A full queue can also drop the acknowledgement that ends it."""
-        return self.is_reading and self._messages >= MIN_LARGE_READ and not self._has_copy
+    def suspects_full_queue(self) -> bool:
+        """Whether the last read was short, or would be if it ended now. A full queue can drop SUBACKs too."""
+        return self.short_reads > 0 or self._lacks_marker
+
+    @property
+    def _lacks_marker(self) -> bool:
+        has_copy = self._state is _State.SENT and self._has_early_copy
+        return self.is_reading and self._messages >= MIN_LARGE_READ and not has_copy
 
     def begin(self, wildcards: Iterable[str]) -> tuple[str, ...]:
         """Return the packet to send."""
-        self._packet = (*sorted(wildcards), self._trust_topic)
-        self._phase, self._messages, self._has_copy = _Phase.SENT, 0, False
+        self._packet = (*sorted(wildcards), self._marker_filter)
+        self._state, self._messages, self._has_early_copy = _State.SENT, 0, False
         return self._packet
 
-    def filter(self, event: Event) -> Event | None:
-        """Take note of an event, and return it as the peer must see it. None for the marker."""
-        if self.is_reading and isinstance(event, Subscribed):
-            return self._on_subscribed(event)
-        if self.is_reading and isinstance(event, Received) and event.retained:
-            if event.topic != self._trust_topic:
-                self._messages += 1
-            elif self._phase is _Phase.SENT:
-                self._has_copy = True  # It may also answer an earlier subscription of the peer.
-            else:
-                self._end(is_short=False)
-                return None
-        return event
+    def handle(self, event: Event, store: JournalStore) -> list[Step]:
+        """Return the steps to take for an event, in order. *store* is the peer's."""
+        match event:
+            case Subscribed(topics) if self._state is _State.SENT and topics == self._packet:
+                return self._on_own_suback(event)
+            case Subscribed():
+                self._on_other_suback()
+            case Received(topic) if topic == self._topics.trust:
+                return self._on_trust(event)
+            case Received(topic, _, retained) if topic.rpartition("/")[0] == self._topics.prefix:
+                # Another program's message matches the marker's filter. A retained one takes time on a slow link.
+                return [OtherReceived(retained=False) if retained else TimerElapsed()]
+            case Received(topic):
+                return self._on_message(event, is_for_peer=store.accepts(topic))
+            case ScopesAdded() if self.is_broker_late:
+                return [event, QuietRequired(QUIET_S)]
+            case Disconnected() if self._state is _State.SENT and not self._is_filter_settled:
+                # Some brokers deny a filter by closing the connection. If that was chance, a late one would now hide.
+                self._marker_filter, self._is_filter_settled, self.is_broker_late = self._topics.trust, True, True
+                return [Reconnect(event)]
+        return [event]
 
-    def _on_subscribed(self, event: Subscribed) -> Subscribed:
-        is_short = self.lacks_marker
-        self._messages, self._has_copy = 0, False
-        if self._phase is _Phase.ACKNOWLEDGED:
-            self._end(is_short=is_short)
-            return event
-        if event.topics != self._packet:
-            return event
-        self._phase = _Phase.ACKNOWLEDGED
-        if self._trust_topic in event.denied:
-            self._end(is_short=False)
-        elif is_short:
-            self._end(is_short=True)
-        denied = tuple(topic for topic in event.denied if topic != self._trust_topic)
-        return Subscribed(event.topics[:-1], denied, event.advice)
+    def _on_own_suback(self, event: Subscribed) -> list[Step]:
+        *wildcards, marker_filter = self._packet
+        if marker_filter in event.denied:
+            self._marker_filter = self._topics.trust
+        self._is_filter_settled = True
 
-    def _end(self, *, is_short: bool) -> None:
-        self._phase = _Phase.IDLE
+        if self._topics.trust in event.denied:  # No marker can ever arrive, and the peer reports that denial.
+            self._judge(_State.JUDGED, is_short=False)
+        elif self._lacks_marker:
+            self._judge(_State.JUDGED, is_short=True)
+        else:
+            self._state = _State.DENIED if marker_filter in event.denied else _State.READING
+        self._messages = 0
+
+        denied = tuple(topic for topic in event.denied if topic != marker_filter)
+        suback = Subscribed(tuple(wildcards), denied, event.advice)
+        return [QuietRequired(QUIET_S), suback] if self.is_broker_late else [suback]
+
+    def _on_other_suback(self) -> None:
+        match self._state:
+            case _State.SENT:
+                self._has_early_copy = False
+            case _State.READING if not (self._lacks_marker or self._has_early_copy):
+                self._judge(_State.OVERDUE, is_short=False)
+            case _State.READING | _State.DENIED:
+                self._judge(_State.IDLE, is_short=self._lacks_marker)
+            case _State.JUDGED:
+                self._state = _State.IDLE
+        self._messages = 0
+
+    def _on_trust(self, event: Received) -> list[Step]:
+        match self._state:
+            case _State.SENT if event.retained:
+                self._has_early_copy = True
+            case _State.READING if event.retained:  # The peer must not take the marker for a copy of its own.
+                self._judge(_State.JUDGED, is_short=False)
+                return [Flush()] if self._messages >= MIN_SOCKET_FILLING_READ else []
+            case _State.OVERDUE:
+                self._state = _State.IDLE
+                if event.retained:
+                    return self._on_overtaken(event)
+        return [event]
+
+    def _on_message(self, event: Received, *, is_for_peer: bool) -> list[Step]:
+        if event.retained:
+            self._messages += 1
+        if is_for_peer:
+            return [event]
+        if event.retained and self._state in (_State.IDLE, _State.OVERDUE):
+            return self._on_overtaken(event)
+        if not event.retained and self.suspects_full_queue:  # What the peer awaits may never come.
+            return [BypassPeer(event), TimerElapsed()]
+        return [event]
+
+    def _on_overtaken(self, event: Received) -> list[Step]:
+        self.is_broker_late = True
+        return [QuietRequired(QUIET_S), event]
+
+    def _judge(self, next_state: _State, *, is_short: bool) -> None:
+        self._state = next_state
         self.short_reads = self.short_reads + 1 if is_short else 0

@@ -16,7 +16,7 @@ END_MARKER = [(TOPICS.trust,)]
 
 
 def subscriptions(catch_up: CatchUp) -> list[tuple[str, ...]]:
-    return [packet.topics for packet in catch_up.next_subscriptions()]
+    return [packet.topics for packet in catch_up.next_subscriptions(0)]
 
 
 def start(kind: Pass, *messages: Received) -> CatchUp:
@@ -48,6 +48,7 @@ def test_only_a_retained_message_before_the_end_marker_repeats_it(
     assert subscriptions(catch_up) == END_MARKER
     (catch_up.on_received if isinstance(other, Received) else catch_up.on_other_received)(other, 1)
     assert catch_up.deadline_s == 6, "any message is progress while the end marker is due"
+    catch_up.on_subscribed(Subscribed(END_MARKER[0]), 1)
     catch_up.on_received(LIVE_TRUST, 1)
     assert (catch_up.is_complete, catch_up.is_truncated, subscriptions(catch_up)) == (False, True, [])
     catch_up.on_received(TRUST_COPY, 1)
