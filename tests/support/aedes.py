@@ -1,5 +1,6 @@
-"""The cluster of docs/run/cluster.rst, built from the page's own script and configuration files."""
+"""The cluster of docs/run/cluster.rst, built from the page's own script and configuration files, and stock Aedes."""
 
+import json
 import shlex
 import shutil
 import socket
@@ -22,6 +23,19 @@ PAGE = "run/cluster.rst"
 PASSWORD, GUEST_PASSWORD = "secret", "welcome"
 ESTABLISHED, LISTENING = "01", "0A"
 """The states of sockets in /proc/net/tcp."""
+STOCK_SCRIPT = """
+import { createServer } from "node:net";
+import { Aedes } from "aedes";
+import redisPersistence from "aedes-persistence-redis";
+import redisEmitter from "mqemitter-redis";
+
+const { host, port, redis } = JSON.parse(process.argv[2]);
+const broker = await Aedes.createBroker({
+  persistence: redisPersistence(redis),
+  mq: redisEmitter({ ...redis, enableReadyCheck: false }), // The check races with subscribing.
+});
+createServer({ noDelay: true }, broker.handle).listen(port, host);
+"""
 
 
 def install_aedes(directory: Path) -> None:
@@ -69,6 +83,21 @@ class Redis(Server):
     def erase(self) -> None:
         """Delete the files of the stopped server."""
         shutil.rmtree(self.directory / "data")
+
+
+class StockAedes(Server):
+    """Aedes on Redis without the page's corrections. Later acknowledgements overtake its retained messages."""
+
+    def __init__(self, installation: Path, redis: Redis) -> None:
+        super().__init__()
+        self._installation = installation
+        self._redis = redis
+
+    def command(self) -> Sequence[str | Path]:
+        script = self._installation / "stock.mjs"  # Node.js looks for packages beside the script.
+        script.write_text(STOCK_SCRIPT)
+        redis = {"host": self._redis.host, "port": self._redis.port, "password": "REDIS_PASSWORD"}
+        return [find_program("node"), script, json.dumps({"host": self.host, "port": self.port, "redis": redis})]
 
 
 class AedesNode(Server):
